@@ -140,7 +140,7 @@ class _Server(uvicorn.Server):
         loop = asyncio.get_running_loop()
         for number in itertools.count(1):
             try:
-                accepted, _ = await loop.sock_accept(listener)
+                accepted = await _next_at(listener)
             except OSError:  # the client is gone already, or another took the last descriptor
                 await asyncio.sleep(ACCEPT_AGAIN_S)
                 continue
@@ -183,6 +183,17 @@ class _Server(uvicorn.Server):
     def capture_signals(self) -> Iterator[None]:
         """Signals belong to the program that we run in."""
         yield
+
+
+async def _next_at(listener: socket.socket) -> socket.socket:
+    """At once where somebody waits. uvloop alone lets in one for each turn of the loop: of a
+    hundred who come to a busy node together, the last would wait for a hundred long turns."""
+    try:
+        accepted, _ = listener.accept()
+    except BlockingIOError:
+        accepted, _ = await asyncio.get_running_loop().sock_accept(listener)
+    accepted.setblocking(False)
+    return accepted
 
 
 async def _bind(address: str) -> list[socket.socket]:
