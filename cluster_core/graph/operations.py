@@ -9,6 +9,7 @@ update replace all of the vertex's labels when they are given.
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache
 from hashlib import sha256
@@ -66,6 +67,7 @@ __all__ = [
     "keyed_partition",
     "place_among",
     "place_creation",
+    "place_first",
     "request_name",
     "resolve_refs",
     "values_in",
@@ -556,6 +558,14 @@ def place_creation(
         attempt += 1
 
 
+_BYTES: Final = tuple(bytes((byte,)) for byte in range(256))
+_first_number: Final = struct.Struct(">Q").unpack_from
+_TRY_BYTES: Final = 1 << 10
+"""To try a nonce costs as much as to hash its block and so many bytes more."""
+_SEARCH_BYTES_MAX: Final = 128 << 10
+"""Some 80 µs."""
+
+
 def place_among(
     operation: CreateNode, partitions: Collection[int], nonce: bytes, partition_count: int
 ) -> Creation:
@@ -564,16 +574,34 @@ def place_among(
     Takes ``partition_count / len(partitions)`` tries on average, 1 µs each; of a large block, more.
     """
     block = first_node_block(operation.labels, operation.properties, nonce)
-    head, tail = block[: NODE_NONCE.start] + nonce[:12], block[NODE_NONCE.stop :]
-    attempt = int.from_bytes(nonce[12:], "big")
+    return _search(block, partitions, nonce, partition_count)
+
+
+def place_first(
+    operation: CreateNode, partitions: Sequence[int], nonce: bytes, partition_count: int
+) -> Creation:
+    """As :func:`place_among`, in the first of ``partitions``; where to hit it would cost more than
+    it saves, for the block is large or partitions are many, in one of the first few."""
+    block = first_node_block(operation.labels, operation.properties, nonce)
+    width = 1 + (len(block) + _TRY_BYTES) * partition_count // _SEARCH_BYTES_MAX
+    return _search(block, partitions[:width], nonce, partition_count)
+
+
+def _search(
+    block: bytes, partitions: Collection[int], nonce: bytes, partition_count: int
+) -> Creation:
+    """Hot: the inner loop makes nothing but a block and its digest, in 0.7 µs."""
+    tail = block[NODE_NONCE.stop :]
+    attempt = int.from_bytes(nonce[12:15], "big")
     while True:
-        last = attempt.to_bytes(4, "big")
-        block = head + last + tail
-        digest = digest_of(block)
-        partition = int.from_bytes(digest[:8], "big") % partition_count
-        if partition in partitions:
-            return Creation(nonce[:12] + last, block, digest, partition)
-        attempt = (attempt + 1) & 0xFFFFFFFF
+        stem = nonce[:12] + attempt.to_bytes(3, "big")
+        head = block[: NODE_NONCE.start] + stem
+        for last in _BYTES:
+            digest = digest_of(head + last + tail)
+            partition = _first_number(digest)[0] % partition_count
+            if partition in partitions:
+                return Creation(stem + last, head + last + tail, digest, partition)
+        attempt = (attempt + 1) & 0xFFFFFF
 
 
 def _seed(principal: str, idempotency_key: str, index: int) -> Any:

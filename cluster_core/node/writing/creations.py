@@ -1,11 +1,11 @@
-"""Where new vertices go: to partitions that this node leads, a few at a time.
+"""Where new vertices go: to partitions that this node leads, one at a time.
 
 A vertex lives where its digest says, and its digest depends on a random nonce: so whoever creates
 it may choose, by trying nonces. One that is created by itself is put into a partition led here,
-which saves the way to another leader; and all that are created within a moment share a few of those
-partitions, so that they share log entries, messages and acknowledgements. The next moment takes the
-next few, and over time all partitions led here get the same number (Kafka's sticky partitioner does
-the same for records without a key).
+which saves the way to another leader; and a *run* of them goes to the same one, so that they share
+messages, acknowledgements and turns of Raft, while the other groups rest. The next run takes the
+next partition, and over time all that are led here get the same number (Kafka's sticky partitioner
+does the same for records without a key).
 
 The creations of batches share partitions in the same way, but of another node each moment: who
 loads a graph often asks one node only, and still all partitions shall get the same share of it. The
@@ -21,15 +21,17 @@ from collections.abc import Collection
 from math import isqrt
 from typing import Final
 
-from cluster_core.graph.operations import CreateNode, Creation, place_among
+from cluster_core.graph.operations import CreateNode, Creation, place_among, place_first
 from cluster_core.ports import Random
 from cluster_core.replication.router import Router
 from cluster_core.types import group_of
 
 __all__ = ["StickyPlacement"]
 
-WINDOW: Final = 10
-"""Partitions that single creations share. One of 64 would take 64 tries of 1 µs, ten take 6."""
+RUN_MAX: Final = 256
+"""Single creations that go to one partition in a row."""
+RUN_SHARE: Final = 16
+"""A run is no longer than this part of all that came before it: small graphs are spread too."""
 
 MOMENT_S: Final = 0.004
 """How long a window lasts: about as long as a flush takes to be replicated where many write."""
@@ -66,8 +68,39 @@ class _Moment:
 
     def begin(self, candidates: list[int]) -> None:
         self._turn += 1
-        first = int(self._turn * _GOLDEN % 1 * len(candidates))
-        self.partitions = candidates[first:] + candidates[:first]
+        self.partitions = _turned(candidates, self._turn)
+
+
+class _Run:
+    """The partition that single creations go to for now, and the others that are led here."""
+
+    __slots__ = ("_left", "_placed", "_router", "_turn", "partitions")
+
+    def __init__(self, router: Router, random: Random) -> None:
+        self._router = router
+        self._turn = random.randbytes(1)[0]
+        self._placed = 0
+        self._left = 0
+        self.partitions: list[int] = []
+
+    def next(self) -> list[int]:
+        """For one more creation: the partitions that are led here, that of the run first."""
+        if not self._left or not self.partitions or not self._is_led(self.partitions[0]):
+            self._turn += 1
+            self.partitions = _turned([group - 1 for group in self._router.led_here()], self._turn)
+            self._left = min(RUN_MAX, 1 + self._placed // RUN_SHARE)
+        self._left -= 1
+        self._placed += 1
+        return self.partitions
+
+    def _is_led(self, partition: int) -> bool:
+        return self._router.ready_leader(group_of(partition)) == self._router.node_id
+
+
+def _turned(partitions: list[int], turn: int) -> list[int]:
+    """The same circle, from the one on whose ``turn`` it is."""
+    first = int(turn * _GOLDEN % 1 * len(partitions))
+    return partitions[first:] + partitions[:first]
 
 
 class StickyPlacement:
@@ -77,12 +110,15 @@ class StickyPlacement:
         self._router = router
         self._partition_count = partition_count
         self._random = random
-        self._here = _Moment(random)
+        self._here = _Run(router, random)
         self._anywhere = _Moment(random)
 
     def place(self, operation: CreateNode) -> Creation | None:
         """``operation`` as a vertex of a partition led here; None when none is."""
-        return self.place_in(self._led_here(), operation)
+        partitions = self._here.next()
+        if not partitions:
+            return None
+        return place_first(operation, partitions, self._random.randbytes(16), self._partition_count)
 
     def place_in(self, partitions: Collection[int], operation: CreateNode) -> Creation | None:
         """``operation`` as a vertex of one of ``partitions``; None when there are none."""
@@ -98,15 +134,7 @@ class StickyPlacement:
 
     def partition(self) -> int | None:
         """A partition led here, for vertices that shall live together; None when none is."""
-        window = self._led_here()
-        return window[self._random.randbytes(1)[0] % len(window)] if window else None
-
-    def _led_here(self) -> list[int]:
-        if self._here.is_over():
-            led = [group - 1 for group in self._router.led_here()]
-            self._here.begin(led)
-            del self._here.partitions[WINDOW:]
-        return self._here.partitions
+        return next(iter(self._here.next()), None)
 
     def _by_leader(self) -> list[int]:
         """The partitions that have a leader, those of one node side by side."""

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator
+from itertools import groupby
 from random import Random
 from typing import cast
 
 import pytest
 
 from cluster_core.graph.operations import CreateNode, Creation, create
-from cluster_core.node.writing.creations import MOMENT_S, WINDOW, StickyPlacement, window_of
+from cluster_core.node.writing.creations import MOMENT_S, RUN_MAX, StickyPlacement, window_of
 from cluster_core.replication.router import Router
 from cluster_core.types import GroupId, group_of
 from tests.simulation.harness.loop import SimLoop
@@ -76,10 +77,31 @@ def test_a_creation_is_the_one_of_its_nonce(loop: SimLoop) -> None:
 def test_a_single_creation_goes_to_a_partition_led_here(loop: SimLoop) -> None:
     leaders = Leaders()
     moments = placed_over(loop, placement_of(leaders).place, 20, 40)
-    assert all(len(set(moment)) <= WINDOW for moment in moments)
     used = {partition for moment in moments for partition in moment}
     led = {one for one in range(PARTITIONS) if leaders.ready_leader(group_of(one)) == "node1"}
     assert used == led
+
+
+def test_single_creations_go_in_runs_that_grow_with_the_graph(loop: SimLoop) -> None:
+    (placed,) = placed_over(loop, placement_of(Leaders()).place, 1, 6_000)
+    runs = [len(list(run)) for _, run in groupby(placed)]
+    assert runs[:10] == [1] * 10
+    assert runs[-2] == max(runs) == RUN_MAX
+
+
+def test_a_run_ends_with_the_leadership_of_its_partition(loop: SimLoop) -> None:
+    leaders = Leaders()
+    placement = placement_of(leaders)
+    (before,) = placed_over(loop, placement.place, 1, 500)
+    leaders.lost = {group_of(before[-1])}
+    assert before[-1] not in placed_over(loop, placement.place, 1, 10)[0]
+
+
+def test_a_large_vertex_takes_any_partition_that_is_led_here(loop: SimLoop) -> None:
+    placement, large = placement_of(Leaders()), CreateNode((), {"text": "x" * 100_000})
+    placed_over(loop, placement.place, 1, 1_000)
+    (placed,) = placed_over(loop, lambda _: placement.place(large), 1, 20)
+    assert len(set(placed)) > 5
 
 
 def in_batches(placement: StickyPlacement, size: int) -> Callable[[CreateNode], Creation | None]:
