@@ -18,11 +18,10 @@ none, so it gives up after some deleted keys; then it is the turn of an iterator
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from time import monotonic
 from typing import Final
 from weakref import WeakSet
@@ -47,6 +46,7 @@ from cluster_core.data_format import begin_folder
 from cluster_core.errors import KotobaError, StorageFailed, StorageFull
 from cluster_core.ports import DATA, RAFT, Batch, StorageState
 from cluster_core.storage.reserve import Reserve
+from cluster_core.storage.syncing import SyncThread
 from cluster_core.storage.tidying import LOOK_EVERY_S, Tidying
 from cluster_core.types import ID_BYTES
 
@@ -153,7 +153,7 @@ class RocksEngine:
         self._cursor: RdictIter | None = None
         self._total_order, self._within_prefix = _read_options()
         self._scans: WeakSet[_Scan] = WeakSet()
-        self._thread = ThreadPoolExecutor(1, thread_name_prefix="wal-sync")
+        self._thread = SyncThread()
         self._tidying = Tidying(self._families)
         self._looked_at = -LOOK_EVERY_S
         self._state: StorageState = "ok"
@@ -190,9 +190,8 @@ class RocksEngine:
     async def sync(self) -> None:
         """See the port. The loop goes on meanwhile: 0.2 ms on a fast disk, half of it threads."""
         db = self._writable()
-        loop = asyncio.get_running_loop()
         try:
-            await loop.run_in_executor(self._thread, db.flush_wal, True)
+            await self._thread.run(partial(db.flush_wal, True))
         except Exception as error:
             self._state = "failed"  # whatever the reason: what was to be synced may be gone
             raise StorageFailed("a sync failed", private=f"{self._path}: {error}") from error
@@ -271,7 +270,7 @@ class RocksEngine:
         db, self._db = self._db, None
         if db is None:
             return
-        self._thread.shutdown(wait=True)
+        self._thread.close()
         if self._tidying.is_at_work:  # it may go on for long; what is in memory is in the log
             db.cancel_all_background(True)
         self._tidying.close()
