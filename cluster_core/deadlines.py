@@ -5,11 +5,14 @@ that."""
 from __future__ import annotations
 
 import asyncio
-from typing import Annotated, Final
+from collections.abc import Callable
+from typing import Annotated, Any, Final, TypeVar
 
 from msgspec import Meta
 
-__all__ = ["Looks", "Milliseconds", "in_ms", "left_ms", "within"]
+__all__ = ["Expiry", "Looks", "Milliseconds", "in_ms", "left_ms", "within"]
+
+_T = TypeVar("_T")
 
 Milliseconds = Annotated[int, Meta(ge=0, lt=1 << 31)]
 """As they travel."""
@@ -38,6 +41,36 @@ class Looks:
 
 
 _EARLY: Final = 0.05
+
+
+class Expiry:
+    """Fails futures with ``late()`` at their deadlines. One timer does for all of them: a time-out
+    for each would be a tenth of what a strong read costs."""
+
+    def __init__(self, late: Callable[[], Exception]) -> None:
+        self._late = late
+        self._watched: list[tuple[float, asyncio.Future[Any]]] = []
+
+    def watch(self, future: asyncio.Future[_T], deadline: float) -> asyncio.Future[_T]:
+        """``future``, which ends by ``deadline`` now, or at most :data:`EXPIRY_S` later."""
+        if not self._watched:
+            future.get_loop().call_later(EXPIRY_S, self._look)
+        self._watched.append((deadline, future))
+        return future
+
+    def _look(self) -> None:
+        now = asyncio.get_running_loop().time()
+        watched, self._watched = self._watched, []
+        for deadline, future in watched:
+            if future.done():
+                continue
+            if deadline <= now:
+                future.set_exception(self._late())
+            else:
+                self.watch(future, deadline)
+
+
+EXPIRY_S: Final = 0.01
 
 
 def within(seconds: float) -> float:

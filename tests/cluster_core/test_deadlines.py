@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.deadlines import Looks
+from cluster_core.deadlines import EXPIRY_S, Expiry, Looks
 from tests.simulation.harness.loop import SimLoop
 
 
@@ -64,5 +64,23 @@ def test_a_timer_that_is_early_does_not_look_twice() -> None:
         await asyncio.sleep(0.0999)
         await looks.next()
         assert clock() == pytest.approx(began + 0.2)
+
+    run(scenario())
+
+
+def test_each_future_expires_at_its_own_deadline_unless_it_is_done() -> None:
+    async def scenario() -> None:
+        loop, expiry = asyncio.get_running_loop(), Expiry(TimeoutError)
+        for _ in range(2):  # it begins again after it had nothing to watch
+            began = loop.time()
+            late, early, done = (
+                expiry.watch(loop.create_future(), began + wait_s) for wait_s in (1.0, 0.1, 0.1)
+            )
+            done.set_result("in time")
+            for future, wait_s in ((early, 0.1), (late, 1.0)):
+                with pytest.raises(TimeoutError):
+                    await future
+                assert began + wait_s <= loop.time() < began + wait_s + 2 * EXPIRY_S
+            assert done.result() == "in time"
 
     run(scenario())

@@ -7,8 +7,9 @@ many answers as an election would: all that was acknowledged before the round be
 replica that has applied the index serves the read, at the time of the moment: so nothing is told
 that the leader would hold for a snapshot (``replication/holds.py``).
 
-Who has voters, the partition table says, and that may be old: where those who were asked do not
-suffice, the round goes on with all others. What counts is what the leader's own configuration says.
+Where the reader and the leader are a quorum by themselves, nobody else is asked. Who leads and who
+has voters may be old news, though: where those who were asked do not suffice, the round goes on
+with all others. What counts is what the leader's own configuration says.
 
 Readers who come while a round is under way share the next one, for leaders have to be confirmed
 after a read began. So the more reads there are, the less each of them costs: one frame to each of
@@ -18,7 +19,7 @@ these nodes and one back, for all partitions and however many readers.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -83,9 +84,11 @@ class _Round:
     """``readers`` are those who have no moment yet, ``asked`` the nodes that have not answered,
     ``others`` those that are asked where these do not suffice."""
 
-    __slots__ = ("answers", "asked", "others", "readers")
+    __slots__ = ("answers", "asked", "began", "others", "readers", "timers")
 
     def __init__(self, readers: _Readers, others: frozenset[NodeId]) -> None:
+        self.began = asyncio.get_running_loop().time()
+        self.timers: list[asyncio.TimerHandle] = []
         self.readers = readers
         self.others = others
         self.asked: set[NodeId] = set()
@@ -106,20 +109,22 @@ class Moments:
         """The round under way that holds the next one up."""
         self._unsettled: dict[_Round, None] = {}
         """All rounds that have readers yet."""
-        self._due = False
         self._tasks: set[asyncio.Task[None]] = set()
         self._mesh.handle_at_once("moments", self._serve)
 
-    async def of(self, group: GroupId) -> Moment:
-        """The present of ``group``. Raises NoLeader, or Unavailable when this node stops."""
+    def of(self, group: GroupId) -> asyncio.Future[Moment]:
+        """The present of ``group``. Fails with NoLeader, or Unavailable when this node stops."""
         if self._host.is_closed:
             raise Unavailable(f"{self._router.node_id} is stopping")
-        moment: asyncio.Future[Moment] = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        if not self._waiting:
+            if (latest := self._latest) is None:
+                loop.call_soon(self._begin)
+            else:
+                latest.timers.append(loop.call_at(latest.began + OVERTAKE_S, self._next, latest))
+        moment: asyncio.Future[Moment] = loop.create_future()
         self._waiting.setdefault(group, []).append(moment)
-        if self._latest is None and not self._due:
-            self._due = True
-            asyncio.get_running_loop().call_soon(self._begin)
-        return await moment
+        return moment
 
     async def close(self) -> None:
         stopping = Unavailable(f"{self._router.node_id} is stopping")
@@ -132,18 +137,27 @@ class Moments:
     # The reader.
 
     def _begin(self) -> None:
-        self._due = False
         readers, self._waiting = self._waiting, {}
-        peers, electorate = self._mesh.peers, self._router.electorate(readers)
-        round_ = self._latest = _Round(readers, peers - electorate)
+        peers, first = self._mesh.peers, self._first_asked(readers)
+        round_ = self._latest = _Round(readers, peers - first)
         self._unsettled[round_] = None
-        self._ask(round_, peers & electorate)
+        self._ask(round_, peers & first)
         round_.asked.add(self._router.node_id)
-        loop = asyncio.get_running_loop()
-        loop.call_later(OVERTAKE_S, self._next, round_)
         if round_.others:
-            loop.call_later(ASK_OTHERS_S, self._ask_others, round_)
+            loop = asyncio.get_running_loop()
+            round_.timers.append(loop.call_later(ASK_OTHERS_S, self._ask_others, round_))
         self._answer(sorted(readers), partial(self._take, round_, self._router.node_id))
+
+    def _first_asked(self, groups: Collection[GroupId]) -> frozenset[NodeId]:
+        """A leader elsewhere has to be waited for anyway. One that is here needs any of its
+        voters, and takes the fastest."""
+        leaders = set()
+        for group in groups:
+            replica = self._host.replicas.get(group)
+            if replica is None or replica.leader is None or not _decides_with_leader(replica):
+                return self._router.electorate(groups)
+            leaders.add(replica.leader)
+        return frozenset(leaders)
 
     def _ask(self, round_: _Round, peers: frozenset[NodeId]) -> None:
         groups = sorted(round_.readers)
@@ -194,6 +208,8 @@ class Moments:
             _fail(round_.readers, NoLeader("not every partition's leader has answered"))
         if not round_.readers:
             del self._unsettled[round_]
+            for timer in round_.timers:
+                timer.cancel()
             self._next(round_)
 
     def _next(self, round_: _Round) -> None:
@@ -202,7 +218,6 @@ class Moments:
             return
         self._latest = None
         if self._waiting:
-            self._due = True
             asyncio.get_running_loop().call_soon(self._begin)
 
     # Whoever is asked.
@@ -264,6 +279,12 @@ class Moments:
             replica.group: Moment(replica.applied, replica.applied_timestamp) for replica in led
         }
         return _Answer(self._leaders.look(), moments)
+
+
+def _decides_with_leader(replica: Replica) -> bool:
+    """Whether it follows, and is a quorum together with its leader."""
+    voters = replica.raft.voters
+    return len(voters) <= 3 and replica.id in voters and not replica.is_leader
 
 
 def _fail(readers: _Readers, error: KotobaError) -> None:

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence, Set
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable, Collection, Sequence, Set
+from contextlib import suppress
 from typing import Final
 
 import msgspec
 
 from cluster_core.config import ClusterConfig
-from cluster_core.deadlines import Milliseconds, in_ms, left_ms, within
+from cluster_core.deadlines import Expiry, Milliseconds, in_ms, left_ms, within
 from cluster_core.errors import (
     ClockCeiling,
     HistoryCollected,
@@ -56,6 +56,9 @@ log = logging.getLogger("kotoba.reads")
 
 ELSEWHERE_S: Final = 0.3
 """Two rounds to another continent, and a little more."""
+
+_PASSING: Final = (NoLeader, OutcomeUnknown, ClockCeiling)
+"""What is in the way of a read point now, and may not be in a moment."""
 
 
 class _Asked(msgspec.Struct, array_like=True, frozen=True):
@@ -100,6 +103,7 @@ class Reads:
         self._clock = clock
         self._config = config
         self._moments = Moments(router, leaders)
+        self._expiry = Expiry(_unconfirmed)
         self.rounds = SnapshotRounds(router, leaders, clock, partition_count)
         router.mesh.handle("query", self._serve_query, cancellable=True)
         router.mesh.handle("entity", self._serve_entity, cancellable=True)
@@ -115,7 +119,16 @@ class Reads:
 
     async def strong(self, partition: int, deadline: float) -> ReadPoint:
         """The present of one partition: all that was acknowledged before this call is in it."""
-        return await self._until(deadline, lambda: self._latest(partition, deadline))
+        group = group_of(partition)
+        while True:
+            try:
+                moment = await self._expiry.watch(self._moments.of(group), deadline)
+                replica = self._router.host.replicas.get(group)
+                if replica is not None and replica.applied < moment.index:
+                    await self._expiry.watch(replica.reached(moment.index), deadline)
+                return ReadPoint(moment.timestamp, {partition: moment.index})
+            except _PASSING as error:
+                await self._pause_after(error, deadline)
 
     async def snapshot(self, deadline: float) -> Snapshot:
         """The present of all partitions at one moment."""
@@ -125,8 +138,7 @@ class Reads:
         """Whether what was read in ``snapshot`` may be told; if not, a new one is needed."""
         if snapshot.verified is None:
             return True
-        async with _before(deadline):
-            stands = await asyncio.shield(snapshot.verified)
+        stands = await self._expiry.watch(asyncio.shield(snapshot.verified), deadline)
         if not stands:
             self.rounds.too_slow()
         return stands
@@ -134,22 +146,18 @@ class Reads:
     async def at(self, timestamp: Timestamp, deadline: float) -> ReadPoint:
         """A given moment of all partitions, past or present. Raises InvalidRequest for one that is
         too far ahead."""
-
-        async def ask() -> ReadPoint:
-            await self._wait_for_clock(timestamp, deadline)
-            return await self.rounds.at(timestamp, deadline)
-
-        return await self._until(deadline, ask)
-
-    async def _until(self, deadline: float, ask: Callable[[], Awaitable[ReadPoint]]) -> ReadPoint:
-        """``ask``, until it is answered."""
         while True:
             try:
-                return await ask()
-            except (NoLeader, OutcomeUnknown, ClockCeiling):
-                if not self._router.may_try_again(deadline):
-                    raise
-                await asyncio.sleep(RETRY_DELAY_S)
+                await self._wait_for_clock(timestamp, deadline)
+                return await self.rounds.at(timestamp, deadline)
+            except _PASSING as error:
+                await self._pause_after(error, deadline)
+
+    async def _pause_after(self, error: KotobaError, deadline: float) -> None:
+        """Before the next try. Raises ``error`` where there is no time for one."""
+        if not self._router.may_try_again(deadline):
+            raise error
+        await asyncio.sleep(RETRY_DELAY_S)
 
     def eventual(self) -> ReadPoint:
         """What this node has; intents are passed over."""
@@ -166,7 +174,7 @@ class Reads:
         None when it is not there, or could not be asked for: ask the query engine then.
         """
         partition = partition_of(digest, self.partition_count)
-        if self.has_home_of(digest):
+        if group_of(partition) in self._router.host.replicas:
             found = await self._entity_here(partition, digest, deadline)
         else:
             found = await self._entity_elsewhere(partition, digest, deadline)
@@ -248,15 +256,6 @@ class Reads:
             if loop.time() >= deadline:
                 raise OutcomeUnknown("as_of is ahead of this node's clock; try again")
 
-    async def _latest(self, partition: int, deadline: float) -> ReadPoint:
-        group = group_of(partition)
-        async with _before(deadline):
-            moment = await self._moments.of(group)
-            replica = self._router.host.replicas.get(group)
-            if replica is not None and replica.applied < moment.index:
-                await replica.reached(moment.index)
-        return ReadPoint(moment.timestamp, {partition: moment.index})
-
     # What the query engine asks (query.host.QueryHost).
 
     @property
@@ -330,11 +329,5 @@ class Reads:
         replica.require_intact()
 
 
-@asynccontextmanager
-async def _before(deadline: float) -> AsyncIterator[None]:
-    """Raises OutcomeUnknown at ``deadline``."""
-    try:
-        async with asyncio.timeout_at(deadline):
-            yield
-    except TimeoutError:
-        raise OutcomeUnknown("leadership was not confirmed in time; try again") from None
+def _unconfirmed() -> OutcomeUnknown:
+    return OutcomeUnknown("leadership was not confirmed in time; try again")

@@ -48,17 +48,19 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, str, NodeId]
     return counted
 
 
-def test_a_read_of_one_partition_asks_its_voters(
+def test_to_read_one_partition_its_leader_asks_its_voters_and_they_ask_it_alone(
     asked: Counter[tuple[NodeId, str, NodeId]],
 ) -> None:
     async def scenario(world: World) -> None:
         ((group, vertex),) = (await at_home(world)).items()
         voters = table_of(world.nodes[0], group).nodes
+        leader, _ = leading(world, group)
         for reader in (named(world, name) for name in voters):
             asked.clear()
             assert await read(reader, vertex) == [0]
             others = [name for name in voters if name != reader.name]
-            assert asked == {(reader.name, "moments", name): 1 for name in others}
+            needed = others if reader is leader else [leader.name]
+            assert asked == {(reader.name, "moments", name): 1 for name in needed}
 
     play(1, scenario, config=QUIET, nodes=5)
 
@@ -105,6 +107,8 @@ def test_by_an_old_table_the_others_are_asked_too(
         names = [name for name in table_of(leader, group).nodes if name != leader.name]
         reader = named(world, names[0])
         router = reader.cluster.node.router
+        raft = router.host.replicas[group].raft
+        raft.leader = next(one for one in raft.voters if one not in (raft.leader, raft.replica))
         electorate = router.electorate
         router.electorate = lambda groups: electorate(groups) - {leader.name}  # type: ignore[method-assign]
         asked.clear()
