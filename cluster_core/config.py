@@ -44,7 +44,7 @@ class RaftConfig:
     log_bytes_max: int = 32 << 20
     """A log with more than this (and than half of the data, in the same way) is truncated although
     a follower that answers still needs it: that one gets a snapshot."""
-    log_cache_bytes_max: int = 1 << 20
+    log_cache_bytes_max: int = 256 << 10
     """Persisted and applied entries of one group kept in memory for followers a little behind."""
 
 

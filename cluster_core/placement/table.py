@@ -91,8 +91,8 @@ def smallest_quorum(
 ) -> int:
     """Of any group. Who decides in one that moves, its table does not say; but never fewer than
     when it was ``founded``."""
-    sure = [table if table.settled else founded[group] for group, table in tables.items()]
-    return min(len(table.voters) for table in sure) // 2 + 1
+    sizes = {len((one if one.settled else founded[group]).voters) for group, one in tables.items()}
+    return min(sizes) // 2 + 1
 
 
 def with_voters(table: GroupTable, nodes: Sequence[NodeId]) -> GroupTable:

@@ -54,7 +54,7 @@ PENDING_MAX: Final = 8
 """Closed timestamps of a group whose index this replica has not applied yet."""
 
 
-class Point(NamedTuple):
+class Point(msgspec.Struct, frozen=True, order=True, gc=False):
     """``timestamp`` is closed, and ``last_index`` has to be applied for it."""
 
     timestamp: Timestamp
@@ -184,7 +184,7 @@ class ClosedTimestamps:
         outgoing, self._outgoing = self._outgoing, {}
         for peer in sorted(self._mesh.peers):
             said = [
-                (replica.group, *point)
+                (replica.group, point.timestamp, point.last_index)
                 for replica, point in outgoing.items()
                 if peer in replica.members.values()
             ]
@@ -199,9 +199,10 @@ class ClosedTimestamps:
         """What is closed in the groups that are led here: every peer is told, also one without a
         replica, for it may read elsewhere, or follow."""
         return [
-            (group, *self.newest(group))
+            (group, point.timestamp, point.last_index)
             for group, replica in self._host.replicas.items()
             if replica.evaluation is not None
+            for point in (self.newest(group),)
         ]
 
     def _serve_closed(self, peer: NodeId, request_id: int, body: bytes) -> None:
@@ -209,20 +210,27 @@ class ClosedTimestamps:
 
     def hear(self, closed: list[Said]) -> None:
         """What a peer has said."""
+        latest = self._clock.latest
         for group, timestamp, index in closed:
             # It is not above its sender's clock, which came with it. One that is would stand in the
             # way of all that come.
-            if timestamp <= self._clock.latest:
+            if timestamp <= latest:
                 self.learn(group, Point(timestamp, index))
 
     def learn(self, group: GroupId, point: Point) -> None:
-        """``point`` is closed in ``group``."""
-        if point.timestamp <= self.newest(group).timestamp:
-            return
+        """``point`` is closed in ``group``. For each group at each tick, also on an idle node."""
         pending = self._pending.setdefault(group, [])
+        newest = pending[-1] if pending else self._applied.get(group, NOTHING_CLOSED)
+        if point.timestamp <= newest.timestamp:
+            return
         if len(pending) == PENDING_MAX:
-            pending.pop()  # the first stays, so a replica that lags comes to it some time
-        pending.append(point)
+            pending[-1] = point  # the first stays, so a replica that lags comes to it some time
+        else:
+            pending.append(point)
+        if self._waiting:
+            self._wake()
+
+    def _wake(self) -> None:
         waiting, self._waiting = self._waiting, []
         for future in waiting:
             if not future.done():

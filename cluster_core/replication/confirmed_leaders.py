@@ -88,7 +88,7 @@ class ConfirmedLeaders:
         # Who has just been deposed has a new term already, and an evaluation until its next flush.
         seen: list[_Seen] = [
             (replica, raft.term, replica.evaluation, raft.configuration)
-            if raft.is_leader
+            if replica.evaluation is not None and raft.is_leader
             else (replica, raft.term, None, None)
             for replica in self._host.replicas.values()
             for raft in (replica.raft,)

@@ -21,8 +21,9 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager
+from itertools import chain
 from statistics import median
+from types import TracebackType
 from typing import Final
 
 from cluster_core.config import ClusterConfig
@@ -70,6 +71,31 @@ class _Unsynced:
 
     def __bool__(self) -> bool:
         return bool(self.persisted or self.messages or self.ceiling)
+
+
+class _Fatal:
+    """Whatever goes wrong between a Ready and its write leaves it half done: nothing of it may ever
+    be reported as persisted, so the process is over as a replica. A write passes a dozen of these;
+    ``contextmanager`` would take four times as long."""
+
+    __slots__ = ("_fail", "_what")
+
+    def __init__(self, what: str, fail: Callable[[KotobaError], None]) -> None:
+        self._what = what
+        self._fail = fail
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, _: TracebackType | None) -> bool:
+        if not isinstance(error, Exception):
+            return False
+        if isinstance(error, StorageFailed | StorageFull):
+            self._fail(error)
+        else:
+            log.error("%s failed", self._what, exc_info=error)
+            self._fail(StorageFailed(f"a bug of ours in {self._what}", private=repr(error)))
+        return True
 
 
 class ReplicationHost:
@@ -230,9 +256,7 @@ class ReplicationHost:
 
     def _all(self) -> Iterator[Replica]:
         """All whose Raft is alive."""
-        yield from self.replicas.values()
-        yield from self.joining.values()
-        yield from self._withdrawn.values()
+        return chain(self.replicas.values(), self.joining.values(), self._withdrawn.values())
 
     def start(self) -> None:
         self._tick_task = asyncio.get_running_loop().create_task(self._tick_forever())
@@ -400,7 +424,8 @@ class ReplicationHost:
                 self._route(replica, ready.messages, outbox)
             else:
                 unsynced.messages += [(replica, message) for message in ready.messages]
-            unsynced.messages += [(replica, message) for message in ready.messages_after_persist]
+            for message in ready.messages_after_persist:
+                unsynced.messages.append((replica, message))
         ceiling = self._clock.wanted_ceiling()
         if ceiling is not None and ceiling > unsynced.ceiling:
             batch.put(RAFT, CEILING_KEY, ceiling.to_bytes(8, "big"))
@@ -576,21 +601,19 @@ class ReplicationHost:
             self._tick(asyncio.get_running_loop().time())
 
     def _tick(self, now: float) -> None:
-        for replica in self._all():
-            if not replica.sleeps:
-                replica.expire(now)
+        awake = [replica for replica in self._all() if not replica.sleeps]
+        for replica in awake:
+            replica.expire(now)
         with self._fatal("a tick"):
             if self.storage_error is None:
                 if self._disk_stalled():
                     self._give_up_leaderships()
                 else:
-                    self._tick_groups(now)
+                    self._tick_groups(awake, now)
             self.on_tick()
 
-    def _tick_groups(self, now: float) -> None:
-        for replica in self._all():
-            if replica.sleeps:
-                continue
+    def _tick_groups(self, awake: list[Replica], now: float) -> None:
+        for replica in awake:
             if replica.is_leader:
                 replica.raft.tick(*self.members_heard(replica))
                 replica.note_levels(now)
@@ -641,17 +664,8 @@ class ReplicationHost:
         self._discard()
         self._on_storage_failed(error)
 
-    @contextmanager
-    def _fatal(self, what: str) -> Iterator[None]:
-        """Whatever goes wrong between a Ready and its write leaves it half done: nothing of it may
-        ever be reported as persisted, so the process is over as a replica."""
-        try:
-            yield
-        except (StorageFailed, StorageFull) as error:
-            self._fail_storage(error)
-        except Exception as error:
-            log.exception("%s failed", what)
-            self._fail_storage(StorageFailed(f"a bug of ours in {what}", private=repr(error)))
+    def _fatal(self, what: str) -> _Fatal:
+        return _Fatal(what, self._fail_storage)
 
     # Leadership.
 

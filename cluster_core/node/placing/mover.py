@@ -74,17 +74,16 @@ class Mover:
         return self._placements.tables[replica.group]
 
     async def _move_all(self) -> None:
-        unsettled = [
+        led = [
             (replica, replica.evaluation)
-            for group, replica in sorted(self._host.replicas.items())
-            if not (self._is_settled(replica))
+            for replica in self._host.replicas.values()
+            if replica.evaluation is not None and not self._is_settled(replica)
         ]
-        led = [(replica, term) for replica, term in unsettled if term is not None]
         if not led:
             return
         deadline = within(STEP_TIMEOUT_S)
         await self._placements.bring_up_to_date(deadline)
-        for replica, term in led:
+        for replica, term in sorted(led, key=lambda pair: pair[0].group):
             if _is_steady(replica, term):
                 await self._step(replica, term, deadline)
 
@@ -92,8 +91,8 @@ class Mover:
         if replica.group != META_GROUP:
             return self._table(replica).settled
         configuration = replica.raft.configuration
-        if replica.evaluation is None or configuration.is_joint:
-            return True  # another one's business, or nobody's yet
+        if configuration.is_joint:
+            return True  # nobody's business yet
         return next_change(self._table(replica), configuration, replica.highest_id) is None
 
     async def _step(self, replica: Replica, term: Evaluation, deadline: float) -> None:

@@ -48,7 +48,7 @@ __all__ = [
 
 log = logging.getLogger("kotoba.residence")
 
-LOOK_EVERY_S: Final = 0.05
+LOOK_EVERY_S: Final = 0.1
 """Between two looks at the table; nothing is done when it has not changed."""
 
 NOBODY: Final[ReplicaId] = 0
@@ -153,14 +153,16 @@ class Residence:
     def _follow_all(self) -> None:
         if self._host.storage_error is not None or not self._placements.is_known:
             return
+        if self._done == self._tables:
+            return
         for group, table in self._tables.items():
-            if group == META_GROUP:
-                continue  # every member has a replica of it, and who was removed keeps its folder
             if self._done.get(group) is not table and self._follow(group, table):
                 self._done[group] = table
 
     def _follow(self, group: GroupId, table: GroupTable) -> bool:
         """Do what ``table`` wants of this node; False when it is not possible yet."""
+        if group == META_GROUP:
+            return True  # every member has a replica of it, and who was removed keeps its folder
         if self._incoming.replaces(group):
             return False
         replica = self._host.find(group)
