@@ -159,9 +159,10 @@ class Access:
         self._fixed = {route: need for route, need in ROUTES.items() if "{" not in route[1]}
         self._patterns: list[tuple[str, re.Pattern[str], Need]] = [
             (method, compile_path(path)[0], need)
-            for (method, path), need in ROUTES.items()
+            for (method, path), need in sorted(ROUTES.items(), key=lambda row: row[1] is not READ)
             if "{" in path
         ]
+        """No two match the same path. Reads come first, for they come most often."""
 
     def admit(self, scope: Scope) -> ApiKey:
         """Let a request in, and note in it whose it is; :meth:`leave` follows when it is answered.

@@ -103,7 +103,7 @@ class Browsers:
 
 def from_page(scope: Scope) -> bool:
     """Whether a page has made this request, and says from where."""
-    return any(name == b"origin" for name, _ in scope["headers"])
+    return b"origin" in dict(scope["headers"])
 
 
 class MemberPages(CORSMiddleware):

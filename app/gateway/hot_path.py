@@ -434,9 +434,9 @@ class HotPath:
         )
         return json_answer(msgspec.to_builtins(status))
 
-    async def _node(self, scope: Scope, receive: Receive) -> Answer:
+    def _node(self, scope: Scope, receive: Receive) -> Coroutine[Any, Any, Answer]:
         query_string = scope["query_string"]
-        return await read_entity(
+        return read_entity(
             self._database,
             Vertex,
             scope["path"].rpartition("/")[2],

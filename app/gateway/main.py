@@ -13,7 +13,7 @@ here: the transport answers them.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from time import perf_counter
 from typing import Any, Final
 
@@ -265,21 +265,16 @@ class Gateway:
         finally:
             self._access.leave(scope)
 
-    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
-        handler = self._hot.get((scope["method"], scope["path"]))
-        if handler is not None:
-            await handler(scope, receive, send)
-            return
-        await self._dispatch(scope, receive, send)
-
-    async def _dispatch(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def _serve(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         path: str = scope["path"]
+        handler = self._hot.get((scope["method"], path))
+        if handler is not None:
+            return handler(scope, receive, send)
         if scope["method"] == "HEAD":
             scope, send = {**scope, "method": "GET"}, _without_body(send)
         if scope["method"] == "GET" and path.startswith(NODE_PREFIX) and _is_last(path):
-            await self._node(scope, receive, send)
-            return
-        await self._through_framework(scope, receive, send)
+            return self._node(scope, receive, send)
+        return self._through_framework(scope, receive, send)
 
     async def _through_framework(self, scope: Scope, receive: Receive, send: Send) -> None:
         started = perf_counter()

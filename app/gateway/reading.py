@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Coroutine
 from itertools import zip_longest
 from typing import Any, Final, NamedTuple
 
@@ -30,12 +31,12 @@ def timeout_of(timeout_ms: int | None, limits: LimitConfig) -> int | None:
     return timeout_ms
 
 
-async def read(
+def read(
     database: Database, query: Query, parameters: ReadParameters, session: Timestamp | None
-) -> QueryResult:
+) -> Coroutine[Any, Any, QueryResult]:
     """Execute ``query`` as new, or as old, as ``parameters`` and the session ask."""
     as_of = parameters.as_of
-    return await database.execute_query(
+    return database.execute_query(
         query,
         consistency=parameters.consistency,
         as_of=None if as_of is None else parse_timestamp(as_of, where="query.as_of"),

@@ -71,12 +71,12 @@ class Outbox:
     against 195,000).
     """
 
-    __slots__ = ("_on_open", "_parts", "_wake", "bytes_queued", "dropped", "idle")
+    __slots__ = ("_on_open", "_parts", "_waiting", "bytes_queued", "dropped", "idle")
 
     def __init__(self, on_open: Callable[[], None]) -> None:
         self._on_open: Callable[[], None] | None = on_open
         self._parts: deque[bytes] = deque()
-        self._wake = asyncio.Event()
+        self._waiting: asyncio.Future[None] | None = None
         self.bytes_queued = 0
         self.dropped = 0
         self.idle = True
@@ -93,13 +93,17 @@ class Outbox:
         self._parts.append(frame)
         self.bytes_queued += size + 4
         self.idle = False
-        self._wake.set()
+        self._wake()
         return True
 
     def put_keep_alive(self) -> None:
         self._parts.append(KEEP_ALIVE)
         self.bytes_queued += len(KEEP_ALIVE)
-        self._wake.set()
+        self._wake()
+
+    def _wake(self) -> None:
+        if self._waiting is not None and not self._waiting.done():
+            self._waiting.set_result(None)
 
     def __aiter__(self) -> Self:
         return self
@@ -109,8 +113,8 @@ class Outbox:
             on_open, self._on_open = self._on_open, None
             on_open()
         if not self._parts:
-            self._wake.clear()
-            await self._wake.wait()
+            self._waiting = asyncio.get_running_loop().create_future()
+            await self._waiting
         chunk = b"".join(self._parts)
         self._parts.clear()
         self.bytes_queued = 0

@@ -19,7 +19,7 @@ import asyncio
 import logging
 import math
 import secrets
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from types import MappingProxyType
 from typing import Final
 
@@ -283,16 +283,15 @@ class HttpTransport:
 
     # Incoming
 
-    async def asgi(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """The ASGI application of this node: ours under ``/internal/``, else the public one."""
-        is_internal = scope["type"] == "http" and scope["path"].startswith(PREFIX)
-        await (self._serve_peers if is_internal else self._serve_clients)(scope, receive, send)
+    def asgi(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        """The ASGI application of this node: ours under ``/internal/``, else the public one.
 
-    async def _serve_clients(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if self.app is not None:
-            await self.app(scope, receive, send)
-        elif scope["type"] == "http":
-            await _answer_problem(send, NotFound("nothing is served here"))
+        No coroutine, like the next: each time that a request goes on, it passes all above it."""
+        is_internal = scope["type"] == "http" and scope["path"].startswith(PREFIX)
+        return (self._serve_peers if is_internal else self._serve_clients)(scope, receive, send)
+
+    def _serve_clients(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        return (self.app or _serve_nothing)(scope, receive, send)
 
     async def _serve_peers(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
@@ -407,6 +406,11 @@ class HttpTransport:
                     log.exception("%d frames of %s were lost", len(frames), link.peer)
             if not message["more_body"]:
                 return
+
+
+async def _serve_nothing(scope: Scope, receive: Receive, send: Send) -> None:
+    if scope["type"] == "http":
+        await _answer_problem(send, NotFound("nothing is served here"))
 
 
 def _check_certificate(node_id: NodeId, certified: NodeName | None) -> None:
