@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -74,7 +74,7 @@ class LocalNode:
     address: str
     data_dir: Path
     log: Path
-    command: Sequence[str]
+    command: list[str]
     scheme: str = "http"
     process: subprocess.Popen[bytes] | None = None
     expected: bool = field(default=False)

@@ -8,7 +8,6 @@ frames between nodes, for the processor time has the simulator's own in it.
 from __future__ import annotations
 
 import asyncio
-import os
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass
@@ -21,6 +20,7 @@ import typer
 
 from app.dev_cluster import LocalCluster
 from benchmarks.command import say, start
+from benchmarks.usage import core_percent
 from cluster_core.config import ClusterConfig
 from cluster_core.graph.operations import CreateNode
 from cluster_core.membership.forming import Founding, Profile
@@ -49,7 +49,6 @@ _PAUSE_S: Final = 0.05
 _BEAT: Final = b"beat"
 _HEAD_BYTES: Final = 32
 """Of a frame: the name of what is asked is in them."""
-_PROC: Final = Path("/proc")
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,27 +84,11 @@ def measure_idle(seconds: float, say: Callable[[str], None]) -> Idle:
         cluster.wait_ready(_READY_S)
         time.sleep(_SETTLE_S)
         say(f"three nodes, idle for {seconds:g} s")
-        all_there = _cpu(cluster, seconds)
+        all_there = core_percent(cluster, seconds)
         cluster.kill("node3")
         time.sleep(_SETTLE_S)
         say(f"two nodes and a dead one, idle for {seconds:g} s")
-        return Idle(all_there, _cpu(cluster, seconds))
-
-
-def _cpu(cluster: LocalCluster, seconds: float) -> list[float]:
-    running = [node.process.pid for node in cluster.nodes.values() if node.process is not None]
-    before, began = list(map(_cpu_s, running)), time.monotonic()
-    time.sleep(seconds)
-    passed = time.monotonic() - began
-    return [
-        100 * (_cpu_s(pid) - earlier) / passed for pid, earlier in zip(running, before, strict=True)
-    ]
-
-
-def _cpu_s(pid: int) -> float:
-    """Processor time of all threads of a process: fields 14 and 15 of its ``stat``."""
-    fields = (_PROC / str(pid) / "stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return Idle(all_there, core_percent(cluster, seconds))
 
 
 # Simulated ones.

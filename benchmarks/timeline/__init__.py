@@ -1,0 +1,1 @@
+"""The timeline of a write: which microseconds go where, on three real nodes."""

@@ -1,0 +1,64 @@
+"""The steps of a write, and how long each took, from what the nodes have noted."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import pairwise
+from statistics import mean, median
+from typing import Final, NamedTuple
+
+__all__ = ["STEPS", "Stamp", "durations_us", "table"]
+
+STEPS: Final = {
+    "received": "",
+    "proposed": "request parsed, placed, evaluated",
+    "sent": "leader writes its log",
+    "arrived": "entry travels to a follower",
+    "written": "follower writes its log",
+    "synced": "follower syncs",
+    "acknowledged": "acknowledgement travels",
+    "applied": "leader's own sync ends; applied",
+    "answered": "answer made and sent",
+}
+"""In their order, each with what happens between the one before and it."""
+
+
+class Stamp(NamedTuple):
+    """An entry of a log has come to ``step`` at some node. All nodes read one clock."""
+
+    step: str
+    group: int
+    entry: int
+    at_ns: int
+
+
+def durations_us(stamps: Iterable[Stamp]) -> list[list[float]]:
+    """Of each write that was seen at every step, the times between them. Where both followers take
+    a step the first one counts, for one is enough."""
+    entries: dict[tuple[int, int], dict[str, int]] = {}
+    for step, group, entry, at_ns in stamps:
+        times = entries.setdefault((group, entry), {})
+        times[step] = min(at_ns, times.get(step, at_ns))
+    return [
+        [(times[after] - times[before]) / 1000 for before, after in pairwise(STEPS)]
+        for times in entries.values()
+        if len(times) == len(STEPS)
+    ]
+
+
+def table(by_connections: dict[int, list[list[float]]]) -> str:
+    """Means, since they add up, and medians beside them."""
+    lines = [_line("µs, mean (median); connections:", map(str, by_connections))]
+    for place, what in enumerate(list(STEPS.values())[1:]):
+        columns = ([write[place] for write in writes] for writes in by_connections.values())
+        lines.append(_line(what, map(_cell, columns)))
+    wholes = ([sum(write) for write in writes] for writes in by_connections.values())
+    return "\n".join([*lines, _line("in all", map(_cell, wholes))])
+
+
+def _cell(samples: list[float]) -> str:
+    return f"{mean(samples):,.0f} ({median(samples):,.0f})" if samples else "none seen"
+
+
+def _line(what: str, cells: Iterable[str]) -> str:
+    return f"{what:34}" + "".join(f"{cell:>18}" for cell in cells)

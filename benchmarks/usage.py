@@ -1,0 +1,39 @@
+"""What running nodes take of their machine, as Linux tells it."""
+
+from __future__ import annotations
+
+import os
+import time
+from pathlib import Path
+from typing import Final
+
+from app.dev_cluster import LocalCluster
+
+__all__ = ["PROC", "core_percent", "cpu_s", "resident_mib"]
+
+PROC: Final = Path("/proc")
+
+
+def cpu_s(cluster: LocalCluster) -> list[float]:
+    """Processor time of all threads of each node: fields 14 and 15 of its ``stat``."""
+    fields = (text.rsplit(")", 1)[1].split() for text in _read(cluster, "stat"))
+    return [(int(one[11]) + int(one[12])) / os.sysconf("SC_CLK_TCK") for one in fields]
+
+
+def core_percent(cluster: LocalCluster, seconds: float) -> list[float]:
+    """How much of a core each node takes in the next ``seconds``."""
+    before, began = cpu_s(cluster), time.monotonic()
+    time.sleep(seconds)
+    passed = time.monotonic() - began
+    return [100 * (now - then) / passed for now, then in zip(cpu_s(cluster), before, strict=True)]
+
+
+def resident_mib(cluster: LocalCluster) -> list[float]:
+    """The memory of each node."""
+    pages = (int(text.split()[1]) for text in _read(cluster, "statm"))
+    return [count * os.sysconf("SC_PAGE_SIZE") / (1 << 20) for count in pages]
+
+
+def _read(cluster: LocalCluster, name: str) -> list[str]:
+    running = (node.process for node in cluster.nodes.values() if node.process is not None)
+    return [(PROC / str(process.pid) / name).read_text() for process in running]
