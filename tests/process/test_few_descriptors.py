@@ -25,7 +25,7 @@ MEBIBYTE_IN_PIECES = {"op": "create_node", "properties": {"text": "x" * 1_000_00
 def node(tmp_path: Path) -> Iterator[LocalNode]:
     cluster = LocalCluster(1, folder=tmp_path, options={"partition_count": 1})
     node = cluster.nodes["node1"]
-    node.command = ("sh", "-c", f'ulimit -n {DESCRIPTORS} && exec "$@"', "sh", *node.command)
+    node.command = ["sh", "-c", f'ulimit -n {DESCRIPTORS} && exec "$@"', "sh", *node.command]
     with cluster:
         cluster.wait_ready(START_S)
         yield node
