@@ -144,12 +144,24 @@ class Mending:
 
     async def _mend(self, replica: Replica, evaluation: Evaluation) -> None:
         """Once over all that the partition has; it is done when nothing of that was locked."""
+        await self._await_intents(replica)
         locked = [await self._walk(replica, evaluation, table) for table in (keys.OUT, keys.IN)]
         if not any(locked):
             draft = self._draft(replica, evaluation)
             draft.put(keys.state(replica.group, MENDED), self._mark)
             await replica.propose(draft, self._deadline())
             log.debug("group %d: its edges are whole", replica.group)
+
+    async def _await_intents(self, replica: Replica) -> None:
+        """A half that is still in an intent of the old cluster is in no table, and would come there
+        behind the walk."""
+        now = self._clock.latest
+        try:
+            async with asyncio.timeout_at(self._deadline()):
+                while (intent := replica.intents.undecided(now, None)) is not None:
+                    await replica.intents.decided(intent.transaction)
+        except TimeoutError:
+            raise Conflict("a transaction is not decided yet") from None
 
     async def _walk(self, replica: Replica, evaluation: Evaluation, table: bytes) -> bool:
         """Whether something was locked, at either end."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final
@@ -16,7 +16,10 @@ from cluster_core.config import ClusterConfig
 from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode
 from cluster_core.node.identity import Identity, founded_records
 from cluster_core.ports import DATA, RAFT, Engine
+from cluster_core.replication.replica import Replica
 from cluster_core.storage import MemoryDisk, MemoryEngine, keys, mvcc
+from cluster_core.txn import mending
+from cluster_core.txn.settlement import Decided, Settlement
 from cluster_core.types import Digest, EntityId, id_of, partition_of
 from tests.cluster_core.single_node import execute
 
@@ -77,11 +80,42 @@ def halves(engine: Engine) -> tuple[set[EntityId], set[EntityId]]:
     return source, target
 
 
+async def until(node: KotobaCluster, holds: Callable[[Replica], bool]) -> None:
+    """Of both partitions."""
+    for _ in range(TRIES):
+        if all(holds(node.node.host.replicas[group]) for group in (SOURCE, TARGET)):
+            return
+        await asyncio.sleep(0.01)
+    pytest.fail("it never came to that")
+
+
+async def test_a_half_that_is_still_an_intent_is_mended_too() -> None:
+    resolve, disk = Settlement.resolve, MemoryDisk()
+
+    async def at_the_source_alone(self: Settlement, decided: Sequence[Decided]) -> None:
+        await resolve(self, [one for one in decided if one[0] == SOURCE])
+        await asyncio.Future()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Settlement, "resolve", at_the_source_alone)
+        async with running(disk) as node:
+            source, target, edge = await an_edge(node)
+            await until(node, lambda replica: bool(replica.intents) == (replica.group == TARGET))
+    lose(disk, keys.entity(SOURCE, edge), keys.out_edge(SOURCE, source, "LINK", target, edge))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(mending, "LOOK_EVERY_S", 0.01)  # ahead of the sweep
+        async with running(disk) as node:
+            await until(node, lambda one: node.node.mending.is_done(one) and not one.intents)
+            assert node.engine is not None
+            assert halves(node.engine) == (set(), set())
+
+
 @pytest.mark.parametrize("half", ["entry", "edge", "target"])
 async def test_the_half_at_the_source_decides_while_there_is_a_target(half: str) -> None:
     disk = MemoryDisk()
     async with running(disk) as node:
         source, target, edge = await an_edge(node)
+        await until(node, lambda replica: not replica.intents)
     entry = keys.in_edge(TARGET, target, "LINK", source, edge)
     lose(
         disk,
@@ -96,12 +130,7 @@ async def test_the_half_at_the_source_decides_while_there_is_a_target(half: str)
     )
     async with running(disk) as node:
         assert node.engine is not None
-        mending = node.node.mending
-        replicas = [node.node.host.replicas[group] for group in (SOURCE, TARGET)]
-        for _ in range(TRIES):
-            if all(map(mending.is_done, replicas)):
-                break
-            await asyncio.sleep(0.01)
+        await until(node, node.node.mending.is_done)
         left = {id_of(edge)} if half == "entry" else set()
         assert halves(node.engine) == (left, left)
         await execute(node, [DeleteNode(source, detach=half == "entry")])
