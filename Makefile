@@ -8,6 +8,9 @@ CLIENTS_READY := $(CLIENTS)/.ready
 DASHBOARD := app/gateway/page/index.html
 DASHBOARD_SOURCES := $(shell find clients/dashboard clients/typescript/src -name node_modules -prune -o -type f -print)
 
+# Tests start hundreds of processes: with this set, each would compile the whole project anew.
+unexport PYTHONDONTWRITEBYTECODE
+
 SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
