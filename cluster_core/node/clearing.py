@@ -137,7 +137,12 @@ class Clearing:
     ) -> int:
         """Returns how many of ``vertices`` have yet to go: time is over, or something failed."""
         clock, enough = asyncio.get_running_loop().time, _half_way(deadline)
-        while edges := await self._edges_of(vertices, deadline):
+        while True:
+            if labels:  # who has lost the label since the snapshot keeps its edges too
+                vertices = await self._labelled([one.digest for one in vertices], labels, deadline)
+            edges = await self._edges_of(vertices, deadline)
+            if not edges:
+                break
             await self._delete_edges(edges, tally, deadline)
             if tally.failure is not None or clock() >= enough:
                 return len(vertices)
@@ -167,11 +172,18 @@ class Clearing:
                 tally.nodes += 1
             elif not isinstance(outcome, NotFound):
                 remaining.append(vertex)
-        if changed:
-            now = await self._ask(Get(cids=tuple(changed)), deadline)
-            there = (row for row in now.rows if isinstance(row, Vertex))
-            remaining += [vertex for vertex in there if set(labels) <= set(vertex.labels)]
-        return remaining
+        return remaining + await self._labelled(changed, labels, deadline)
+
+    async def _labelled(
+        self, digests: Sequence[Digest], labels: Sequence[str], deadline: float
+    ) -> list[Vertex]:
+        """Those that still have ``labels``, as they are now: maybe too large for one answer."""
+        there: list[Vertex] = []
+        while digests:
+            now = await self._ask(Get(cids=tuple(digests)), deadline)
+            there += [row for row in now.rows if isinstance(row, Vertex)]
+            digests = [one for one in digests if one not in now.found] if now.truncated else ()
+        return [vertex for vertex in there if set(labels) <= set(vertex.labels)]
 
     async def _execute(
         self, operations: Sequence[Operation], tally: _Tally, deadline: float

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
+from cluster_core.config import ClusterConfig, LimitConfig
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.operations import CreateEdge, CreateNode, Operation, UpdateNode
@@ -118,3 +118,28 @@ async def test_what_is_written_meanwhile_stays(node: KotobaCluster) -> None:
 async def test_a_strange_cursor_is_refused(node: KotobaCluster, cursor: str) -> None:
     with pytest.raises(InvalidRequest, match="cursor"):
         await node.delete_nodes("Person", cursor=cursor)
+
+
+async def test_who_loses_the_label_before_its_turn_keeps_its_edges(node: KotobaCluster) -> None:
+    persons = await people(node, 5)
+    (city,) = await execute(node, [CreateNode(("City",))])
+    await execute(node, [CreateEdge("LIVES_IN", one, city) for one in persons])
+    first = await node.delete_nodes("Person", limit=1)
+    spared = (await node.execute_query(Get(cids=tuple(persons)))).rows[0]
+    assert isinstance(spared, Vertex)
+    await execute(node, [UpdateNode(spared.digest, labels=("Robot",))])
+    step = await node.delete_nodes("Person", cursor=first.cursor)
+    assert (step.nodes, step.edges, step.cursor) == (3, 3, None)
+    assert await count_of(node, "edges") == 1
+
+
+async def test_those_go_too_that_have_outgrown_their_page() -> None:
+    limits = LimitConfig(query_bytes_max=10_000)
+    async with single_node(ClusterConfig(partition_count=8, limits=limits)) as node:
+        persons = await people(node, 10)
+        first = await node.delete_nodes("Person", limit=1)
+        left = (await node.execute_query(Get(cids=tuple(persons)))).rows
+        there = [one.digest for one in left if isinstance(one, Vertex)]
+        await execute(node, [UpdateNode(one, {"text": "x" * 4_000}) for one in there])
+        step = await node.delete_nodes("Person", cursor=first.cursor)
+        assert (step.nodes, step.cursor) == (9, None)
