@@ -41,7 +41,7 @@ from cluster_core.graph.indexes import (
     entry_changes,
     entry_keys,
 )
-from cluster_core.graph.likeness import require_only
+from cluster_core.graph.likeness import has_key, require_only
 from cluster_core.graph.operations import check_items, check_size
 from cluster_core.graph.ownership import (
     check_moves,
@@ -247,6 +247,9 @@ def _change_vertex(part: ChangeVertex, view: View, limits: LimitConfig) -> Outco
     content = decode_block(record_block(live.record))
     labels = content["labels"] if part.labels is None else part.labels
     labels = sorted({*labels, *part.added})
+    if part.added and len(labels) > limits.label_count_max:
+        why = f"would be {len(labels)}, at most {limits.label_count_max} are allowed"
+        raise invalid([{"where": "labels", "why": why}])
     if labels == content["labels"] and _changes_nothing(content["properties"], part.properties):
         check_moves(part, set())
         return _unchanged(part, live)
@@ -261,7 +264,7 @@ def _change_vertex(part: ChangeVertex, view: View, limits: LimitConfig) -> Outco
 def _change_edge(part: ChangeEdge, view: View, limits: LimitConfig) -> Outcome:
     live = _require_live(view, EDGE, part.digest, part.if_version)
     content = decode_block(record_block(live.record))
-    if part.having and not _changes_nothing(content["properties"], part.having):
+    if part.having and not has_key(content["properties"], part.having):
         cid = cid_text(live.entity)
         raise NotFound(f"edge {cid} has other values than those that led to it", cid=cid)
     if _changes_nothing(content["properties"], part.properties):

@@ -6,25 +6,26 @@ the two vertices (``locks_of`` in ``parts.py``). Where their values matter, the 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from cluster_core.errors import AlreadyExists, TooLarge
-from cluster_core.graph.blocks import decode_block, encode_content
+from cluster_core.graph.blocks import decode_block
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.operations import CreateEdge
+from cluster_core.graph.ordering import order_key
 from cluster_core.graph.parts import ALIKE_MAX, PutEdge, View
 from cluster_core.graph.records import record_created_at, record_entity, record_properties
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
 from cluster_core.types import ID_BYTES
 
-__all__ = ["require_only"]
+__all__ = ["has_key", "key_values", "require_only"]
 
 
 def require_only(view: View, edge: CreateEdge | PutEdge) -> None:
     """Raise AlreadyExists with the CID of the oldest edge that is like ``edge``."""
     prefix = keys.between(view.group, edge.source, edge.label, edge.target)
-    wanted = _values(_properties(edge), edge.like)
+    wanted = key_values(_properties(edge), edge.like)
     alike = []
     keys_between = view.edges(prefix, ALIKE_MAX + 1)
     if edge.like and len(keys_between) > ALIKE_MAX:
@@ -34,7 +35,7 @@ def require_only(view: View, edge: CreateEdge | PutEdge) -> None:
         if found is None or not found[1]:
             continue
         timestamp, record = found
-        if _values(record_properties(record), edge.like) == wanted:
+        if key_values(record_properties(record), edge.like) == wanted:
             entity = record_entity(key[-ID_BYTES:], record)
             alike.append((record_created_at(record, timestamp), entity))
     if alike:
@@ -49,6 +50,10 @@ def _properties(edge: CreateEdge | PutEdge) -> Mapping[str, Value]:
     return properties
 
 
-def _values(properties: Mapping[str, Value], names: tuple[str, ...]) -> bytes:
-    """Compared as blocks are: Python takes 1, 1.0 and True for equal."""
-    return encode_content([properties.get(name) for name in names])
+def has_key(properties: Mapping[str, Value], key: Mapping[str, Value]) -> bool:
+    return key_values(properties, key) == key_values(key, key)
+
+
+def key_values(properties: Mapping[str, Value], names: Iterable[str]) -> bytes:
+    """To be compared, as those of a unique key are: 1 is 1.0, and not true."""
+    return b"".join(order_key(properties.get(name)) for name in names)

@@ -6,7 +6,7 @@ a creation or an update (``node/writing/merges.py``).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from hashlib import sha256
 from typing import Any, Final
 
@@ -15,6 +15,7 @@ import msgspec
 from cluster_core.config import LimitConfig
 from cluster_core.errors import DependencyFailed
 from cluster_core.graph.blocks import encode_content
+from cluster_core.graph.likeness import key_values
 from cluster_core.graph.operations import (
     CID_FIELDS,
     CreateEdge,
@@ -38,6 +39,7 @@ __all__ = [
     "edge_creation",
     "edge_update",
     "fingerprint_of_finding",
+    "in_turns",
     "node_creation",
     "node_update",
     "with_found",
@@ -197,6 +199,30 @@ def edge_creation(merge: MergeEdge) -> CreateEdge:
 
 def edge_update(merge: MergeEdge, found: Digest) -> UpdateEdge:
     return UpdateEdge(found, merge.properties, merge.source, having=merge.key)
+
+
+def in_turns(
+    batch: Sequence[tuple[int, FindingOperation]],
+) -> list[list[tuple[int, FindingOperation]]]:
+    """Operations with their positions, as they may go on together: who names a vertex by a key that
+    was merged before waits for that, as for a ref."""
+    if not any(one.keys for _, one in batch):
+        return [list(batch)] if batch else []
+    merged: set[tuple[str | bytes, ...]] = set()
+    first, second = [], []
+    for position, one in batch:
+        if isinstance(one.operation, MergeNode):
+            merged.add(_identity(one.operation.node_key))
+        if merged and any(_identity(key) in merged for key in one.keys.values()):
+            second.append((position, one))
+        else:
+            first.append((position, one))
+    return [first, second] if second else [first]
+
+
+def _identity(named: NodeKey) -> tuple[str | bytes, ...]:
+    names = sorted(named.key)
+    return named.label, *names, key_values(named.key, names)
 
 
 def with_refs(asked: FindingOperation, known: Mapping[str, Digest | None]) -> FindingOperation:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from cluster_core.graph.blocks import encode_content
+from cluster_core.graph.likeness import has_key
 from cluster_core.graph.merging import NodeKey
 from cluster_core.graph.operations import (
     CID_FIELDS,
@@ -22,7 +22,7 @@ from cluster_core.graph.operations import (
     UpdateNode,
 )
 from cluster_core.graph.unique import UniqueKey, index_of, unique_key
-from cluster_core.graph.values import Value
+from cluster_core.graph.values import Value, invalid
 from cluster_core.types import Digest
 
 __all__ = ["Between", "Entity", "Foreseen", "Led"]
@@ -57,6 +57,8 @@ class Foreseen:
         self._names: dict[str, Entity] = {}
         self._edges: dict[Between, dict[Entity, dict[str, Value]]] = {}
         """What the transaction makes, by its ref, with its properties."""
+        self._compared: dict[Between, set[str]] = {}
+        """The properties by which merges tell edges apart."""
 
     def holder(self, key: UniqueKey) -> Entity:
         """Who has ``key`` by now, empty where nobody does."""
@@ -81,15 +83,14 @@ class Foreseen:
 
     def edge(self, between: Between, key: Mapping[str, Value]) -> Entity | None:
         """The ref of the first edge with ``key`` that the transaction has made there."""
-        wanted = encode_content(list(key.values()))
         for ref, properties in self._edges.get(between, {}).items():
-            if encode_content([properties.get(name) for name in key]) == wanted:
+            if has_key(properties, key):
                 return ref
         return None
 
     def note(self, one: BatchOperation, name: str) -> BatchOperation:
         """``one`` comes next. It is returned with a ref, at least ``name``, where others may find
-        without one what it makes."""
+        without one what it makes. Raises InvalidRequest."""
         entity = self.entity(one, "cid")
         match one.operation:
             case CreateNode(labels, properties):
@@ -106,14 +107,16 @@ class Foreseen:
                 for key in list(self._held.get(entity, ())):
                     self._change(key, None, entity)
                 self._edges = {at: made for at, made in self._edges.items() if entity not in at}
-            case CreateEdge(properties=properties):
+            case CreateEdge(properties=properties, like=like):
                 if one.ref is None:
                     one = BatchOperation(one.operation, name, one.refs)
                 entity = one.ref or name
                 self._edges.setdefault(self.between(one), {})[entity] = {**properties}
+                self._compared.setdefault(self.between(one), set()).update(like)
             case UpdateEdge(properties=properties):
-                for made in self._edges.values():
+                for between, made in self._edges.items():
                     if entity in made:
+                        _keep_compared(made[entity], properties, self._compared[between])
                         made[entity] |= properties
             case DeleteEdge():
                 for made in self._edges.values():
@@ -150,3 +153,14 @@ class Foreseen:
             return None
         values = [update.properties.get(name, asked.key[name]) for name in sorted(asked.key)]
         return unique_key(index_of(key), values)
+
+
+def _keep_compared(
+    edge: Mapping[str, Value], changes: Mapping[str, Value], compared: set[str]
+) -> None:
+    """An update becomes part of the edge's creation (``fold_updates``), so merges before it would
+    compare the new values."""
+    for name, value in changes.items():
+        if name in compared and not has_key(edge, {name: value}):
+            why = "is in the key of an earlier merge_edge; change it in another transaction"
+            raise invalid([{"where": f"properties.{name}", "why": why}])

@@ -237,8 +237,8 @@ class Findings:
         """Of those that merge nodes, by index."""
         self._merged: dict[int, _Merged] = {}
         """Of those that merge edges, by index."""
-        self._edges: dict[_Merged, Digest] = {}
-        """Those that were there already."""
+        self._edges: dict[tuple[int, _Merged], Digest] = {}
+        """The edge that each of them found: an operation in between may delete it."""
         self._executed: list[BatchOperation] = []
         self.may_differ = any(isinstance(one, FindingOperation) for one in operations)
         """Whether the same request may be other operations at its next try."""
@@ -265,7 +265,11 @@ class Findings:
                 resolved, found[index] = self._resolved(one, keys[index], owners, foreseen, index)
             else:
                 resolved = one
-            self._executed.append(foreseen.note(resolved, _own_ref(index)))
+            try:
+                self._executed.append(foreseen.note(resolved, _own_ref(index)))
+            except KotobaError as error:
+                error.extra["index"] = index
+                raise
         return self._executed, found
 
     async def _keys_of(self, index: int, finder: KeyFinder, deadline: float) -> list[UniqueKey]:
@@ -324,11 +328,11 @@ class Findings:
         """One that the transaction has made, one that is there, or else a new one."""
         creation = BatchOperation(edge_creation(merge), ref, refs)
         between = foreseen.between(creation)
+        self._merged[index] = merged = (between, encode_content(merge.key))
         made = foreseen.edge(between, merge.key)
         if isinstance(made, str):
             return BatchOperation(UpdateEdge(b"", merge.properties), ref, {"cid": made})
-        self._merged[index] = merged = (between, encode_content(merge.key))
-        if edge := self._edges.get(merged):
+        if edge := self._edges.get((index, merged)):
             hint = {field: name for field, name in refs.items() if field == "source_cid"}
             return BatchOperation(edge_update(merge, edge), ref, hint)
         return creation
@@ -356,11 +360,23 @@ class Findings:
 
     def _is_edge_overtaken(self, index: int, executed: Operation, error: KotobaError) -> bool:
         if isinstance(error, AlreadyExists):
-            for at, cid in error.extra["alike"].items():
-                self._edges[self._merged[at]] = parse_cid(cid)
+            self._note_edges({at: parse_cid(cid) for at, cid in error.extra["alike"].items()})
             return True
         gone = isinstance(error, NotFound) and isinstance(executed, UpdateEdge)
-        return gone and self._edges.pop(self._merged[index], None) is not None
+        if not gone or not self._edges.get((index, self._merged[index])):
+            return False
+        self._note_edges({index: b""})
+        return True
+
+    def _note_edges(self, found: Mapping[int, Digest]) -> None:
+        """What a merge has found, or that there is none, is likely to hold for the same merge
+        further down; about those before it says nothing."""
+        latest: dict[_Merged, Digest] = {}
+        for index, merged in sorted(self._merged.items()):
+            if index in found:
+                latest[merged] = found[index]
+            if merged in latest:
+                self._edges[index, merged] = latest[merged]
 
 
 async def _keys_of(asked: FindingOperation, finder: KeyFinder, deadline: float) -> list[UniqueKey]:

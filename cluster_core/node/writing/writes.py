@@ -31,7 +31,7 @@ from cluster_core.errors import (
     TooLarge,
 )
 from cluster_core.graph.cid import cid_text
-from cluster_core.graph.merging import FindingOperation, check_finding, with_refs
+from cluster_core.graph.merging import FindingOperation, check_finding, in_turns, with_refs
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -398,8 +398,8 @@ class Writes:
         results = await self._delivery.each([item for _, item in items], eventual, deadline)
         for (position, _), result in zip(items, results, strict=True):
             outcomes[position] = result
-        if finding:
-            await self._find_all(finding, outcomes, eventual, origin, deadline)
+        for turn in in_turns(finding):
+            await self._find_all(turn, outcomes, eventual, origin, deadline)
         for position in wave:
             ref, outcome = operations[position].ref, outcomes[position]
             if ref is not None:

@@ -15,6 +15,7 @@ from cluster_core import (
     BatchOperation,
     CreateEdge,
     CreateNode,
+    DeleteEdge,
     DeleteNode,
     Edge,
     FindingOperation,
@@ -488,3 +489,52 @@ async def test_a_swap_needs_both(cluster: KotobaCluster) -> None:
     await cluster.execute_operation(merge("ann"))
     with pytest.raises(NotFound):
         await cluster.execute_transaction([renaming("ann", "bob"), renaming("bob", "ann")])
+
+
+def wrote(ref: str | None = None, **key: Value) -> FindingOperation:
+    ends = {"source_cid": by("ann"), "target_cid": by("ann")}
+    return FindingOperation(MergeEdge(label="WROTE", key=key), ends, ref)
+
+
+@pytest.mark.parametrize("key", [None, "once"])
+async def test_keys_find_what_their_batch_has_merged_before(
+    cluster: KotobaCluster, key: str | None
+) -> None:
+    batch = [FindingOperation(merge("ann")), wrote()]
+    assert created(await cluster.execute_batch(batch, idempotency_key=key)) == {True: 2}
+
+
+async def test_equal_numbers_are_one_key_of_an_edge(cluster: KotobaCluster) -> None:
+    await cluster.execute_operation(merge("ann"))
+    done = await cluster.execute_transaction([wrote(part=1), wrote(part=1.0), wrote(part=True)])
+    assert [one.created for one in done.results] == [True, False, True]
+    assert (await cluster.execute_operation(wrote(part=1.0))).digest == done.results[0].digest
+
+
+async def test_a_merged_edge_may_be_deleted_and_merged_anew(cluster: KotobaCluster) -> None:
+    await cluster.execute_operation(merge("ann"))
+    old = await cluster.execute_operation(wrote())
+    done = await cluster.execute_transaction(
+        [wrote("old"), BatchOperation(DeleteEdge(b""), refs={"cid": "old"}), wrote(), wrote()]
+    )
+    assert [one.digest == old.digest for one in done.results] == [True, True, False, False]
+    assert [one.created for one in done.results] == [False, False, True, False]
+
+
+async def test_a_transaction_does_not_change_the_key_by_which_it_merged_an_edge(
+    cluster: KotobaCluster,
+) -> None:
+    """It would look for an editor, find none, and leave the author beside a new one."""
+    await cluster.execute_transaction([FindingOperation(merge("ann")), wrote(role="author")])
+    change = BatchOperation(UpdateEdge(b"", {"role": "editor"}), refs={"cid": "edge"})
+    with pytest.raises(InvalidRequest, match="role") as refused:
+        await cluster.execute_transaction([wrote("edge", role="author"), change])
+    assert refused.value.extra["index"] == 1
+
+
+async def test_merges_add_no_more_labels_than_a_node_may_have(cluster: KotobaCluster) -> None:
+    key = by("ann").key
+    others = tuple(f"L{number}" for number in range(1, cluster.config.limits.label_count_max))
+    await cluster.execute_operation(MergeNode(label="Person", key=key, labels=others))
+    with pytest.raises(InvalidRequest, match="labels"):
+        await cluster.execute_operation(MergeNode(label="Person", key=key, labels=("More",)))
