@@ -100,6 +100,7 @@ def test_the_readme_prints_what_it_shows(project: Path, cluster: LocalCluster) -
 
 
 @pytest.mark.operations
+@pytest.mark.timeout(300)
 def test_nothing_is_missed_or_doubled_while_nodes_are_killed(
     project: Path, cluster: LocalCluster
 ) -> None:
@@ -109,16 +110,19 @@ def test_nothing_is_missed_or_doubled_while_nodes_are_killed(
         cwd=project,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
-        text=True,
+        bufsize=0,  # communicate() would not see what was read ahead
     ) as program:
+        assert program.stdout is not None
+        assert program.stdout.readline(), "it is at work before the first node is killed"
         for node_id in cluster.nodes:  # whichever it talks to is among them
             cluster.kill(node_id)
             cluster.start(node_id)
             cluster.wait_ready(START_S, node_id)
-        said, _ = program.communicate(timeout=PROGRAM_S)
+        said = program.communicate(timeout=PROGRAM_S)[0].decode()
     lines = said.splitlines()
     assert program.returncode == 0, said
-    assert lines
+    for what in ("changes", "merged nodes", "nodes in pages"):
+        assert re.search(rf"^[1-9]\d* {what},", said, re.MULTILINE), said
     assert all(line.endswith(" 0 missed, 0 doubled") for line in lines), said
 
 

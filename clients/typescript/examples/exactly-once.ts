@@ -1,5 +1,6 @@
 /**
- * Writes, follows what is written, and walks through all of it, at the same time, until its input ends:
+ * Loads, merges, follows what is written, and walks through all of it, at the same time, until its input
+ * ends:
  *
  *     node exactly-once.js 127.0.0.1:8080 127.0.0.1:8081 127.0.0.1:8082
  *
@@ -31,11 +32,32 @@ async function* readings(): AsyncGenerator<Operation> {
   }
 }
 
-async function write(): Promise<void> {
+async function load(): Promise<void> {
   for await (const outcome of client.writeMany(readings(), { batchSize: 20 })) {
     if (outcome instanceof ProblemError) throw outcome;
     written.push(outcome.cid);
   }
+}
+
+/** Each key twice at once: one of the two makes the node, and the other finds it. */
+async function merge(): Promise<void> {
+  const found: string[] = [];
+  const made: string[] = [];
+  for (let sensor = 0; !isOver; sensor += 1) {
+    const answers = await Promise.all([1, 2].map(() => client.mergeNode(LABEL, { sensor })));
+    for (const { cid, created } of answers) {
+      found.push(cid);
+      if (!created) continue;
+      made.push(cid);
+      written.push(cid);
+    }
+    if (answers[0]?.cid !== answers[1]?.cid) throw new Error(`two nodes for sensor ${sensor}`);
+  }
+  compare("merged nodes", found, made);
+}
+
+async function write(): Promise<void> {
+  await Promise.all([load(), merge()]);
   end = client.session;
 }
 
@@ -65,6 +87,9 @@ function compare(what: string, expected: string[], came: string[]): void {
   if (missed || doubled) process.exitCode = 1;
 }
 
+await client.createIndex(LABEL, "sensor", { unique: true });
+await client.getMany([{ label: LABEL, key: { sensor: 0 } }]); // is answered when the index is ready
 const events = client.events({ types: ["Change"], labels: LABEL });
 await events.next(); // a Resolved: every change from now on will come
 await Promise.all([write(), follow(events), walk()]);
+await client.dropIndex(LABEL, "sensor", { unique: true });

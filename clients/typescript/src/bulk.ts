@@ -1,7 +1,7 @@
 /** Very many operations: in batches, a few of them on their way at a time. */
 
 import { type Connection, type Patience, type Request, sleep } from "./connection.js";
-import { type ProblemError, RetryError } from "./errors.js";
+import { ProblemError, RetryError, Timeout } from "./errors.js";
 import { toJson, Written } from "./json.js";
 import type { Operation } from "./operations.js";
 import { errorOf } from "./problems.js";
@@ -102,15 +102,24 @@ async function writeBatch(
     timeoutIn: "parameters",
   };
   const deadline = performance.now() + timeoutMs;
+  let outcomes: Outcome[] = [];
   for (let tries = 0; ; tries += 1) {
     const left = Math.max(1_000, deadline - performance.now());
     const answer = (await connection.ask(request, { timeoutMs: left, signal })) as BatchAnswer;
-    const outcomes = answer.results.map(outcomeOf);
+    outcomes = answer.results
+      .map(outcomeOf)
+      .map((later, at) => known(outcomes[at] ?? later, later));
     const pause = pauseMs(tries);
     const isSettled = !outcomes.some((outcome) => outcome instanceof RetryError);
     if (isSettled || performance.now() + pause > deadline) return outcomes;
     await sleep(pause, signal);
   }
+}
+
+/** That a repetition did not get through takes nothing back that was, or may have been, done. */
+function known(earlier: Outcome, later: Outcome): Outcome {
+  if (!(earlier instanceof ProblemError)) return earlier;
+  return earlier instanceof Timeout && later instanceof RetryError ? earlier : later;
 }
 
 function outcomeOf(result: BatchResult): Outcome {

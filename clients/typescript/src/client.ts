@@ -339,8 +339,9 @@ export class Client {
    *
    * `operations` are taken as they are needed: `atOnce` batches of `batchSize` are on their way, and the
    * first answers come when so many are, or there are no more. Who stops early does not know what became
-   * of those. Operations of different batches may be executed in any order, so let an edge come after the
-   * answers of its nodes.
+   * of those; nor is it known of an operation whose error is a `RetryError`. Batches may be executed in any
+   * order, so write nodes in one call and their edges in the next. With `atOnce: 1` an edge may name by its
+   * key what comes before it.
    */
   writeMany(
     operations: Iterable<Operation> | AsyncIterable<Operation>,
@@ -380,9 +381,10 @@ export class Client {
   }
 
   /** Throws `NotFound`. */
-  async getEdge(cid: string, { source }: { readonly source?: string } = {}): Promise<Edge> {
+  async getEdge(cid: string, { source }: EdgeOptions = {}): Promise<Edge> {
     const path = `/v1/edges/${encodeURIComponent(cid)}`;
-    return (await this.#ask(this.#get(path, { source_cid: source }, source))) as Edge;
+    const hint = source === undefined ? undefined : await this.#cidOf(source);
+    return (await this.#ask(this.#get(path, { source_cid: hint }, hint))) as Edge;
   }
 
   /** Up to 10,000 nodes and edges in the order of `cids`, without those that do not exist. */
@@ -391,22 +393,26 @@ export class Client {
   }
 
   /** The versions of a node, newest first, for as long as they are kept. */
-  async history(node: string, { limit = 100 } = {}): Promise<Page<Version>> {
-    const path = `/v1/nodes/${encodeURIComponent(node)}/history`;
-    return pageOf(await this.#ask(this.#get(path, { limit }, node)));
+  async history(node: NodeRef, { limit = 100 } = {}): Promise<Page<Version>> {
+    const cid = await this.#cidOf(node);
+    const path = `/v1/nodes/${encodeURIComponent(cid)}/history`;
+    return pageOf(await this.#ask(this.#get(path, { limit }, cid)));
   }
 
   /** The edges of one node: those that begin there, unless `direction` says otherwise. */
   edges(
-    node: string,
+    node: NodeRef,
     {
       direction = "out",
       label,
       limit,
     }: { readonly direction?: Direction; readonly label?: string; readonly limit?: number } = {},
   ): Rows<Edge> {
-    const path = `/v1/nodes/${encodeURIComponent(node)}/edges`;
+    let cid = "";
     const ask: AskPage<Edge> = async ({ cursor, limit }) => {
+      // A key may pass on between two pages.
+      if (!cid || cursor === null) cid = await this.#cidOf(node);
+      const path = `/v1/nodes/${encodeURIComponent(cid)}/edges`;
       const cut = { limit, cursor: cursor ?? undefined };
       return pageOf(await this.#ask(this.#get(path, { direction, label, ...cut })));
     };
@@ -535,6 +541,11 @@ export class Client {
   // How
 
   readonly #query: Ask = (query) => this.query(query);
+
+  /** For a path, where no key can stand. */
+  async #cidOf(node: NodeRef): Promise<string> {
+    return typeof node === "string" ? node : (await this.getNode(node)).cid;
+  }
 
   #ask(request: Request): Promise<unknown> {
     return this.#connection.ask(request, this.#patience);

@@ -6,8 +6,9 @@
  */
 
 const MANY_DIGITS = /\d{16}/;
-/** Strings as a whole, so that no number is looked for within one. */
-const STRING_OR_INTEGER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d{16,}(?![\d.eE])/g;
+/** Strings and numbers as a whole, so that no integer is looked for within one. */
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const LONG_INTEGER = /^-?\d{16,}$/;
 const BYTES = '{"/":{"bytes":';
 
 /** Only for {@link fromJson}: no name of the database has a NUL, so no object of it looks like this. */
@@ -15,12 +16,12 @@ const INTEGER = "\0";
 
 /** What a JSON text of the database says. */
 export function fromJson(text: string): unknown {
-  const marked = MANY_DIGITS.test(text) ? text.replace(STRING_OR_INTEGER, markInteger) : text;
+  const marked = MANY_DIGITS.test(text) ? text.replace(STRING_OR_NUMBER, markInteger) : text;
   return marked === text && !text.includes(BYTES) ? JSON.parse(text) : JSON.parse(marked, restore);
 }
 
 function markInteger(token: string): string {
-  return token.startsWith('"') || Number.isSafeInteger(Number(token))
+  return !LONG_INTEGER.test(token) || Number.isSafeInteger(Number(token))
     ? token
     : `{"\\u0000":"${token}"}`;
 }

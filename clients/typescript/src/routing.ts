@@ -129,6 +129,8 @@ export class Cluster {
   }
 
   wasSilent(url: string, now: number): void {
+    // All requests that were on their way say so, and it is one silence.
+    if (!this.answers(url, now)) return;
     const times = this.#silent.get(url)?.times ?? 0;
     const silence = this.knows(url)
       ? Math.min(SILENCE_MS * 2 ** times, SILENCE_MS_MAX)

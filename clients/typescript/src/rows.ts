@@ -87,7 +87,7 @@ export class Found<Row extends Node | Edge> extends Rows<Row> {
     this.#query = query;
   }
 
-  /** How many there are, without reading them where an index can tell. */
+  /** How many there are, without reading them where an index can tell. Throws {@link Truncated}. */
   async count(): Promise<number> {
     return (await this.#count(null))[0]?.count ?? 0;
   }
@@ -97,10 +97,12 @@ export class Found<Row extends Node | Edge> extends Rows<Row> {
     return this.#count(group);
   }
 
-  #count(group: string | null): Promise<Counted[]> {
+  async #count(group: string | null): Promise<Counted[]> {
     const { kind, order_by: _, ...conditions } = this.#query;
     const of = kind === "find_nodes" ? "nodes" : "edges";
-    return this.#ask({ kind: "count", of, ...conditions, group_by: group });
+    const page = await this.#ask({ kind: "count", of, ...conditions, group_by: group });
+    if (page.truncated) throw new Truncated(page.bound);
+    return page;
   }
 }
 

@@ -223,3 +223,23 @@ test("values come and go as they are", async () => {
   assert.match(asked[1]?.body as string, /"large":1e\+300/);
   await assert.rejects(client.createNode("A", { float: float ?? null }), /write it as a bigint/);
 });
+
+test("the digits of a fraction are no integer", async () => {
+  const properties = { sum: 0.1 + 0.2, nearly: -0.9999999999999999, small: 1.9999999999999998e-7 };
+  const { fetch } = cluster(ok({ properties }));
+  assert.deepEqual((await new Client(NODES, { fetch }).getNode(ALICE)).properties, properties);
+});
+
+test("requests that fail together count as one silence", async (context) => {
+  let now = 0;
+  context.mock.method(performance, "now", () => now);
+  const dead = "10.0.0.2:8080";
+  const { fetch, asked } = cluster(({ node }) => (node === dead && !now ? refused() : DONE()));
+  const client = new Client(NODES, { fetch });
+  const many = () => Promise.all(Array.from({ length: 30 }, () => client.createNode()));
+  await client.status();
+  await many();
+  now = 1_000;
+  await many();
+  assert.ok(asked.slice(-30).some(({ node }) => node === dead));
+});

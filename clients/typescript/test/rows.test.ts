@@ -87,3 +87,35 @@ test("a batch that fails as a whole is thrown, and the source is closed", async 
   await assert.rejects(outcomes.next(), { code: "unauthorized" });
   assert.ok(isClosed);
 });
+
+test("a count that was cut is not the count", async () => {
+  const { fetch } = cluster(page([{ count: 5 }], null, "scanned"));
+  const found = new Client("a:1", { fetch }).findNodes();
+  await assert.rejects(found.count(), Truncated);
+  await assert.rejects(found.countBy("city"), Truncated);
+});
+
+test("the edges of a key are those of one node, on all pages", async () => {
+  const { fetch, asked } = cluster(page([{ cid: "ann" }]), page([1], "next"), page([2]));
+  const edges = new Client("a:1", { fetch }).edges({ label: "Person", key: { name: "Ann" } });
+  assert.deepEqual(await edges.all(), [1, 2]);
+  assert.deepEqual(
+    asked.map(({ path }) => path),
+    ["/v1/query", "/v1/nodes/ann/edges", "/v1/nodes/ann/edges"],
+  );
+});
+
+test("a repeated batch forgets nothing that was or may have been written", async (context) => {
+  const failed = (code: string) => ({ error: { code, detail: code } });
+  const { fetch, asked } = cluster(
+    ok({ results: [{ cid: "a" }, failed("timeout"), failed("timeout")] }),
+    ok({ results: [failed("no_leader"), failed("no_leader"), { cid: "c" }] }),
+  );
+  context.mock.method(performance, "now", () => asked.length * 20_000); // time for one repetition
+  const outcomes = [];
+  const operations = [1, 2, 3].map(() => ({ op: "create_node" }) as const);
+  for await (const outcome of new Client("a:1", { fetch }).writeMany(operations)) {
+    outcomes.push(outcome instanceof ProblemError ? outcome.code : outcome.cid);
+  }
+  assert.deepEqual(outcomes, ["a", "timeout", "c"]);
+});
