@@ -14,7 +14,7 @@
         └── RetryError            it was tried again, until there was no time left
             ├── Conflict, StorageFull, RateLimited, Overloaded
             ├── NotLeader, NoLeader, Unavailable
-            └── Timeout           the only one after which a write may have happened
+            └── Timeout           a write may have happened; of the others ``retry_with`` says
 """
 
 from __future__ import annotations

@@ -12,6 +12,7 @@
 from __future__ import annotations
 
 import random
+import re
 from base64 import b32decode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -44,6 +45,9 @@ SILENCE_S: Final = 1.0
 SILENCE_S_MAX: Final = 60.0
 OUT_OF_REACH_S: Final = 600.0
 """The same for a node that others name, and that never answered: it may be of an inner network."""
+DOUBLINGS_MAX: Final = 16
+"""Far beyond the bounds above; 1,024 would be more than a float holds."""
+_CID: Final = re.compile("b[a-z2-7]{58}")
 
 
 def partition_of(cid: str, partition_count: int) -> int:
@@ -59,7 +63,7 @@ def new_key() -> str:
 
 def pause_s(tries: int) -> float:
     """How long to wait after so many tries in vain."""
-    return min(PAUSE_S * 2.0**tries, PAUSE_S_MAX) * random.uniform(0.5, 1.0)
+    return min(PAUSE_S * 2.0 ** min(tries, DOUBLINGS_MAX), PAUSE_S_MAX) * random.uniform(0.5, 1.0)
 
 
 class Cluster:
@@ -125,20 +129,22 @@ class Cluster:
         self._silent.pop(url, None)
 
     def was_silent(self, url: str, now: float) -> None:
+        if not self.answers(url, now):
+            return  # all requests that were on their way say so, and it is one silence
         times, _ = self._silent.get(url, (0, 0.0))
-        silence_s = min(SILENCE_S * 2.0**times, SILENCE_S_MAX)
+        silence_s = min(SILENCE_S * 2.0 ** min(times, DOUBLINGS_MAX), SILENCE_S_MAX)
         if not self.knows(url):
             silence_s = OUT_OF_REACH_S
         self._silent[url] = times + 1, now + silence_s
 
     def leader(self, cid: str) -> str | None:
         """Who led the partition of ``cid`` when it was last heard of."""
-        if not self.partition_count:
+        if not self.partition_count or not _CID.fullmatch(cid):
             return None
         return self._leaders.get(partition_of(cid, self.partition_count))
 
     def leads(self, cid: str, url: str) -> None:
-        if self.partition_count:
+        if self.partition_count and _CID.fullmatch(cid):
             self._leaders[partition_of(cid, self.partition_count)] = url
 
 

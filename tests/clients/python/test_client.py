@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import takewhile
 
 import pytest
 
 from app.dev_cluster import LocalCluster, free_ports
 from kotoba_client import (
+    ByKey,
     Change,
     Client,
     CreateEdge,
@@ -18,6 +20,7 @@ from kotoba_client import (
     InvalidRequest,
     NotFound,
     PreconditionFailed,
+    Resolved,
     Unreachable,
     prop,
 )
@@ -161,7 +164,7 @@ def test_events_begin_at_a_time_in_the_past(db: Client) -> None:
 
 def test_indexes_are_declared_and_dropped(db: Client) -> None:
     assert db.create_index("Person", "a/b").state == "building"
-    assert [index.property for index in db.indexes()] == ["a/b"]
+    assert [index.property for index in db.indexes() if index.label == "Person"] == ["a/b"]
     db.drop_index("Person", "a/b")
 
 
@@ -198,3 +201,33 @@ def test_another_cluster_at_an_address_that_nodes_name_is_left_alone(db: Client)
         assert not cluster.knows(foreign.url)
         with Client(foreign.url) as stranger:
             assert stranger.find_nodes().count() == 0
+
+
+def test_a_key_stands_wherever_a_cid_does(db: Client, label: str) -> None:
+    db.create_index(label, "name", unique=True)
+    ann = ByKey(label, {"name": "Ann"})
+    made = db.merge_node(ann.label, ann.key)
+    edge = db.merge_edge("LIKES", ann, ann)
+    assert [one.cid for one in db.edges(ann)] == [edge.cid]
+    assert [one.timestamp for one in db.history(ann)] == [made.timestamp]
+    assert db.get_edge(edge.cid, source=ann).source_cid == made.cid
+
+
+def test_one_label_may_stand_by_itself(db: Client, label: str, line: list[str]) -> None:
+    assert db.traverse(line[0], f"{label}_to").count() == 1
+    assert db.shortest_path(line[0], line[1], f"{label}_to") is not None
+    since, made = db.session, db.create_node(label)
+    events = takewhile(
+        lambda event: not isinstance(event, Resolved) or event.timestamp < made.timestamp,
+        db.events("Change", labels=label, since=since),
+    )
+    assert [event.cid for event in events if isinstance(event, Change)] == [made.cid]
+
+
+def test_a_key_that_cannot_be_sent_is_refused_and_not_shown(db: Client) -> None:
+    as_in_a_file = "secret\n"
+    with pytest.raises(ValueError, match="api_key") as refused:
+        Client("a:1", api_key=as_in_a_file)
+    assert "secret" not in str(refused.value)
+    with pytest.raises(ValueError, match="idempotency_key"):
+        db.create_node(idempotency_key=as_in_a_file)

@@ -1,19 +1,29 @@
-"""A program loads, follows changes and pages while the node that it talks to is killed: nothing is
-missed, and nothing comes twice."""
+"""A program loads, merges, follows changes and pages while the node that it talks to is killed:
+nothing is missed, and nothing comes twice."""
 
 from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
 
 from app.dev_cluster import LocalCluster
-from kotoba_client import AsyncClient, Change, Client, CreateNode, OperationAnswer, Resolved
+from kotoba_client import (
+    AsyncClient,
+    ByKey,
+    Change,
+    Client,
+    CreateNode,
+    MergeNode,
+    OperationAnswer,
+    Resolved,
+)
 
 NODES = 6_000
+MERGED_EVERY = 10
 START_S = 60.0
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
@@ -23,6 +33,9 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
     with LocalCluster(3, folder=tmp_path) as three:
         three.wait_ready(START_S)
+        with Client(*three.urls, timeout_s=START_S) as db:
+            db.create_index("Load", "name", unique=True)
+            db.get_many([ByKey("Load", {"name": ""})])  # is answered when the index is ready
         yield three
 
 
@@ -45,6 +58,7 @@ def test_with_threads(cluster: LocalCluster) -> None:
                 cluster.kill(first.node_id)
         created = [outcome.cid for outcome in written if isinstance(outcome, OperationAnswer)]
         assert len(created) == len(set(created)) == NODES
+        _check_merges(written, list(db.write_many(_merges())))
         following.join(60)
         _check(followed, created)
 
@@ -75,20 +89,38 @@ async def test_with_asyncio(cluster: LocalCluster) -> None:
             return followed
 
         following = asyncio.create_task(follow())
-        created = []
+        written, created = [], []
         async for outcome in db.write_many(_creations(), batch_size=200):
             assert isinstance(outcome, OperationAnswer)
+            written.append(outcome)
             created.append(outcome.cid)
             if len(created) == NODES // 3:
                 await asyncio.to_thread(cluster.kill, first.node_id)
+        _check_merges(written, [outcome async for outcome in db.write_many(_merges())])
         _check(await asyncio.wait_for(following, 60), created)
 
         found = [node.cid async for node in db.find_nodes("Load")]
         assert sorted(found) == sorted(created)
 
 
-def _creations() -> Iterator[CreateNode]:
-    return (CreateNode("Load", {"number": number}) for number in range(NODES))
+def _creations() -> Iterator[CreateNode | MergeNode]:
+    for number in range(NODES):
+        if number % MERGED_EVERY:
+            yield CreateNode("Load", {"number": number})
+        else:
+            yield MergeNode("Load", {"name": f"n{number}"}, {"number": number})
+
+
+def _merges() -> Iterator[MergeNode]:
+    return (one for one in _creations() if isinstance(one, MergeNode))
+
+
+def _check_merges(written: Sequence[object], again: Sequence[object]) -> None:
+    """Each says that it made its node, also where it was repeated; a second one finds that."""
+    for made, found in zip(written[::MERGED_EVERY], again, strict=True):
+        assert isinstance(made, OperationAnswer)
+        assert isinstance(found, OperationAnswer)
+        assert (made.created, found.created, found.cid) == (True, False, made.cid)
 
 
 def _changes(events: Iterator[object]) -> list[Change]:

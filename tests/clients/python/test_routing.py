@@ -19,7 +19,7 @@ from kotoba_client.errors import (
     error_of,
 )
 from kotoba_client.models import Leader, Problem
-from kotoba_client.routing import Attempts, Cluster, Request, partition_of
+from kotoba_client.routing import Attempts, Cluster, Request, partition_of, pause_s
 
 A, B, C = (f"http://{name}:8080" for name in "abc")
 CID = cid_text(bytes(range(32)))
@@ -171,3 +171,22 @@ def test_what_is_wrong_stays_wrong() -> None:
     attempts.place(0)
     with pytest.raises(NotFound):
         attempts.refused(problem(NotFound), now=0)
+
+
+def test_requests_that_fail_together_count_as_one_silence() -> None:
+    cluster = Cluster(["a:8080"])
+    for _ in range(100):
+        cluster.was_silent(A, now=0)
+    assert cluster.answers(A, now=1)
+
+
+def test_a_node_may_be_dead_for_days() -> None:
+    cluster = Cluster(["a:8080"])
+    for minute in range(3_000):
+        assert cluster.answers(A, now=60 * minute)
+        cluster.was_silent(A, now=60 * minute)
+    assert pause_s(3_000) <= 2
+
+
+def test_what_is_no_cid_goes_to_any_node_which_says_so() -> None:
+    assert known_cluster("a:8080").leader("ann@example.org") is None

@@ -273,9 +273,12 @@ class AsyncClient:
         over what comes: for each operation, in order, its answer or its error, which is not raised.
 
         ``operations`` are taken as they are needed: ``at_once`` batches are on their way. Who stops
-        early does not know what became of those. Operations of different batches may be executed in
-        any order, so let an edge come after the answers of its nodes, or name them :class:`ByKey`.
+        early does not know what became of those; nor is it known of an operation whose error is a
+        RetryError. Batches may be executed in any order, so write nodes in one call and their edges
+        in the next. With ``at_once=1`` an edge may name :class:`ByKey` what comes before it.
         """
+        if batch_size < 1 or at_once < 1:
+            raise ValueError("batch_size and at_once must be 1 or more")
         return write_many(
             self._connection,
             operations,
@@ -295,8 +298,9 @@ class AsyncClient:
             return found.rows[0]
         return await self._answer(self._get(f"/v1/nodes/{quote(node)}", cid=node), Node)
 
-    async def get_edge(self, cid: str, *, source: str | None = None) -> Edge:
+    async def get_edge(self, cid: str, *, source: NodeRef | None = None) -> Edge:
         """Raises NotFound. ``source`` is where the edge begins, which saves a search."""
+        source = None if source is None else await self._cid_of(source)
         hint = {} if source is None else {"source_cid": source}
         return await self._answer(self._get(f"/v1/edges/{quote(cid)}", hint, source), Edge)
 
@@ -306,24 +310,29 @@ class AsyncClient:
         found: Page[Any] = await self._query({"kind": "get", "cids": cids}, dict)
         return [entity_from_json(row) for row in found.rows]
 
-    async def history(self, node: str, *, limit: int = 100) -> list[Version]:
+    async def history(self, node: NodeRef, *, limit: int = 100) -> list[Version]:
         """The versions of a node, newest first, for as long as they are kept."""
-        request = self._get(f"/v1/nodes/{quote(node)}/history", {"limit": str(limit)}, node)
+        cid = await self._cid_of(node)
+        request = self._get(f"/v1/nodes/{quote(cid)}/history", {"limit": str(limit)}, cid)
         return (await self._page(request, Version)).rows
 
     def edges(
         self,
-        node: str,
+        node: NodeRef,
         *,
         direction: Direction = "out",
         label: str | None = None,
         limit: int | None = None,
     ) -> AsyncRows[Edge]:
         """The edges of one node."""
+        cid = ""
 
         async def ask(query: Mapping[str, Any], row: type[T]) -> Page[T]:
+            nonlocal cid
+            if not cid or "cursor" not in query:  # a key may pass on between two pages
+                cid = await self._cid_of(node)
             parameters = {name: str(value) for name, value in query.items()}
-            return await self._page(self._get(f"/v1/nodes/{quote(node)}/edges", parameters), row)
+            return await self._page(self._get(f"/v1/nodes/{quote(cid)}/edges", parameters), row)
 
         chosen = {"direction": direction, **({} if label is None else {"label": label})}
         return AsyncRows(ask, chosen, Edge, limit)
@@ -337,8 +346,7 @@ class AsyncClient:
         limit: int | None = None,
     ) -> AsyncFound[Node]:
         """Nodes that have all of ``labels`` and satisfy ``where``: ``prop("age") >= 18``."""
-        named = [labels] if isinstance(labels, str) else list(labels)
-        query = {"kind": "find_nodes", "labels": named, "where": _json(where)}
+        query = {"kind": "find_nodes", "labels": _listed(labels), "where": _json(where)}
         return AsyncFound(self._query, {**query, "order_by": _order(order_by)}, Node, limit)
 
     def find_edges(
@@ -356,7 +364,7 @@ class AsyncClient:
     def traverse(
         self,
         start: NodeRef | Sequence[NodeRef],
-        edge_labels: Sequence[str] | None = None,
+        edge_labels: Labels | None = None,
         *,
         direction: Direction = "out",
         min_depth: int = 1,
@@ -370,7 +378,7 @@ class AsyncClient:
         query = {
             "kind": "traverse",
             "start": [start] if isinstance(start, str | ByKey) else start,
-            "edge_labels": edge_labels,
+            "edge_labels": None if edge_labels is None else _listed(edge_labels),
             "direction": direction,
             "min_depth": min_depth,
             "max_depth": max_depth,
@@ -384,7 +392,7 @@ class AsyncClient:
         self,
         source: NodeRef,
         target: NodeRef,
-        edge_labels: Sequence[str] | None = None,
+        edge_labels: Labels | None = None,
         *,
         direction: Direction = "out",
         max_depth: int = 15,
@@ -396,7 +404,7 @@ class AsyncClient:
             "kind": "shortest_path",
             "source": source,
             "target": target,
-            "edge_labels": edge_labels,
+            "edge_labels": None if edge_labels is None else _listed(edge_labels),
             "direction": direction,
             "max_depth": max_depth,
             "weight": weight,
@@ -408,7 +416,7 @@ class AsyncClient:
         self,
         *types: str,
         since: str | None = None,
-        labels: Sequence[str] = (),
+        labels: Labels = (),
         entities: bool = False,
     ) -> AsyncIterator[Event]:
         """What happens from now on, or since the timestamp of a Resolved. Without ``types`` all.
@@ -425,7 +433,7 @@ class AsyncClient:
 
         chosen = {
             "types": ",".join(types),
-            "labels": ",".join(labels),
+            "labels": ",".join(_listed(labels)),
             "include": "entity" if entities else "",
         }
         parameters = {name: value for name, value in chosen.items() if value}
@@ -473,6 +481,10 @@ class AsyncClient:
         return await self._connection.ask(request, self._timeout_s)
 
     # How
+
+    async def _cid_of(self, node: NodeRef) -> str:
+        """For a path, where no key can stand."""
+        return node if isinstance(node, str) else (await self.get_node(node)).cid
 
     async def _answer(self, request: Request, kind: type[T]) -> T:
         return msgspec.json.decode((await self.ask(request)).content, type=kind)
@@ -525,12 +537,16 @@ def _plain(
     )
 
 
+def _listed(names: Labels) -> list[str]:
+    return [names] if isinstance(names, str) else list(names)
+
+
 def _json(where: Where) -> Mapping[str, Any] | None:
     return where.json if isinstance(where, Condition) else where
 
 
 def _order(order_by: OrderBy) -> list[dict[str, Any]] | None:
-    names = [order_by] if isinstance(order_by, str) else order_by
+    names = _listed(order_by)
     order = [{"property": name.lstrip("-"), "descending": name.startswith("-")} for name in names]
     return order or None
 

@@ -49,7 +49,9 @@ class AsyncConnection:
     ) -> None:
         self.cluster = Cluster(addresses, scheme="http" if tls is None else "https")
         self.tls = _context(tls) if self.cluster.scheme == "https" else None
-        self.key_header = {} if api_key is None else {"Authorization": f"Bearer {api_key}"}
+        self.key_header: dict[str, str] = {}
+        if api_key is not None:
+            self.key_header["Authorization"] = f"Bearer {_sendable(api_key, 'api_key')}"
         self.session = session or ""
         self._seeing = Lock()
         """Threads may share a client, and a session never goes back."""
@@ -124,7 +126,7 @@ class AsyncConnection:
         if self.session:
             headers[SESSION] = self.session
         if request.idempotency_key is not None:
-            headers["Idempotency-Key"] = request.idempotency_key
+            headers["Idempotency-Key"] = _sendable(request.idempotency_key, "idempotency_key")
         if request.body is not None:
             headers["Content-Type"] = request.content_type
         return await self._http.request(
@@ -139,6 +141,13 @@ class AsyncConnection:
     def _see(self, headers: Mapping[str, str]) -> None:
         with self._seeing:
             self.session = max(self.session, headers.get(SESSION, ""))
+
+
+def _sendable(text: str, name: str) -> str:
+    """For a header. What httpx says of a bad one looks like a dead node, and shows the secret."""
+    if not (text and text.isascii() and text.isprintable() and text == text.strip()):
+        raise ValueError(f"{name} must be printable ASCII, without white space at its ends")
+    return text
 
 
 def _context(tls: Tls) -> ssl.SSLContext:

@@ -39,9 +39,9 @@ async def follow(
         place = attempts.place(monotonic())
         try:
             await connection.recognise(place.url)
-            async for event in _listen(connection, place.url, parameters, feed):
-                attempts.answered(monotonic())
+            async for event in _listen(connection, place.url, parameters, feed, attempts):
                 yield event
+                attempts.answered(monotonic())  # the time that the reader took is not the nodes'
             raise AssertionError("endless")
         except (OSError, EOFError, WebSocketException, httpx.ConnectError) as error:
             problem = _problem(error)
@@ -54,7 +54,11 @@ async def follow(
 
 
 async def _listen(
-    connection: AsyncConnection, url: str, parameters: Mapping[str, str], feed: Feed
+    connection: AsyncConnection,
+    url: str,
+    parameters: Mapping[str, str],
+    feed: Feed,
+    attempts: Attempts,
 ) -> AsyncIterator[Event]:
     """What one node says, behind what has come already."""
     feed.begin()
@@ -70,10 +74,16 @@ async def _listen(
         ping_timeout=PING_S,
         max_size=None,
     ) as socket:
-        while True:
-            text = await receive(socket, SILENCE_S if has_changes else None)
-            for event in feed.receive(text):
-                yield event
+        opened = monotonic()
+        try:
+            while True:
+                text = await receive(socket, SILENCE_S if has_changes else None)
+                for event in feed.receive(text):
+                    yield event
+        finally:
+            # Without changes a good stream may say nothing for days; who refuses closes at once.
+            if not has_changes and monotonic() - opened > CONNECT_S:
+                attempts.answered(monotonic())
 
 
 def _problem(error: Exception) -> ProblemError | None:

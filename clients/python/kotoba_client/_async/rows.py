@@ -77,18 +77,21 @@ class AsyncFound(AsyncRows[T]):
     """Nodes or edges that satisfy a condition."""
 
     async def count(self) -> int:
-        """How many there are, without reading them where an index can tell."""
-        (all_,) = (await self._ask(self._counted(None), Counted)).rows
+        """How many there are, without reading them where an index can tell. Raises Truncated."""
+        (all_,) = await self._count(None)
         return all_.count
 
     async def count_by(self, group: str) -> list[Counted]:
         """How many there are of each value of a property, or by ``"@label"``."""
-        return (await self._ask(self._counted(group), Counted)).rows
+        return await self._count(group)
 
-    def _counted(self, group: str | None) -> dict[str, Any]:
+    async def _count(self, group: str | None) -> list[Counted]:
         query = {name: value for name, value in self._query.items() if name != "order_by"}
         of = str(query["kind"]).removeprefix("find_")
-        return {**query, "kind": "count", "of": of, "group_by": group}
+        page = await self._ask({**query, "kind": "count", "of": of, "group_by": group}, Counted)
+        if page.truncated:
+            raise Truncated(page.bound)
+        return page.rows
 
 
 class AsyncTraversal(AsyncRows[TraversedNode]):

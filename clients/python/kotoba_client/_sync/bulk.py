@@ -13,7 +13,7 @@ import msgspec
 
 from kotoba_client._sync.connection import Connection
 from kotoba_client._sync.world import Source, each, in_order, sleep
-from kotoba_client.errors import ProblemError, RetryError, error_of
+from kotoba_client.errors import ProblemError, RetryError, Timeout, error_of
 from kotoba_client.models import OperationAnswer, Problem
 from kotoba_client.operations import Operation
 from kotoba_client.routing import Request, new_key, pause_s
@@ -77,16 +77,25 @@ def _write(connection: Connection, batch: bytes, timeout_s: float) -> list[Outco
         answer_s=ANSWER_S,
     )
     deadline = monotonic() + timeout_s
+    outcomes: list[Outcome] = []
     for tries in count():
         response = connection.ask(request, max(1.0, deadline - monotonic()))
         answer = msgspec.json.decode(response.content, type=_Answer)
-        outcomes = [_outcome(result) for result in answer.results]
+        latest = [_outcome(result) for result in answer.results]
+        outcomes = list(map(_known, outcomes or latest, latest))
         wait_s = pause_s(tries)
         unsettled = any(isinstance(outcome, RetryError) for outcome in outcomes)
         if not unsettled or monotonic() + wait_s > deadline:
             break
         sleep(wait_s)
     return outcomes
+
+
+def _known(earlier: Outcome, later: Outcome) -> Outcome:
+    """That a repetition did not get through takes nothing back that was, or may have been, done."""
+    if isinstance(earlier, OperationAnswer):
+        return earlier
+    return earlier if isinstance(earlier, Timeout) and isinstance(later, RetryError) else later
 
 
 def _outcome(result: dict[str, Any]) -> Outcome:

@@ -41,9 +41,9 @@ def follow(
         place = attempts.place(monotonic())
         try:
             connection.recognise(place.url)
-            for event in _listen(connection, place.url, parameters, feed):
-                attempts.answered(monotonic())
+            for event in _listen(connection, place.url, parameters, feed, attempts):
                 yield event
+                attempts.answered(monotonic())  # the time that the reader took is not the nodes'
             raise AssertionError("endless")
         except (OSError, EOFError, WebSocketException, httpx.ConnectError) as error:
             problem = _problem(error)
@@ -56,7 +56,11 @@ def follow(
 
 
 def _listen(
-    connection: Connection, url: str, parameters: Mapping[str, str], feed: Feed
+    connection: Connection,
+    url: str,
+    parameters: Mapping[str, str],
+    feed: Feed,
+    attempts: Attempts,
 ) -> Iterator[Event]:
     """What one node says, behind what has come already."""
     feed.begin()
@@ -72,9 +76,15 @@ def _listen(
         ping_timeout=PING_S,
         max_size=None,
     ) as socket:
-        while True:
-            text = receive(socket, SILENCE_S if has_changes else None)
-            yield from feed.receive(text)
+        opened = monotonic()
+        try:
+            while True:
+                text = receive(socket, SILENCE_S if has_changes else None)
+                yield from feed.receive(text)
+        finally:
+            # Without changes a good stream may say nothing for days; who refuses closes at once.
+            if not has_changes and monotonic() - opened > CONNECT_S:
+                attempts.answered(monotonic())
 
 
 def _problem(error: Exception) -> ProblemError | None:

@@ -1,0 +1,83 @@
+"""What real nodes say too seldom to wait for it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import nullcontext
+from typing import Any
+
+import httpx
+import pytest
+import respx
+
+from kotoba_client import AsyncClient, Client, CreateNode, OperationAnswer, Timeout, Truncated
+from kotoba_client._sync import bulk, events
+
+STATUS = {"cluster_id": "c", "partitions": {"partition_count": 1}, "membership": {"nodes": []}}
+DONE = {"cid": "a", "version": "a", "partition": 0, "timestamp": "1.00000"}
+
+
+@pytest.fixture
+def db(respx_mock: respx.MockRouter) -> Iterator[Client]:
+    respx_mock.get(path="/v1/status").respond(json=STATUS)
+    with Client("a:1", "b:1") as client:
+        yield client
+
+
+def failed(code: str) -> dict[str, Any]:
+    return {"error": {"type": "", "title": "", "status": 500, "detail": "", "code": code}}
+
+
+def test_a_count_that_was_cut_is_not_the_count(db: Client, respx_mock: respx.MockRouter) -> None:
+    statistics = dict.fromkeys(("partitions", "cluster_nodes", "scanned", "elapsed_ms"), 1)
+    respx_mock.post(path="/v1/query").respond(
+        json={
+            "rows": [{"group": None, "count": 5}],
+            "cursor": None,
+            "truncated": True,
+            "bound": "scanned",
+            "timestamp": "1.00000",
+            "statistics": {**statistics, "consistency": "strong", "staleness_ms": 0, "index": None},
+        }
+    )
+    with pytest.raises(Truncated):
+        db.find_nodes().count()
+    with pytest.raises(Truncated):
+        db.find_nodes().count_by("city")
+
+
+def test_a_repeated_batch_forgets_nothing_that_was_or_may_have_been_written(
+    db: Client, respx_mock: respx.MockRouter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bulk, "pause_s", lambda tries: 3_600 * tries)  # time for one repetition
+    respx_mock.post(path="/v1/operations/batch").side_effect = [
+        httpx.Response(200, json={"results": [DONE, failed("timeout"), failed("timeout")]}),
+        httpx.Response(200, json={"results": [failed("no_leader"), failed("no_leader"), DONE]}),
+    ]
+    outcomes = db.write_many([CreateNode()] * 3)
+    assert [type(one) for one in outcomes] == [OperationAnswer, Timeout, OperationAnswer]
+
+
+async def test_no_batch_at_once_is_refused() -> None:
+    async with AsyncClient("a:1") as db:
+        with pytest.raises(ValueError, match="at_once"):
+            db.write_many([CreateNode()], at_once=0)
+
+
+def test_a_stream_that_breaks_after_a_quiet_hour_goes_on(
+    db: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now = 0.0
+
+    def receive(*_: object) -> str:
+        nonlocal now
+        if not now:
+            now += 3_600
+            raise ConnectionResetError
+        return json.dumps({"type": "NodeFailed", "node_id": "node1", "at": "", "id": "1"})
+
+    monkeypatch.setattr(events, "monotonic", lambda: now)
+    monkeypatch.setattr(events, "connect", lambda *_, **__: nullcontext())
+    monkeypatch.setattr(events, "receive", receive)
+    assert next(db.events("NodeFailed")).type == "NodeFailed"
