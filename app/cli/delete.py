@@ -42,7 +42,9 @@ def delete(
     """
     if [label is not None, edges is not None, everything].count(True) != 1:
         raise Misused("say one of --label LABEL, --edges LABEL and --all")
+    if "" in (label, edges):  # a variable of the shell that is not set, most likely
+        raise Misused("a label must not be empty")
     from app.commands.delete import delete_all
 
     kind: Literal["nodes", "edges"] = "nodes" if edges is None else "edges"
-    delete_all(context.obj, kind, label or edges, yes=yes, as_json=as_json)
+    delete_all(context.obj, kind, label if edges is None else edges, yes=yes, as_json=as_json)

@@ -75,7 +75,7 @@ async def _delete(
     with metered(quiet=quiet) as meter:
         meter.begin("deleting", float(count), unit="entities")
         async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting) as api:
-            while True:
+            while count:  # of nothing nobody was asked, and what has come since then stays
                 answer = await api.request(
                     "DELETE", f"/v1/{kind}", parameters=given, accept=(409,), unsettled=_lost
                 )

@@ -70,3 +70,16 @@ def test_what_to_delete_is_said_once(
 ) -> None:
     assert delete(node, *arguments) == 2
     assert "say one of --label LABEL, --edges LABEL and --all" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("option", ["--label", "--edges"])
+def test_an_empty_label_is_not_all(node: FakeNode, option: str) -> None:
+    node.count, node.steps = 1_200, list(STEPS)
+    assert delete(node, option, "", "--yes") == 2
+    assert not node.deletions
+
+
+def test_what_comes_after_nothing_was_counted_is_not_deleted_unasked(node: FakeNode) -> None:
+    node.count, node.steps = 0, list(STEPS)
+    assert delete(node, "--all") == 0
+    assert not node.deletions
