@@ -5,16 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Final
-
-import httpx
+from typing import Any, Final
 
 from benchmarks.failover import Failover, measure_failover
 from benchmarks.systems import Kotoba
+from kotoba_client import Client
 
 __all__ = ["Kill", "measure_kills"]
 
-_TIMEOUT_S: Final = 30.0
 _HOME_S: Final = 30.0
 """In which leaderships have to be back at the first choice of their partitions."""
 
@@ -58,16 +56,20 @@ def _measure(system: Kotoba) -> Kill:
     )
 
 
+def _partitions(url: str) -> list[dict[str, Any]]:
+    """As this very node sees them: no other is asked."""
+    with Client(url, timeout_s=0) as db:
+        return list(db.request("GET", "/v1/partitions")["partitions"])
+
+
 def _terms(url: str) -> dict[int, int]:
-    answer = httpx.get(f"{url}/v1/partitions", timeout=_TIMEOUT_S, trust_env=False)
-    return {one["partition"]: one["term"] for one in answer.json()["partitions"]}
+    return {one["partition"]: one["term"] for one in _partitions(url)}
 
 
 def _wait_for_home(urls: Sequence[str]) -> None:
     """Until every partition is led by the first of its preferred nodes."""
     deadline = time.monotonic() + _HOME_S
     while time.monotonic() < deadline:
-        answer = httpx.get(f"{urls[0]}/v1/partitions", timeout=_TIMEOUT_S, trust_env=False)
-        if all(one["leader"] == one["preferred"][0] for one in answer.json()["partitions"]):
+        if all(one["leader"] == one["preferred"][0] for one in _partitions(urls[0])):
             return
         time.sleep(0.1)

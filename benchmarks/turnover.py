@@ -7,10 +7,9 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-import httpx
-
 from app.dev_cluster import LocalCluster
 from benchmarks.rolling import Rolling, under_half_load
+from kotoba_client import Client
 
 __all__ = ["let_go", "measure_turnover", "until_at_rest"]
 
@@ -45,9 +44,9 @@ async def _measure(cluster: LocalCluster, say: Callable[[str], None]) -> Rolling
 def let_go(cluster: LocalCluster, name: str) -> None:
     """Ask another node to let ``name`` go, and switch it off when it has nothing left."""
     other = next(node for node in cluster.nodes.values() if node.node_id != name)
-    with httpx.Client(base_url=other.url, trust_env=False, timeout=10) as http:
-        http.delete(f"/v1/members/{name}").raise_for_status()
-        _until(lambda: name not in _members(http))
+    with Client(other.url, timeout_s=0) as db:
+        db.request("DELETE", f"/v1/members/{name}")
+        _until(lambda: name not in _members(db))
     cluster.stop(name)
     del cluster.nodes[name]
     until_at_rest(cluster)
@@ -55,18 +54,18 @@ def let_go(cluster: LocalCluster, name: str) -> None:
 
 def until_at_rest(cluster: LocalCluster) -> None:
     """Until nobody comes or goes, and every replica is where it is wanted."""
-    with httpx.Client(base_url=cluster.urls[0], trust_env=False, timeout=10) as http:
-        _until(lambda: set(_members(http).values()) == {"active"} and _is_at_rest(http))
+    with Client(cluster.urls[0], timeout_s=0) as db:
+        _until(lambda: set(_members(db).values()) == {"active"} and _is_at_rest(db))
 
 
-def _members(http: httpx.Client) -> dict[str, str]:
+def _members(db: Client) -> dict[str, str]:
     """Their states, by name."""
-    found = http.get("/v1/members").raise_for_status().json()["members"]
+    found = db.request("GET", "/v1/members")["members"]
     return {member["node_id"]: member["state"] for member in found}
 
 
-def _is_at_rest(http: httpx.Client) -> bool:
-    moves = http.get("/v1/rebalance").raise_for_status().json()
+def _is_at_rest(db: Client) -> bool:
+    moves = db.request("GET", "/v1/rebalance")
     return not moves["moving"] and not moves["replicas_left"]
 
 
