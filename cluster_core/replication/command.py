@@ -34,6 +34,9 @@ class Command(msgspec.Struct, array_like=True, gc=False):
     """Transactions whose intents become versions, each at its commit timestamp."""
     horizon: Timestamp = 0
     """The partition's new horizon (``history.py``), which is also among ``puts``; 0: it stays."""
+    cleared: list[tuple[bytes, bytes]] = []
+    """Ranges of keys that go, each up to below its end. Replicas collect old versions in their own
+    time, so a leader cannot name all that the others have there."""
 
 
 encode_command = msgspec.msgpack.Encoder().encode

@@ -232,6 +232,7 @@ class Draft:
 
     __slots__ = (
         "_carried_out",
+        "_cleared",
         "_deletes",
         "_evaluation",
         "_horizon",
@@ -252,13 +253,14 @@ class Draft:
         self._evaluation = evaluation
         self._puts: list[bytes] = []
         self._deletes: list[bytes] = []
+        self._cleared: list[tuple[bytes, bytes]] = []
         self._prepared: list[bytes] = []
         self._resolved: list[tuple[bytes, Timestamp]] = []
         self._carried_out: list[tuple[bytes, Timestamp]] = []
         self._horizon: Timestamp = 0
 
     def __bool__(self) -> bool:
-        return bool(self._puts or self._deletes)
+        return bool(self._puts or self._deletes or self._cleared)
 
     def advance(self, timestamp: Timestamp) -> None:
         """What is written next happens at ``timestamp``."""
@@ -289,6 +291,10 @@ class Draft:
         self._evaluation._plain[key] = (None, self.index)
         self.plain.append(key)
         self._deletes.append(key)
+
+    def clear(self, begin: bytes, end: bytes) -> None:
+        """Delete a range that no evaluation reads any more: the overlay does not hear of it."""
+        self._cleared.append((begin, end))
 
     def change(self, name: Name, description: bytes, timestamp: Timestamp) -> None:
         """An entry of the change feed."""
@@ -356,6 +362,7 @@ class Draft:
                 self._resolved,
                 self._carried_out,
                 self._horizon,
+                self._cleared,
             )
         )
 

@@ -477,6 +477,8 @@ class Replica:
             batch.delete(DATA, key)
             if key[2] == _RECORD:
                 self.records.pop(key, None)
+        for begin, end in command.cleared:
+            batch.delete_range(DATA, begin, end)
         if command.prepared:
             self._index_intents(command)
         for transaction, commit in command.resolved:

@@ -23,7 +23,7 @@ from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.namesakes import few_ids
 from tests.simulation.harness.world import SIM_CONFIG, World, simulate
 
-__all__ = ["Plan", "Run", "run"]
+__all__ = ["FORGETFUL", "Plan", "Run", "run"]
 
 _RECOVERY_S: Final = 30.0
 """Of virtual time, in which a cluster without faults must be whole again."""

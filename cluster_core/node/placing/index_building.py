@@ -294,17 +294,20 @@ class IndexBuilder:
         prefix = keys.index_prefix(replica.group, definition.id)
         if own.unique:
             prefix = keys.unique(replica.group, definition.id.to_bytes(4, "big"))
-        while True:
-            scan = self._engine.scan(DATA, prefix, keys.after(prefix))
-            entries = [key for key, _ in islice(scan, CLEAR_MAX)]
-            if not entries:
-                break
+        begin, last = prefix, keys.after(prefix)
+        while begin < last:
+            entries = [key for key, _ in islice(self._engine.scan(DATA, begin, last), CLEAR_MAX)]
+            end = last
+            if len(entries) == CLEAR_MAX:  # an older version must not outlive a newer one
+                end = keys.split_version(entries[-1])[0] + keys.ALL_VERSIONS
             _require_leading(replica, evaluation)
             draft = replica.draft()
             draft.advance(self._clock.now())
-            for key in entries:
+            draft.clear(begin, end)
+            for key in entries:  # for replicas of older programs, which pass over ranges
                 draft.delete(key)
             await replica.propose(draft, self._deadline())
+            begin = end
         await self._put(replica, evaluation, own, IndexState.GONE)
 
     def _deadline(self) -> float:

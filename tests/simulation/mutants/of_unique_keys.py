@@ -27,6 +27,7 @@ from cluster_core.graph.several import PlacedOperation, Wanted
 from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes, UniqueKey
 from cluster_core.node.placing.index_building import IndexBuilder
 from cluster_core.node.writing import delivery, merges
+from cluster_core.replication.evaluation import Draft
 from cluster_core.storage import keys
 from cluster_core.txn import atomic, executor, owners
 from cluster_core.txn.settlement import Settlement
@@ -34,6 +35,7 @@ from cluster_core.types import GroupId, id_of
 from tests.simulation.clients.hubs import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, World
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
+from tests.simulation.runs import FORGETFUL
 from tests.simulation.schedules.keyed_writes import (
     change_who_had_the_key,
     create_again_when_it_is_gone,
@@ -51,6 +53,7 @@ from tests.simulation.schedules.unique_keys import (
     ask_by_a_dropped_index,
     delete_a_hub_with_a_key,
     delete_while_an_index_is_built,
+    drop_what_some_have_collected,
     hear_late_of_an_index,
     tell_twins_apart,
 )
@@ -190,6 +193,12 @@ def frees_keys_last(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Settlement, "_free_keys", nothing)
 
 
+def clears_what_the_leader_has(patch: pytest.MonkeyPatch) -> None:
+    """Of a dropped index those versions go that its leader has not collected."""
+    clear = Draft.clear
+    patch.setattr(Draft, "clear", lambda self, begin, _: clear(self, begin, begin))
+
+
 def _only_lock(patch: pytest.MonkeyPatch, kind: type[KeepKey | KeepVertex]) -> None:
     """What such a part is to keep is held as it is by now."""
     evaluate_ownership = ownership.evaluate_ownership
@@ -281,5 +290,11 @@ MUTANTS = [
         "a key is free as soon as its owner is gone",
         delete_a_hub_with_a_key,
         replace(SIM_CONFIG, limits=HUB_LIMITS),
+    ),
+    _seen_by(
+        clears_what_the_leader_has,
+        "a dropped index goes with all versions that any replica has",
+        drop_what_some_have_collected,
+        FORGETFUL,
     ),
 ]

@@ -6,14 +6,16 @@ from dataclasses import replace
 
 import pytest
 
+from cluster_core.node.placing import index_building
 from tests.simulation.clients.hubs import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, play
-from tests.simulation.runs import run
+from tests.simulation.runs import FORGETFUL, run
 from tests.simulation.schedules import keyed_writes
 from tests.simulation.schedules.unique_keys import (
     ask_by_a_dropped_index,
     delete_a_hub_with_a_key,
     delete_while_an_index_is_built,
+    drop_what_some_have_collected,
     hear_late_of_an_index,
     tell_twins_apart,
 )
@@ -36,6 +38,14 @@ def test_a_partition_that_has_not_heard_of_an_index_is_in_nobodys_way() -> None:
 
 def test_a_dropped_index_does_not_say_that_nobody_has_a_key() -> None:
     play(1, ask_by_a_dropped_index, nodes=5)
+
+
+@pytest.mark.parametrize("at_once", [1, index_building.CLEAR_MAX])
+def test_a_dropped_index_leaves_replicas_equal(
+    at_once: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(index_building, "CLEAR_MAX", at_once)
+    play(1, drop_what_some_have_collected, config=FORGETFUL)
 
 
 @pytest.mark.parametrize("name", keyed_writes.__all__)

@@ -14,6 +14,7 @@ from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.graph.merging import FindingOperation, MergeNode, NodeKey
 from cluster_core.graph.operations import (
+    BatchOperation,
     CreateEdge,
     CreateNode,
     DeleteNode,
@@ -22,10 +23,12 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.graph.unique import partition_of_key, unique_key
 from cluster_core.graph.values import Value
+from cluster_core.ports import DATA
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.query.plan import Get
 from cluster_core.replication.replica import Replica
 from cluster_core.status import IndexStatus
+from cluster_core.storage import keys
 from cluster_core.types import META_GROUP, Digest, Partition, group_of
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
@@ -51,6 +54,7 @@ __all__ = [
     "declare",
     "delete_a_hub_with_a_key",
     "delete_while_an_index_is_built",
+    "drop_what_some_have_collected",
     "hear_late_of_an_index",
     "indexed",
     "key_leader",
@@ -155,6 +159,30 @@ async def ask_by_a_dropped_index(world: World) -> None:
             await deaf.ask(lambda cluster: cluster.execute_operation(update, timeout_ms=500))
         except NotFound:
             raise AssertionError("an update does not find what is there") from None
+    await at_rest(world, watch, history)
+
+
+async def drop_what_some_have_collected(world: World) -> None:
+    """A key has passed from one vertex to another. Its leader has collected the first owner, and a
+    follower has not, when the index is dropped. Needs a short history."""
+    watch, history = Watch(world), History()
+    node = await indexed(world)
+    first = await merge(node)
+    group = group_of(first.partition)
+    leader, _ = leading(world, group)
+    slow = next(one for one in world.nodes if one is not leader)
+    replica_of(slow, group).comparing = True  # who reads a checkpoint collects nothing
+    passing = [BatchOperation(DeleteNode(first.digest)), BatchOperation(person())]
+    await node.ask(lambda cluster: cluster.execute_transaction(passing))
+
+    def versions(at: SimNode) -> int:
+        prefix = keys.table_prefix(group, keys.UNIQUE)
+        return len(list(at.cluster.node.engine.scan(DATA, prefix, keys.after(prefix))))
+
+    await world.until(lambda: (versions(leader), versions(slow)) == (1, 2), READY_S, "collected")
+    await node.ask(lambda cluster: cluster.drop_index("Person", "email", unique=True))
+    await world.until(lambda: not node.cluster.node.indexes.known(), READY_S, "the index gone")
+    replica_of(slow, group).comparing = False
     await at_rest(world, watch, history)
 
 
