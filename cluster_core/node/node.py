@@ -154,7 +154,7 @@ class ClusterNode:
             heard=self.peers_up,
             transport=transport,
             random=random,
-            persist=lambda known: self.host.write(identity.remember(known)),
+            persist=lambda known: self.host.persist(identity.remember(known)),
             on_change=self._follow_members,
         )
         self.mesh = Mesh(node_id, clock, transport, self._on_messages, first_number)
@@ -501,6 +501,7 @@ class ClusterNode:
         ahead = self.clocks.ahead_ms()
         unfit = self.storage.without_room.union(ahead)
         self.leaderships.send_home(now, unfit)
+        self.leaderships.send_on(now, unfit, lambda node: self.liveness.state(node) == "active")
         self.leaderships.send_away(unfit, all_of_them=self.node_id in ahead)
         self._truncate_logs()
         self.engine.tidy()

@@ -62,15 +62,16 @@ Heard = tuple[Collection[ReplicaId], Collection[ReplicaId]]
 class _Unsynced:
     """What waits for the next sync."""
 
-    __slots__ = ("ceiling", "messages", "persisted")
+    __slots__ = ("ceiling", "is_asked_for", "messages", "persisted")
 
     def __init__(self) -> None:
         self.persisted: list[tuple[Replica, int, int]] = []
         self.messages: list[tuple[Replica, Message]] = []
         self.ceiling = 0
+        self.is_asked_for = False
 
     def __bool__(self) -> bool:
-        return bool(self.persisted or self.messages or self.ceiling)
+        return bool(self.persisted or self.messages or self.ceiling or self.is_asked_for)
 
 
 class _Fatal:
@@ -516,6 +517,12 @@ class ReplicationHost:
                 self._written = True
         if self.storage_error is not None:
             raise self.storage_error
+
+    def persist(self, batch: Batch) -> None:
+        """As :meth:`write`, and have it synced soon, though no log is written and nobody waits."""
+        self.write(batch)
+        self._unsynced.is_asked_for = True
+        self.flush_soon()
 
     def truncate(self, replica: Replica, keep_bytes: int, bytes_max: int) -> None:
         """Drop the old part of a log that has grown by half over ``keep_bytes``."""

@@ -3,6 +3,7 @@
 - *home*: to the first choice of the partition table, once it has been back for a while and has
   everything;
 - *away*: from a node that should lead nothing, for its disk is full or its clock far ahead;
+- *on*: from a node that cannot reach the target of a move, though others can;
 - *over*: from a node that stops, all of them;
 - *on request*: to the node that somebody named, which is its home from then on.
 """
@@ -10,7 +11,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final
 
 import msgspec
@@ -29,6 +30,9 @@ TRANSFERS_MAX: Final = 8
 
 PREFER_AFTER_S: Final = 2.0
 """How long a peer must have been there before leaderships go home to it."""
+
+SEND_ON_AFTER_S: Final = 3.0
+"""How long a leader tries to reach the target of a move: by then a dead one is suspected."""
 
 HAND_OVER_LOOK_S: Final = 0.02
 
@@ -59,6 +63,8 @@ class Leaderships:
         self._peers_up = peers_up
         self._leaving: set[NodeId] = set()
         """Peers that are up and about to stop: nothing is handed to them."""
+        self._hindered: dict[GroupId, float] = {}
+        """Since when groups that are led here wait for a node that only others reach."""
         router.mesh.handle("leader.transfer", self._serve_transfer)
         router.mesh.handle("leader.leaving", self._serve_leaving)
 
@@ -81,8 +87,37 @@ class Leaderships:
                 continue
             if home in unfit or home in self._leaving or home in replica.shunned:
                 continue
+            if any(node in self._peers_up for node in self._targets(replica)):
+                continue  # its home would begin the copy anew, if it reaches the target at all
             if _is_level(replica, home):
                 sent += self._host.transfer(replica, home)
+
+    def send_on(
+        self, now: float, unfit: Collection[NodeId], is_alive: Callable[[NodeId], bool]
+    ) -> None:
+        """Only a leader fills a new replica. Who reaches it is not known here, so the voters try in
+        turn; ``is_alive`` is the members' opinion."""
+        self._hindered = {
+            group: self._hindered.get(group, now)
+            for group, replica in self._host.replicas.items()
+            if replica.evaluation is not None and self._is_hindered(replica, is_alive)
+        }
+        for group, since in self._hindered.items():
+            replica = self._host.replicas[group]
+            staying = set(self._tables[group].voter_nodes)  # who is to go would hand it back
+            fit = sorted(staying.intersection(self._heirs(replica)).difference(unfit))
+            if fit and now - since >= SEND_ON_AFTER_S:
+                later = [node for node in fit if node > self._router.node_id]
+                self._host.transfer(replica, (later or fit)[0])
+                self._hindered[group] = now  # writes wait during a hand-over, which may fail
+
+    def _is_hindered(self, replica: Replica, is_alive: Callable[[NodeId], bool]) -> bool:
+        return any(node not in self._peers_up and is_alive(node) for node in self._targets(replica))
+
+    def _targets(self, replica: Replica) -> list[NodeId]:
+        """Where replicas of the group are that shall vote, and do not yet."""
+        table = self._tables[replica.group]
+        return [table.members[one] for one in replica.raft.learners if one in table.voters]
 
     def send_away(self, unfit: Collection[NodeId], *, all_of_them: bool) -> None:
         """From this node to voters that are not ``unfit``: what its disk has no room for, where
