@@ -187,10 +187,10 @@ class Output(Console):
 def console() -> Console:
     """Where tables go. Nothing is wrapped for a reader that is a program. What others have named,
     labels and zones, may look like rich's markup, and is none."""
-    made = Output(highlight=False, markup=False)
+    made = Output(highlight=False, markup=False, emoji=False)
     if made.is_terminal:
         return made
-    return Output(highlight=False, markup=False, width=_PIPE_WIDTH)
+    return Output(highlight=False, markup=False, emoji=False, width=_PIPE_WIDTH)
 
 
 def print_json(value: Any) -> None:

@@ -126,7 +126,12 @@ def _answers(ask: Callable[[], Any]) -> Iterator[tuple[Any, CommandFailed | None
 
 def _text(output: Console, shown: RenderableType) -> str:
     plain = Output(
-        file=io.StringIO(), width=output.width, highlight=False, markup=False, no_color=True
+        file=io.StringIO(),
+        width=output.width,
+        highlight=False,
+        markup=False,
+        emoji=False,
+        no_color=True,
     )
     plain.print(shown)
     assert isinstance(plain.file, io.StringIO)

@@ -50,10 +50,18 @@ def add_dashboard(api: FastAPI) -> None:
 
 
 class _Files(StaticFiles):
+    async def check_config(self) -> None:
+        """Without the folder no file is found, which is no failure of the node."""
+
     def file_response(self, *args: object, **options: object) -> Response:
-        """Kept, but asked for again: another version of the node has other ones."""
+        """Kept, but asked for again: another version of the node has other ones.
+
+        The page is among them, and would work in a stranger's frame as ``/dashboard%2Findex.html``:
+        as a file it may do nothing.
+        """
         response: Response = super().file_response(*args, **options)  # type: ignore[arg-type]
         response.headers["Cache-Control"] = "no-cache"
+        response.headers.update(guards(("default-src 'none'", "frame-ancestors 'none'")))
         return response
 
 

@@ -196,6 +196,13 @@ def test_what_others_have_written_is_no_command_to_the_terminal(
 
 
 @respx.mock
+def test_a_column_is_called_as_its_property_is(capsys: pytest.CaptureFixture[str]) -> None:
+    respx.post(f"{URL}/v1/query").respond(json={"rows": [{"[/b]shop:book:id": 1}]})
+    kotoba("query", '{"kind": "find_nodes"}')
+    assert "[/b]shop:book:id" in capsys.readouterr().out
+
+
+@respx.mock
 def test_of_several_nodes_the_first_that_serves_is_asked() -> None:
     respx.get("http://a:1/readyz").mock(side_effect=httpx.ConnectError("no"))
     respx.get("http://b:1/readyz").respond(503)

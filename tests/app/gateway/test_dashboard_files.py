@@ -1,0 +1,42 @@
+"""The dashboard's page and files, as a node serves them to everybody."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import httpx
+import pytest
+
+from app.gateway import dashboard
+
+
+@pytest.fixture(autouse=True)
+def page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    folder = tmp_path / "page"
+    folder.mkdir()
+    (folder / "index.html").write_text("the page")
+    (tmp_path / "secret").write_text("beside the page")
+    monkeypatch.setattr(dashboard, "PAGE", folder)
+    return folder
+
+
+@pytest.mark.parametrize(
+    "path", ["/", "/dashboard", "/dashboard/index.html", "/dashboard%2Findex.html"]
+)
+async def test_by_no_name_is_it_shown_in_a_frame(client: httpx.AsyncClient, path: str) -> None:
+    answer = await client.get(path, headers={"Accept": "text/html"})
+    assert answer.text == "the page"
+    assert "frame-ancestors 'none'" in answer.headers["content-security-policy"]
+    assert answer.headers["x-content-type-options"] == "nosniff"
+
+
+@pytest.mark.parametrize("name", ["..%2Fsecret", "%2e%2e/secret", "%00", ""])
+async def test_there_are_no_other_files(client: httpx.AsyncClient, name: str) -> None:
+    assert (await client.get(f"/dashboard/{name}")).status_code == 404
+
+
+async def test_where_it_is_not_built_it_says_how(client: httpx.AsyncClient, page: Path) -> None:
+    shutil.rmtree(page)
+    assert "make dashboard" in (await client.get("/dashboard")).text
+    assert (await client.get("/dashboard/main.js")).status_code == 404
