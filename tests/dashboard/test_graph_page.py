@@ -10,13 +10,17 @@ import pytest
 
 from app.dev_cluster import LocalCluster
 from kotoba_client import Client, CreateEdge, CreateNode
-from tests.dashboard.visit import Visitor, drawn, eventually, place_of
+from tests.dashboard.visit import CORE, Visitor, drawn, eventually, place_of
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
 
 pytestmark = pytest.mark.process
 
 MARKUP: Final = "<script>alert(1)</script>"
+NO_ANSWERS: Final = """() => {
+  window.fetch = (_, { signal }) =>
+    new Promise((_, fail) => signal.addEventListener("abort", () => fail(signal.reason)));
+}"""
 FRIENDS: Final = {"Ada": ("Grace", "Alan"), "Grace": ("Linus",), "Alan": ("Edsger",)}
 
 
@@ -166,6 +170,9 @@ def test_changes_show_as_they_happen(page: Any, db: Client) -> None:
     expect(latest.get_by_role("button", name="Beagle")).to_have_count(0)
     latest.get_by_role("button", name="Argo").click()
     expect(page.get_by_label("Selected")).to_contain_text("Argo")
+    latest.get_by_role("button", name="Go on").click()
+    db.update_node(find(db, "Beagle").cid, {"name": "Calypso"})
+    expect(latest.get_by_role("button", name="Calypso")).to_be_visible()
 
 
 def test_all_of_it_is_done_with_the_keyboard(page: Any) -> None:
@@ -192,3 +199,87 @@ def test_it_fits_a_phone(db: Client, visitor: Visitor) -> None:
     expect(panel.get_by_role("button", name="Edit")).not_to_be_in_viewport()
     panel.get_by_role("button", name="More").click()
     expect(panel.get_by_role("button", name="Edit")).to_be_in_viewport()
+
+
+def edit(page: Any, name: str) -> Any:
+    """The panel of the node whose name is its label too, with the editor open."""
+    label(page, name).click()
+    eventually(lambda: set(drawn(page)["nodes"]) == {name})
+    panel = select(page, name)
+    panel.get_by_role("button", name="Edit").click()
+    return panel
+
+
+def test_an_edit_does_not_undo_what_another_has_written_meanwhile(page: Any, db: Client) -> None:
+    made = db.create_node("Account", {"name": "Account", "balance": 1, "note": "old"})
+    panel = edit(page, "Account")
+    panel.get_by_label("Value of note").fill("new")
+    db.update_node(made.cid, {"name": "Savings", "balance": 2})
+    expect(panel.get_by_role("heading", level=2)).to_have_text("Savings")
+    panel.get_by_role("button", name="Save").click()
+    expect(panel.get_by_role("alert")).to_contain_text("Somebody else has changed it")
+    panel.get_by_role("button", name="Cancel").click()
+    expect(panel.get_by_role("button", name="Edit")).to_be_visible()
+    assert find(db, "Savings").properties["balance"] == 2
+
+
+def test_an_edit_keeps_commas_in_labels_and_lines_in_texts(page: Any, db: Client) -> None:
+    name = "Poem, short"
+    db.create_node(name, {"name": name, "text": "one\ntwo"})
+    panel = edit(page, name)
+    field = panel.get_by_label("Value of text")
+    field.fill(field.input_value().replace("two", "three"))
+    panel.get_by_role("button", name="Save").click()
+    panel.get_by_role("button", name="Edit").click()
+    poem = find(db, name)
+    assert (list(poem.labels), poem.properties["text"]) == ([name], "one\nthree")
+
+    panel.get_by_label("labels").fill("Verse")
+    panel.get_by_role("button", name="Save").click()
+    expect(label(page, "Verse")).to_contain_text("1")
+    expect(label(page, name)).to_have_count(0)
+
+
+def test_an_edge_is_chosen_changed_and_deleted(page: Any, db: Client) -> None:
+    made = db.create_edge("OWES", find(db, "Ada").cid, find(db, "Linus").cid, {"name": "a pint"})
+    label(page, "OWES").click()
+    eventually(lambda: set(drawn(page)["nodes"]) == {"Ada", "Linus"})
+    page.get_by_role("button", name="Table", exact=True).click()
+    page.get_by_role("row", name="a pint").get_by_role("button").click()
+    panel = page.get_by_label("Selected")
+    panel.get_by_role("button", name="Edit").click()
+    panel.get_by_label("Value of name").fill("two pints")
+    panel.get_by_role("button", name="Save").click()
+    eventually(lambda: db.get_edge(made.cid).properties == {"name": "two pints"})
+    for button in ("Delete", "Keep", "Delete", "Delete"):
+        panel.get_by_role("button", name=button).click()
+    expect(label(page, "OWES")).to_have_count(0)
+
+
+def test_the_small_buttons_do_what_they_say(page: Any) -> None:
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    panel = select(page, "Ada")
+    panel.get_by_role("button", name="Copy its CID").click()
+    eventually(lambda: page.evaluate("navigator.clipboard.readText()").startswith("bafyrei"))
+    panel.get_by_role("button", name="KNOWS out").click()
+    panel.get_by_role("button", name="Grace").click()
+    expect(panel.get_by_role("heading", level=2)).to_have_text("Grace")
+    panel.get_by_role("button", name="Close").click()
+    expect(panel).to_have_count(0)
+
+    zoom = f"{CORE}.zoom()"
+    whole = page.evaluate(zoom)
+    page.get_by_role("button", name="Smaller").click()
+    eventually(lambda: page.evaluate(zoom) < whole)
+    small = page.evaluate(zoom)
+    page.get_by_role("button", name="Show all").click()
+    eventually(lambda: page.evaluate(zoom) > small)
+
+    page.get_by_text("History", exact=True).click()
+    page.get_by_role("button", name="Forget them").click()
+    expect(page.get_by_text("Queries that you run stand here.")).to_be_attached()
+
+    page.evaluate(NO_ANSWERS)
+    page.get_by_role("button", name="Run", exact=True).click()
+    page.get_by_role("button", name="Stop", exact=True).click()
+    expect(page.get_by_role("button", name="Run", exact=True)).to_be_visible()

@@ -101,7 +101,7 @@ function NewKey({
       <input
         name="name"
         required
-        placeholder="name, as shop"
+        placeholder="name"
         aria-label="Name of the new key"
         autocomplete="off"
       />

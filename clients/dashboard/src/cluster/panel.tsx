@@ -9,7 +9,7 @@ import { shown } from "./shown.js";
 export function ClusterPanel() {
   if (shown.value === "issues") return <IssuesPanel />;
   const member = shownMember();
-  return member ? <MemberPanel member={member} /> : null;
+  return member ? <MemberPanel key={member.member_id} member={member} /> : null;
 }
 
 export function isPanelOpen(): boolean {

@@ -4,6 +4,11 @@ import { batch, computed, signal } from "@preact/signals";
 import type { Change, Index } from "kotoba-client";
 import { client } from "../client.js";
 import { introduce } from "./looks.js";
+import { learnNaming } from "./names.js";
+
+/** Of so many labels so many nodes are looked at, for what names them. */
+const SAMPLED_LABELS_MAX = 12;
+const SAMPLED_NODES = 20;
 
 /** No object: a label may be called `constructor`. */
 type Counts = ReadonlyMap<string, number>;
@@ -35,6 +40,7 @@ export async function countAll(): Promise<void> {
       then.query({ kind: "count", of: "edges", group_by: "@label" }),
       then.query({ kind: "count", of: "nodes" }),
       client.indexes(),
+      ...[...countsOf(nodes).keys()].slice(0, SAMPLED_LABELS_MAX).map(findNaming),
     ]);
     // The rarest of them are what the others hang on: they have the first colours.
     introduce([...countsOf(nodes).keys()].reverse());
@@ -51,6 +57,10 @@ export async function countAll(): Promise<void> {
   } finally {
     waiting = undefined;
   }
+}
+
+async function findNaming(label: string): Promise<void> {
+  learnNaming(label, await client.findNodes([label]).page({ limit: SAMPLED_NODES }));
 }
 
 /** Creations and deletions; which labels a node had before an update its event does not say. */

@@ -56,10 +56,16 @@ export function renew(entity: Entity): void {
     : { nodes: new Map(nodes).set(entity.cid, entity), edges, edition };
 }
 
-/** Keep the picture true to what was written. */
+/** Keep the picture true to what was written, with the new edges between its nodes. */
 export function follow(changes: readonly Change[]): void {
   const known = drawing.peek();
-  const own = changes.filter(({ cid }) => known.nodes.has(cid) || known.edges.has(cid));
+  const joining = changes.flatMap(({ op, entity }) =>
+    op === "create_edge" && entity && isEdge(entity) ? [entity] : [],
+  );
+  const added = within(known.nodes, joining);
+  const own = changes.filter(
+    ({ cid }) => known.nodes.has(cid) || known.edges.has(cid) || added.has(cid),
+  );
   if (!own.length) return;
   const nodes = new Map(known.nodes);
   const edges = new Map(known.edges);

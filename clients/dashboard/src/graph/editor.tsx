@@ -5,6 +5,7 @@ import { type Entity, KotobaError, PreconditionFailed, type Value } from "kotoba
 import { fromJson } from "kotoba-client/json";
 import { client } from "../client.js";
 import { CloseIcon } from "../icons.js";
+import { countAll } from "./contents.js";
 import { renew } from "./drawing.js";
 import { lineOf } from "./json.js";
 import { isEdge } from "./names.js";
@@ -15,7 +16,9 @@ interface Field {
   value: string;
 }
 
-export function Editor({ entity, onDone }: { entity: Entity; onDone: () => void }) {
+export function Editor({ entity: newest, onDone }: { entity: Entity; onDone: () => void }) {
+  // The version that the fields were filled from: to name a later one would undo what it changed.
+  const entity = useSignal(newest).value;
   const fields = useSignal<readonly Field[]>(fieldsOf(entity));
   const labels = useSignal(isEdge(entity) ? "" : entity.labels.join(", "));
   const why = useSignal("");
@@ -115,9 +118,11 @@ function newField(fields: readonly Field[]): Field {
   return { id: Math.max(-1, ...fields.map(({ id }) => id)) + 1, name: "", value: "" };
 }
 
-/** A text stands for itself, unless it would be read as something else. */
+/** A text stands for itself, unless it would be read as something else, or lose its line ends. */
 function fieldText(value: unknown): string {
-  return typeof value === "string" && valueOf(value) === value ? value : lineOf(value);
+  return typeof value === "string" && valueOf(value) === value && !/[\r\n]/.test(value)
+    ? value
+    : lineOf(value);
 }
 
 function valueOf(text: string): Value {
@@ -147,10 +152,15 @@ async function write(entity: Entity, fields: readonly Field[], labels: string): 
     renew(await client.getEdge(entity.cid, { source: entity.source_cid }));
     return;
   }
+  const isRelabelled = labels !== entity.labels.join(", "); // a label may have a comma in it
   const named = labels
     .split(",")
     .map((label) => label.trim())
     .filter(Boolean);
-  await client.updateNode(entity.cid, properties, { labels: named, ifVersion });
+  await client.updateNode(entity.cid, properties, {
+    labels: isRelabelled ? named : entity.labels,
+    ifVersion,
+  });
   renew(await client.getNode(entity.cid));
+  if (isRelabelled) void countAll();
 }

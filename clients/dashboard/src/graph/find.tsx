@@ -7,7 +7,7 @@ import { client } from "../client.js";
 import { SearchIcon } from "../icons.js";
 import { reveal } from "./asking.js";
 import { NodeSymbol } from "./looks.js";
-import { nameOf, NAMING } from "./names.js";
+import { nameOf, namings } from "./names.js";
 
 const FOUND_MAX = 8;
 const TYPING_MS = 180;
@@ -103,7 +103,7 @@ export function Find() {
 async function findByName(text: string, signal: AbortSignal): Promise<Node[]> {
   const asked = client.using({ signal });
   const where = (op: "starts_with" | "contains"): Where => ({
-    or: NAMING.slice(0, 5).map((property) => ({ property, op, value: text })),
+    or: namings().map((property) => ({ property, op, value: text })),
   });
   const first = await asked
     .findNodes([], { where: where("starts_with"), limit: FOUND_MAX })

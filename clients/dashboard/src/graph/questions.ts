@@ -6,6 +6,7 @@ import { client } from "../client.js";
 import { ask, question, text } from "./asking.js";
 import { countAll, edgeLabels, edgeTotal, indexes, isEmpty, nodeTotal } from "./contents.js";
 import { type Drawing, drawing, selected } from "./drawing.js";
+import { lineOf } from "./json.js";
 import { drawPlainly } from "./looks.js";
 import { nameOf } from "./names.js";
 
@@ -27,28 +28,29 @@ const FIRST_WRITE = '{"op": "create_node", "labels": ["Person"], "properties": {
 export const questions = signal<readonly Question[]>([]);
 
 /**
- * Until somebody asks or selects something: the first picture, and another one each time that the graph has doubled,
- * as it does while a first import is under way.
+ * Until somebody asks or selects something: the first picture, and another one each time that the
+ * nodes or the edges have doubled, as they do while a first import is under way.
  */
 export async function beginByItself(): Promise<void> {
-  let [own, size] = ["", -1];
+  let [own, before] = ["", { nodes: -1, edges: -1 }];
   while (text.peek() === own && selected.peek() === undefined) {
-    const now = (nodeTotal.peek() ?? 0) + (edgeTotal.peek() ?? 0);
-    if (now > 2 * size) {
-      if (size >= 0) await countAll(); // there may be indexes by now
-      await begin();
-      [own, size] = [text.peek(), now];
+    const now = { nodes: nodeTotal.peek() ?? 0, edges: edgeTotal.peek() ?? 0 };
+    if (now.nodes > 2 * before.nodes || now.edges > 2 * before.edges) {
+      if (before.nodes >= 0) await countAll(); // there may be indexes by now
+      if (text.peek() !== own) return;
+      own = await begin();
+      before = now;
     }
     await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
   }
 }
 
-/** A first picture, without anybody having asked; and what else could be asked. */
-export async function begin(): Promise<void> {
+/** A first picture, and what else could be asked. Returns the text that it has for the box. */
+export async function begin(): Promise<string> {
   if (isEmpty.peek()) {
     text.value = FIRST_WRITE;
     question.value = "Make a first node";
-    return;
+    return FIRST_WRITE;
   }
   const before = text.peek();
   const [label] = edgeLabels.peek() ?? [];
@@ -65,6 +67,7 @@ export async function begin(): Promise<void> {
     ...pathQuestion(drawing.peek()),
     ...countQuestion(centre?.label ?? label?.[0]),
   ];
+  return lineOf(query);
 }
 
 /** Some of the nodes with this label, and the edges between them. */

@@ -18,7 +18,7 @@ import { type Answer, answer, more } from "./asking.js";
 import { drawing, extend, selected } from "./drawing.js";
 import { lineOf } from "./json.js";
 import { EdgeSymbol, NodeSymbol } from "./looks.js";
-import { isEdge, nameOf, NAMING, shortCid } from "./names.js";
+import { isEdge, nameOf, namingOf, shortCid } from "./names.js";
 
 const COLUMNS_MAX = 8;
 /** At a time. */
@@ -155,10 +155,12 @@ function entitiesOf(row: Row): Entity[] {
 /** Those that most of them have. */
 function columnsOf(entities: readonly Entity[]): string[] {
   const uses = new Map<string, number>();
-  for (const { properties } of entities) {
-    for (const name of Object.keys(properties)) uses.set(name, (uses.get(name) ?? 0) + 1);
+  for (const entity of entities) {
+    const naming = isEdge(entity) ? undefined : namingOf(entity); // it heads the row
+    for (const name of Object.keys(entity.properties)) {
+      if (name !== naming) uses.set(name, (uses.get(name) ?? 0) + 1);
+    }
   }
-  uses.delete(NAMING.find((name) => uses.has(name)) ?? "");
   return [...uses]
     .sort(([, a], [, b]) => b - a)
     .slice(0, COLUMNS_MAX)

@@ -1,0 +1,69 @@
+"""The page while members leave and die, the one that has served it among them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from app.dev_cluster import LocalCluster
+from kotoba_client import Client
+from tests.dashboard.visit import Visitor
+
+expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect
+
+pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(300)]
+
+
+@pytest.fixture
+def cluster(browser: Any, tmp_path: Path) -> Iterator[LocalCluster]:
+    """For one test, which leaves little of it; one member may go."""
+    with LocalCluster(4, folder=tmp_path) as nodes:
+        nodes.wait_ready(90)
+        yield nodes
+
+
+def test_it_outlives_its_node_and_says_when_nobody_is_left(
+    visitor: Visitor, cluster: LocalCluster
+) -> None:
+    page = visitor.open()
+    health = page.get_by_role("region", name="Health")
+    expect(health).to_contain_text("node4")
+    expect(page.get_by_role("heading", name="Put something in")).to_be_visible()
+    cluster.kill("node1")
+    expect(health).to_contain_text("node1 is down. Reads and writes go on.")
+    with Client(*cluster.urls) as db:
+        db.create_node("Ship", {"name": "Argo"})
+    expect(page.get_by_role("region", name="What happens now")).to_contain_text("Argo")
+
+    cluster.kill("node2")
+    cluster.kill("node3")
+    expect(health).to_contain_text("Writes have stopped")
+    cluster.kill("node4")
+    expect(health).to_contain_text("No connection to the cluster")
+    health.get_by_role("button", name="Try now").click()
+    link = health.get_by_role("link", name="Open node2")
+    expect(link).to_have_attribute("href", f"{cluster.urls[1]}/")
+
+
+def test_a_member_is_let_go_taken_back_and_replaced(
+    visitor: Visitor, cluster: LocalCluster
+) -> None:
+    page = visitor.open(f"{cluster.urls[0]}/#cluster")
+    page.get_by_role("button", name="Pause moves").click()
+    expect(page.get_by_role("button", name="Resume moves")).to_be_visible()
+    for name in ("node3", "node4"):  # what was asked about one is not asked about the next
+        page.get_by_role("rowheader", name=name).get_by_role("button").click()
+        page.get_by_role("button", name=f"Remove {name}").click()
+    panel = page.get_by_role("region", name="node4")
+    panel.get_by_role("button", name="Remove", exact=True).click()
+    expect(panel).to_contain_text("cannot leave: rebalancing is paused")
+    panel.get_by_role("button", name="Take it back").click()
+    expect(panel.get_by_role("button", name="Remove node4")).to_be_visible()
+
+    cluster.kill("node4")
+    expect(panel).to_contain_text("failed", timeout=60_000)
+    panel.get_by_role("button", name="Replace now").click()
+    expect(panel).to_contain_text("given up: others replace it")
