@@ -28,12 +28,13 @@ def cluster(browser: Any, tmp_path: Path) -> Iterator[LocalCluster]:
 def test_it_outlives_its_node_and_says_when_nobody_is_left(
     visitor: Visitor, cluster: LocalCluster
 ) -> None:
-    page = visitor.open()
+    page = visitor.open(viewport={"width": 1280, "height": 720})
     health = page.get_by_role("region", name="Health")
     expect(health).to_contain_text("node4")
     expect(page.get_by_role("heading", name="Put something in")).to_be_visible()
     cluster.kill("node1")
     expect(health).to_contain_text("node1 is down. Reads and writes go on.")
+    expect(health.get_by_role("button", name="node4")).to_be_in_viewport(ratio=0.99)
     with Client(*cluster.urls) as db:
         db.create_node("Ship", {"name": "Argo"})
     expect(page.get_by_role("region", name="What happens now")).to_contain_text("Argo")
