@@ -26,7 +26,7 @@ STATIONS: Final = (
 @pytest.fixture(scope="module")
 def db(cluster: LocalCluster) -> Iterator[Client]:
     with Client(*cluster.urls) as client:
-        rows = [
+        rows: list[dict[str, Any]] = [
             {"Area": "Wales", "Built": 1848 + i, "Stop": name} for i, name in enumerate(STATIONS)
         ]
         client.transact([CreateNode("Station", row) for row in rows])
