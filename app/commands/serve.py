@@ -85,10 +85,10 @@ def _tls(settings: NodeSettings) -> NodeTls | None:
 
 def _loop_factory() -> Any:
     try:
-        import uvloop
-    except ImportError:  # it does not exist for every platform
+        from app.peers.lookups import LookupLoop
+    except ImportError:  # uvloop does not exist for every platform
         return None
-    return uvloop.new_event_loop
+    return LookupLoop
 
 
 async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
