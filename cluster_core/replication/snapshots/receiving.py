@@ -180,6 +180,8 @@ class Receiver:
             raise Conflict("there is no such replica here")
         if replica.members.get(header.offer.source) != header.sender:
             raise Refused(f"{header.sender} does not have that replica")
+        if replica.raft.is_leader and header.offer.term == replica.raft.term:
+            raise Refused(f"{header.sender} does not lead that term: this node does")
         return replica
 
     def _busy(self, transfer: _Transfer, header: Header) -> Position:

@@ -50,6 +50,7 @@ class FakeRaft:
     term: int = 5
     commit: int = 0
     distrusted: bool = False
+    is_leader: bool = False
     stepped: list[SnapshotOffer] = field(default_factory=list)
 
     def step(self, offer: SnapshotOffer) -> None:
@@ -281,5 +282,16 @@ def test_what_nobody_continues_is_removed() -> None:
         assert here.engine.first(RAFT, prefix, keys.after(prefix)) is None
         with pytest.raises(Conflict):
             await here.ask(chunk(1))
+
+    run(scenario())
+
+
+def test_a_leader_is_offered_no_snapshot_in_its_own_term() -> None:
+    async def scenario() -> None:
+        here = Here()
+        raft = here.host.replicas[1].raft = FakeRaft(is_leader=True)
+        with pytest.raises(Refused, match="does not lead"):
+            await here.ask(begin())
+        assert not raft.stepped
 
     run(scenario())
