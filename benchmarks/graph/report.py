@@ -12,6 +12,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from app.version import build_kind
 from benchmarks.graph.run import Plan, Results
 
 __all__ = ["as_json", "print_report"]
@@ -59,7 +60,7 @@ def _notes(results: Results, plan: Plan) -> list[str]:
         f"{plan.vertices:,} vertices, {plan.edges:,} edges by preferential attachment; outgoing "
         "edges are followed for neighbourhoods, both directions for paths.",
         "Loaded with kotoba import, exactly once, synced by a majority of three nodes on this "
-        f"machine ({os.cpu_count()} cores for all).",
+        f"machine ({os.cpu_count()} cores for all; the {build_kind()} build).",
         f"Peak memory: import {results.client_peak_mib:,.0f} MiB, nodes {peaks or 'not known'} "
         f"MiB; on disk {results.disk_bytes / (1 << 20):,.0f} MiB in all.",
     ]
@@ -74,6 +75,7 @@ def as_json(results: Results, plan: Plan) -> dict[str, Any]:
             "platform": platform.platform(),
             "python": platform.python_version(),
         },
+        "build": build_kind(),
         "version": version("kotoba-db-cluster"),
         "results": asdict(results),
     }
