@@ -11,7 +11,7 @@ pytestmark = pytest.mark.simulation
 
 def test_a_read_costs_the_same_in_a_larger_cluster() -> None:
     small, large = simulate(3, partitions=1), simulate(6, partitions=1)
-    assert 3 < small.read < 5, "two followers are asked, and answer"
+    assert 2 < small.read < 3, "a follower asks its leader, a leader both followers"
     assert large.read < 7, "and a node with a replica, where the one that was asked has none"
     assert large.idle_frames < 2.5 * small.idle_frames
     assert len(simulated_lines([small, large])) == 3
