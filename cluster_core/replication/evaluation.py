@@ -145,6 +145,13 @@ class Evaluation:
         is committed of them later is not below it."""
         return min((intent.prepared for intent in self._intents.values()), default=None)
 
+    def is_detaching(self, name: Name) -> bool:
+        """Whether the deletion of a vertex in chunks holds the lock of ``name``."""
+        return any(
+            intent.detach and any(held == name for held, _ in intent.locks)
+            for intent in self._intents.values()
+        )
+
     @property
     def horizon(self) -> Timestamp:
         """Below it the past is not kept, once all that is in flight is applied."""

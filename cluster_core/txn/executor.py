@@ -16,6 +16,7 @@ from cluster_core.config import ClusterConfig
 from cluster_core.errors import (
     Conflict,
     InternalError,
+    KeyMoved,
     KotobaError,
     NoLeader,
     Overloaded,
@@ -287,6 +288,10 @@ class Executor:
         try:
             return self._evaluate(job, replica, evaluation, draft)
         except LocksHeld as held:
+            if job.item.found and evaluation.is_detaching(held.entity):
+                # That lock may stay until the last edge is gone; the key is free long before.
+                job.error = KeyMoved("the node of this key is being deleted; look again")
+                return _Begun.ANSWERED
             job.blocked_by = evaluation.locks.released(held.entity)
             return _Begun.BLOCKED
         except KotobaError as error:
