@@ -89,6 +89,7 @@ __all__ = [
     "Shown",
     "Wanted",
     "decompose_several",
+    "evaluate_apart",
     "evaluate_several",
     "fingerprint_among",
     "fingerprint_of_batch",
@@ -534,6 +535,26 @@ def evaluate_several(
         [change for change, _ in final],
         [(index, _final_answer(layer, answer)) for index, answer in answers],
     )
+
+
+def evaluate_apart(
+    parts: Sequence[Part], view: View, limits: LimitConfig
+) -> tuple[Evaluated, list[int]]:
+    """What ``parts`` write, of which none reads or writes what another one writes; and the
+    positions of those that fail."""
+    evaluated, failed = Evaluated(), []
+    for position, part in enumerate(parts):
+        try:
+            outcome = evaluate(part, view, limits)
+        except KotobaError:
+            failed.append(position)
+            continue
+        evaluated.writes += outcome.writes
+        evaluated.pointers += outcome.pointers
+        if outcome.change is not None:
+            evaluated.changes.append(outcome.change)
+    evaluated.writes.sort()  # the store finds the place of a key sooner beside the last one
+    return evaluated, failed
 
 
 def _all_alike(found: dict[int, AlreadyExists]) -> AlreadyExists:

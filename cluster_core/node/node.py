@@ -63,6 +63,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.replication.snapshots import Receiver, Sender
 from cluster_core.txn.atomic import AtomicExecutor
+from cluster_core.txn.bundles import Bundles
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.executor import Executor
 from cluster_core.txn.mending import Mending
@@ -245,6 +246,7 @@ class ClusterNode:
             AtomicExecutor(
                 self.router, clock, config, count, self.participant, transactions, random
             ),
+            Bundles(self.router, transactions, clock, config.limits, count),
             count,
         )
         self.indexes = IndexTable(meta, self.router, config, count)

@@ -31,6 +31,8 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     """The vertex that is deleted, and whose edges follow in chunks."""
     batch: bytes = b""
     """The key of the dedupe entry that the operations of a batch share."""
+    bundle: bool = False
+    """New edges that know nothing of each other (``bundles.py``)."""
 
 
 class _Share:
@@ -58,6 +60,7 @@ class Transaction:
         "home",
         "id",
         "own",
+        "refused",
         "remote",
         "request",
         "result",
@@ -78,6 +81,8 @@ class Transaction:
         """Done when a participant's prepare is applied."""
         self.holding: set[GroupId] = set()
         """Participants that were asked to prepare, and may hold an intent of it now or later."""
+        self.refused: set[int] = set()
+        """Of a bundle, the operations that some partition cannot take."""
         self.resumed = False
         self.again = False
         self.result: TransactionResult | None = None
@@ -91,10 +96,9 @@ class Transaction:
 
     def add(self, index: int, partition: int, part: Part) -> None:
         """``part`` is one of the operation with ``index``."""
-        if partition == self.request.home:
-            share = self.own
-        else:
-            share = self.remote.setdefault(group_of(partition), _Share())
+        share = self.own if partition == self.request.home else self.remote.get(group_of(partition))
+        if share is None:
+            share = self.remote[group_of(partition)] = _Share()
         share.parts.append(part)
         share.operations.append(index)
 
@@ -105,6 +109,11 @@ class Transaction:
         if isinstance(error, Conflict | RequestError):
             self.holding.discard(group)
         self.fail(error)
+
+    def leave_out(self, operations: list[int]) -> None:
+        """A bundle is to be tried again without these."""
+        self.refused.update(operations)
+        self.again = True
 
     def fail(self, error: KotobaError) -> None:
         """Lost against another transaction, or a leader that moved: again; else for good. Of

@@ -25,8 +25,16 @@ from cluster_core.graph.parts import (
     Part,
     encode_change,
     guards_of,
+    locks_of,
 )
-from cluster_core.graph.several import Shown, Wanted, evaluate_several, locks_of_several, show
+from cluster_core.graph.several import (
+    Shown,
+    Wanted,
+    evaluate_apart,
+    evaluate_several,
+    locks_of_several,
+    show,
+)
 from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.hlc import HybridClock
 from cluster_core.replication.evaluation import Draft, Evaluation
@@ -44,7 +52,15 @@ from cluster_core.txn.records import (
 )
 from cluster_core.types import EntityId, GroupId, NodeId, Timestamp, id_of
 
-__all__ = ["BEGIN_FLOOR", "LocksHeld", "Participant", "begin_floor", "find_leaders", "make_intent"]
+__all__ = [
+    "BEGIN_FLOOR",
+    "LocksHeld",
+    "Participant",
+    "PartsRefused",
+    "begin_floor",
+    "find_leaders",
+    "make_intent",
+]
 
 log = logging.getLogger("kotoba.txn")
 
@@ -73,6 +89,15 @@ class LocksHeld(Exception):
         self.entity = entity
 
 
+class PartsRefused(Exception):
+    """These ``operations`` of a bundle fail, or would have to wait. No client hears of it, so it
+    need not be confirmed."""
+
+    def __init__(self, operations: list[int]) -> None:
+        super().__init__(len(operations))
+        self.operations = operations
+
+
 async def find_leaders(
     router: Router, groups: Iterable[GroupId], deadline: float
 ) -> dict[GroupId, NodeId | None]:
@@ -97,19 +122,27 @@ def make_intent(
     prepared: Timestamp,
     limits: LimitConfig,
     operations: Sequence[int] = (),
+    bundle: bool = False,
 ) -> tuple[Intent, list[tuple[int, Answer]]]:
     """Evaluate ``parts`` and hold what they will write, and what they read: a part that changes
     nothing is locked as well, until the transaction is decided. Raises what the evaluation raises;
     LocksHeld when this transaction is older than the one in its way, Conflict when it is younger
-    (wait-die: so nobody waits in a circle)."""
+    (wait-die: so nobody waits in a circle). Of a ``bundle`` it raises PartsRefused instead."""
     locks = locks_of_several(parts) + guards_of(parts, evaluation)
     conflict = evaluation.locks.conflict(locks, transaction)
-    if conflict is not None:
+    if bundle:
+        evaluated, failed = evaluate_apart(parts, evaluation, limits)
+        if conflict is not None:
+            failed += _locked(evaluation, parts, transaction)
+        if failed:
+            raise PartsRefused([operations[position] for position in failed])
+    elif conflict is not None:
         entity, holder = conflict
         if (begin, transaction) < holder:
             raise LocksHeld(entity)
         raise Conflict("another transaction holds what this one needs; try again")
-    evaluated = evaluate_several(parts, evaluation, limits, operations)
+    else:
+        evaluated = evaluate_several(parts, evaluation, limits, operations)
     intent = Intent(
         transaction=transaction,
         begin=begin,
@@ -119,9 +152,18 @@ def make_intent(
         writes=evaluated.writes,
         pointers=evaluated.pointers,
         changes=[(id_of(change.entity), encode_change(change)) for change in evaluated.changes],
-        detach=_detached(parts),
+        detach=b"" if bundle else _detached(parts),
     )
     return intent, evaluated.answers
+
+
+def _locked(evaluation: Evaluation, parts: Sequence[Part], transaction: bytes) -> list[int]:
+    """The positions of the parts that a lock is in the way of."""
+    return [
+        position
+        for position, part in enumerate(parts)
+        if evaluation.locks.conflict(locks_of(part) + guards_of([part], evaluation), transaction)
+    ]
 
 
 def _detached(parts: Sequence[Part]) -> EntityId:
@@ -199,6 +241,9 @@ class Participant:
                     )
                 except LocksHeld as held:
                     round_.waiting[position] = evaluation.locks.released(held.entity)
+                except PartsRefused as refused:
+                    why = Conflict("some edges of this bundle have to go alone").fields()
+                    round_.answers[position] = Prepared(0, why, refused=refused.operations)
                 except KotobaError as error:
                     failed[position] = error
             if draft:
@@ -239,6 +284,7 @@ class Participant:
             prepared=prepared,
             limits=self._config.limits,
             operations=item.operations,
+            bundle=item.bundle,
         )
         draft.advance(prepared)
         draft.prepare(intent)

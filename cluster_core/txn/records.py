@@ -73,6 +73,13 @@ class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
     group: GroupId
     parts: Annotated[list[Part], msgspec.Meta(min_length=1)]
     operations: list[int] = []
+    bundle: bool = False
+    """They know nothing of each other, and want no answers (``bundles.py``). Who passes over this
+    prepares the same, and only does not say which were ``refused``."""
+
+    def __post_init__(self) -> None:
+        if self.bundle and len(self.operations) != len(self.parts):
+            raise ValueError("each part of a bundle is of an operation")
 
 
 class PrepareRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -91,6 +98,8 @@ class Prepared(msgspec.Struct, array_like=True, frozen=True):
     timestamp: Timestamp
     error: dict[str, object] | None = None
     answers: list[tuple[int, Answer]] = []
+    refused: list[int] = []
+    """Beside the error of a bundle: the operations without which it would have been prepared."""
 
 
 class ResolveRequest(msgspec.Struct, array_like=True, frozen=True):

@@ -105,9 +105,9 @@ class Settlement:
         self._under_way.add(committed[1])
         return self._spawn(self.finish([committed]))
 
-    def resolve_later(self, decided: Sequence[Decided]) -> None:
+    def resolve_later(self, decided: Sequence[Decided]) -> asyncio.Task[None]:
         """:meth:`resolve` them in the background."""
-        self._spawn(self.resolve(decided))
+        return self._spawn(self.resolve(decided))
 
     async def _finish_gathered(self) -> None:
         await asyncio.sleep(GATHER_S)

@@ -20,10 +20,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
-from typing import Any
+from typing import Any, Final
 
 from cluster_core.config import ClusterConfig
-from cluster_core.deadlines import left_ms
+from cluster_core.deadlines import left_ms, within
 from cluster_core.errors import (
     Conflict,
     KotobaError,
@@ -50,6 +50,7 @@ from cluster_core.txn.memory import Remembered, recall, remember, remember_batch
 from cluster_core.txn.participant import (
     LocksHeld,
     Participant,
+    PartsRefused,
     begin_floor,
     find_leaders,
     make_intent,
@@ -66,6 +67,10 @@ from cluster_core.txn.settlement import Settlement
 from cluster_core.types import GroupId, NodeId, Timestamp
 
 __all__ = ["Transactions"]
+
+BUNDLE_PATIENCE: Final = 0.3
+"""The share of its time that a bundle waits for its participants, to prepare and then to let go:
+half of it is left for its edges to go alone, where one partition does not answer."""
 
 _decode_answers = message_decoder(list[Prepared])
 
@@ -130,6 +135,28 @@ class Transactions:
             remaining = max(0.0, deadline - asyncio.get_running_loop().time())
             await asyncio.wait(finishing, timeout=remaining / 2)
 
+    async def run_bundle(self, bundle: Transaction, deadline: float) -> None:
+        """One attempt at a bundle (``bundles.py``). It is staged only when all prepares are
+        applied, a round later than others: until then it can be given up without asking anybody,
+        so a participant that lost its majority leaves no edges of other partitions undecided."""
+        with self._recovery.coordinating([bundle.id]):
+            await self._prepare([bundle], within(_patience_s(deadline)))
+            await self._until_prepared(bundle)
+            if bundle.open:
+                await _all(self._stage([bundle], deadline))
+            elif bundle.refused:
+                await self._look_for_earlier(bundle)
+            if bundle.open:
+                self._finish_later(bundle)
+            elif not bundle.commit and (released := self._abandon(bundle)) is not None:
+                # What is tried next would meet its locks.
+                await asyncio.wait([released], timeout=_patience_s(deadline))
+
+    async def _until_prepared(self, bundle: Transaction) -> None:
+        if bundle.open:
+            await asyncio.wait(bundle.applied)  # each ends by its own deadline
+            bundle.again = not _prepared(bundle)
+
     async def _look_at_size(self, transaction: Transaction) -> None:
         try:
             vertex = transaction.request.detach
@@ -178,6 +205,7 @@ class Transactions:
                     group,
                     share.parts,
                     share.operations if transaction.request.indexed else [],
+                    transaction.request.bundle,
                 )
                 transaction.holding.add(group)
                 by_node.setdefault(node, []).append((transaction, item))
@@ -207,6 +235,8 @@ class Transactions:
                 if isinstance(error, NoLeader):
                     self._router.forget(item.group)
                 transaction.refuse(item.group, error)
+            if answer.refused:
+                transaction.leave_out(answer.refused)
             transaction.answers.update(answer.answers)
             transaction.applied.append(done)
 
@@ -251,6 +281,8 @@ class Transactions:
                 staged.append(transaction)
             except LocksHeld:
                 transaction.again = True
+            except PartsRefused as refused:
+                transaction.leave_out(refused.operations)
             except KotobaError as error:
                 transaction.fail(error)
                 failed.append(transaction)
@@ -296,6 +328,7 @@ class Transactions:
             prepared=prepared,
             limits=self._config.limits,
             operations=transaction.own.operations if transaction.request.indexed else (),
+            bundle=transaction.request.bundle,
         )
 
     async def _look_for_earlier(self, transaction: Transaction) -> None:
@@ -307,9 +340,12 @@ class Transactions:
                 self._own_intent(transaction, evaluation, self._clock.now())
             except LocksHeld:
                 transaction.again = True
+            except PartsRefused as refused:
+                transaction.leave_out(refused.operations)
             except KotobaError as error:
                 transaction.fail(error)
-            await confirmed
+            if not transaction.request.bundle:
+                await confirmed
         except NoLeader:
             transaction.again = True
 
@@ -358,14 +394,13 @@ class Transactions:
                 "not decided in time; retry with the same Idempotency-Key"
             )
 
-    def _abandon(self, transaction: Transaction) -> None:
+    def _abandon(self, transaction: Transaction) -> asyncio.Task[None] | None:
         """Never staged, and it will not be: take its intents away, where there may be any. One
         that is overlooked would only wait for the sweep."""
         items = [
             (group, transaction.id, transaction.begin, 0) for group in sorted(transaction.holding)
         ]
-        if items:
-            self._settlement.resolve_later(items)
+        return self._settlement.resolve_later(items) if items else None
 
     # 4. Finish.
 
@@ -376,6 +411,10 @@ class Transactions:
             transaction.finishing = self._settlement.finish_alone(committed)
         else:
             self._settlement.finish_later(committed)
+
+
+def _patience_s(deadline: float) -> float:
+    return BUNDLE_PATIENCE * left_ms(deadline) / 1000
 
 
 def _prepared(transaction: Transaction) -> bool:

@@ -38,6 +38,7 @@ from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.replication.mesh import decoded
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.txn.atomic import AtomicExecutor
+from cluster_core.txn.bundles import Bundles
 from cluster_core.txn.executor import Executor
 from cluster_core.txn.items import Item, TransactionItem
 from cluster_core.types import GroupId, NodeId, group_of
@@ -74,11 +75,17 @@ class Delivery:
     """See the module."""
 
     def __init__(
-        self, router: Router, executor: Executor, atomic: AtomicExecutor, partition_count: int
+        self,
+        router: Router,
+        executor: Executor,
+        atomic: AtomicExecutor,
+        bundles: Bundles,
+        partition_count: int,
     ) -> None:
         self._router = router
         self._executor = executor
         self._atomic = atomic
+        self._bundles = bundles
         self._partition_count = partition_count
         router.mesh.handle("execute", self._serve_execute)
         router.mesh.handle("transact", self._serve_transact)
@@ -151,9 +158,10 @@ class Delivery:
         not executed" speaks of its own try only, so for them it means *unknown*; and so does that
         another entity is in the way, for it may go before the earlier try arrives, or that a key
         leads elsewhere by now: who looked again would write a second time."""
-        uncertain = set(unsure)
-        outcomes_by_position: dict[int, Outcome] = {}
-        todo = list(range(len(items)))
+        bundled = await self._bundles.execute(items, deadline)
+        uncertain = bundled.unsure.union(unsure)
+        outcomes_by_position: dict[int, Outcome] = dict(bundled.results)
+        todo = [position for position in range(len(items)) if position not in bundled.results]
         sent = list(items)
         while todo:
             await self._round(todo, sent, outcomes_by_position, eventual, deadline)
