@@ -14,15 +14,21 @@ cbor2 writes and reads them, in 3 to 5 µs each. Its numbers, texts and lists ar
 but for -0.0, which is 0.0 there: equal numbers have equal bytes. What is left to us besides is the
 order of names, and links, which are a type of their own: bytes of a user that happen to parse as a
 CID stay bytes, and nobody can forge a link.
+
+First blocks are made for every creation. They are joined from pieces, and properties that are only
+texts, integers and booleans are written by libipld: the same bytes in 1.5 µs.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
+from functools import lru_cache
 from hashlib import sha256
+from struct import Struct
 from typing import Any, Final
 
 from cbor2 import CBORTag, dumps, loads
+from libipld import encode_dag_cbor
 
 from cluster_core.graph.cid import PREFIX
 from cluster_core.graph.values import Link, Value
@@ -34,11 +40,15 @@ __all__ = [
     "decode_block",
     "digest_of",
     "encode_content",
+    "encode_label",
+    "encode_labels",
+    "encode_properties",
     "first_edge_block",
     "first_node_block",
     "link_of",
     "linked_digest",
     "next_block",
+    "steer",
 ]
 
 NONCE_BYTES: Final = 16
@@ -46,7 +56,12 @@ NONCE_BYTES: Final = 16
 LINK_TAG: Final = 42
 """DAG-CBOR: a link is this tag on the bytes of a CID, behind a zero."""
 
-_LINK_HEAD: Final = b"\0" + PREFIX
+_LINK_HEAD: Final = dumps(CBORTag(LINK_TAG, b"\0" + PREFIX + bytes(32)))[:-32]
+_SOURCE_HEAD: Final = b"\x66source" + _LINK_HEAD
+_TARGET_HEAD: Final = b"\x66target" + _LINK_HEAD
+
+_SIMPLE: Final = frozenset((str, int, bool))
+_read_id: Final = Struct(">Q").unpack_from
 
 NODE_NONCE: Final = slice(18, 18 + NONCE_BYTES)
 """Where the nonce lies in a first block of a vertex. Canonical maps put shorter names first, so
@@ -79,14 +94,30 @@ def present(properties: dict[str, Value]) -> dict[str, Value]:
 def first_node_block(labels: Iterable[str], properties: dict[str, Value], nonce: bytes) -> bytes:
     """The block that creates a vertex."""
     assert len(nonce) == NONCE_BYTES
-    return dumps(
-        {  # in the order of DAG-CBOR: this is made for every creation, and more than once
-            "kind": "node",
-            "nonce": nonce,
-            "labels": sorted(set(labels)),
-            "properties": _ordered(present(properties)),
-        }
+    return b"".join(
+        (
+            b"\xa4\x64kind\x64node\x65nonce\x50",
+            nonce,
+            b"\x66labels",
+            encode_labels(tuple(labels)),
+            b"\x6aproperties",
+            encode_properties(properties),
+        )
     )
+
+
+def steer(block: bytes, partitions: Container[int], partition_count: int) -> tuple[bytes, Digest]:
+    """The first block of a vertex, with the end of its nonce such that it lives in one of
+    ``partitions``; and its digest. 0.6 µs a try, nearly all of it the hash."""
+    tried, last = bytearray(block), NODE_NONCE.stop - 1
+    for turn in range(1 << 24):
+        for byte in range(256):
+            tried[last] = byte
+            digest = sha256(tried).digest()
+            if _read_id(digest)[0] % partition_count in partitions:
+                return bytes(tried), digest
+        tried[last - 3 : last] = turn.to_bytes(3, "big")
+    raise AssertionError("there is no such partition")
 
 
 def first_edge_block(
@@ -94,16 +125,41 @@ def first_edge_block(
 ) -> bytes:
     """The block that creates an edge."""
     assert len(nonce) == NONCE_BYTES
-    return dumps(
-        {  # in order, as above
-            "kind": "edge",
-            "label": label,
-            "nonce": nonce,
-            "source": CBORTag(LINK_TAG, _LINK_HEAD + source),
-            "target": CBORTag(LINK_TAG, _LINK_HEAD + target),
-            "properties": _ordered(present(properties)),
-        }
+    return b"".join(
+        (
+            b"\xa6\x64kind\x64edge\x65label",
+            encode_label(label),
+            b"\x65nonce\x50",
+            nonce,
+            _SOURCE_HEAD,
+            source,
+            _TARGET_HEAD,
+            target,
+            b"\x6aproperties",
+            encode_properties(properties),
+        )
     )
+
+
+@lru_cache(maxsize=256)
+def encode_label(label: str) -> bytes:
+    return dumps(label)
+
+
+@lru_cache(maxsize=256)
+def encode_labels(labels: tuple[str, ...]) -> bytes:
+    """As a block has them: each once, in order."""
+    return dumps(sorted(set(labels)))
+
+
+def encode_properties(properties: dict[str, Value]) -> bytes:
+    """As a first block has them: without those that are null."""
+    if _SIMPLE.issuperset(map(type, properties.values())):
+        try:
+            return encode_dag_cbor(properties)
+        except ValueError:
+            pass  # no values: whoever checks them says why
+    return encode_content(present(properties))
 
 
 def next_block(content: dict[str, Any], entity: Digest, prev: Digest) -> bytes:

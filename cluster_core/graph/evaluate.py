@@ -126,7 +126,7 @@ def evaluate(part: Part, view: View, limits: LimitConfig = _DEFAULT_LIMITS) -> O
         case DropEdgeIn():
             return _drop_edge_in(part, view)
         case HoldEdges():
-            return Outcome(locks=locks_of(part), writes=[])
+            return Outcome(writes=[])
         case ChangeKey() | KeepKey() | KeepVertex():
             return evaluate_ownership(part, view)
 
@@ -151,7 +151,6 @@ def _put_vertex(part: PutVertex, view: View) -> Outcome:
         for label in part.labels:
             writes.append((keys.labelled(group, VERTEX, label, digest), PRESENT))
     return Outcome(
-        locks=locks_of(part),
         writes=writes,
         change=Change("create_node", digest, digest, part.labels),
         answer=Answer(digest, digest, True),
@@ -170,7 +169,6 @@ def _put_edge(part: PutEdge, view: View) -> Outcome:
     if part.only:
         require_only(view, part)
     return Outcome(
-        locks=locks_of(part),
         writes=[
             (key, first_record(EDGE, digest, part.block)),
             (keys.out_edge(group, part.source, part.label, part.target, digest), PRESENT),
@@ -185,10 +183,10 @@ def _new_entries(
     view: View, kind: int, digest: Digest, labels: tuple[str, ...], block: bytes
 ) -> list[tuple[bytes, bytes]]:
     """The index entries of a new entity. Its properties are read only where an index wants them."""
-    indexes = view.indexes
-    wanted = bool(indexes) and any(label in indexes for label in labels)
-    properties = decode_block(block)["properties"] if wanted else {}
-    found = entry_keys(view.group, kind, digest, labels, properties, indexes if wanted else {})
+    if not view.indexes or view.indexes.keys().isdisjoint(labels):
+        return [(keys.labelled(view.group, kind, label, digest), PRESENT) for label in labels]
+    properties = decode_block(block)["properties"]
+    found = entry_keys(view.group, kind, digest, labels, properties, view.indexes)
     return [(key, PRESENT) for key in found]
 
 
@@ -196,7 +194,7 @@ def _put_edge_in(part: PutEdgeIn, view: View) -> Outcome:
     """Whether the edge is new is decided by the half that has its record."""
     key = keys.in_edge(view.group, part.target, part.label, part.source, part.digest)
     _require_vertex(view, part.target, "target")
-    return Outcome(locks=locks_of(part), writes=[(key, PRESENT)])
+    return Outcome(writes=[(key, PRESENT)])
 
 
 def _earlier(view: View, key: bytes, digest: Digest) -> tuple[Timestamp, bytes] | None:
@@ -212,7 +210,6 @@ def _repeated(part: PutVertex | PutEdge, earlier: tuple[Timestamp, bytes]) -> Ou
     timestamp, record = earlier
     created_at = record_created_at(record, timestamp) if record else timestamp
     return Outcome(
-        locks=locks_of(part),
         answer=Answer(part.digest, part.digest, True, created_at),
     )
 
@@ -317,7 +314,7 @@ def _merge(properties: dict[str, Value], changes: dict[str, Value], limits: Limi
 
 def _unchanged(part: ChangeVertex | ChangeEdge, live: _Live) -> Outcome:
     answer = Answer(part.digest, live.version, False, live.timestamp)
-    return Outcome(locks=locks_of(part), answer=answer)
+    return Outcome(answer=answer)
 
 
 def _changed(
@@ -341,7 +338,6 @@ def _changed(
     kind = record_kind(record)
     after = _indexed(view, kind, digest, content)
     return Outcome(
-        locks=locks_of(part),
         writes=[
             (
                 keys.entity(view.group, digest),
@@ -372,7 +368,6 @@ def _drop_vertex(part: DropVertex, view: View, limits: LimitConfig) -> Outcome:
     check_moves(part, keys_of_record(view, live.record))
     before = _indexed_before(view, live)
     return Outcome(
-        locks=locks_of(part),
         writes=[
             (keys.entity(view.group, digest), _TOMBSTONE),
             *entry_changes(before.entries, ()),
@@ -402,7 +397,6 @@ def _drop_edge(part: DropEdge, view: View) -> Outcome:
     if seen != (*before.labels, *map(id_of, edge_ends(live.record))):
         _conflict(f"edge {cid_text(digest)} was created meanwhile")
     return Outcome(
-        locks=locks_of(part),
         writes=[
             (keys.entity(group, digest), _TOMBSTONE),
             (keys.out_edge(group, part.source, part.label, part.target, digest), _TOMBSTONE),
@@ -416,7 +410,7 @@ def _drop_edge(part: DropEdge, view: View) -> Outcome:
 def _drop_edge_in(part: DropEdgeIn, view: View) -> Outcome:
     """Whether the edge is there is decided by the half that has its record."""
     key = keys.in_edge(view.group, part.target, part.label, part.source, part.digest)
-    return Outcome(locks=locks_of(part), writes=[(key, _TOMBSTONE)])
+    return Outcome(writes=[(key, _TOMBSTONE)])
 
 
 # What must hold

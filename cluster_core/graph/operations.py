@@ -9,7 +9,6 @@ update replace all of the vertex's labels when they are given.
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache
 from hashlib import sha256
@@ -24,9 +23,13 @@ from cluster_core.graph.blocks import (
     NONCE_BYTES,
     digest_of,
     encode_content,
+    encode_label,
+    encode_labels,
+    encode_properties,
     first_edge_block,
     first_node_block,
     present,
+    steer,
 )
 from cluster_core.graph.values import (
     Problem,
@@ -292,6 +295,8 @@ def check_refs(operations: Sequence[Referring]) -> None:
     first = -1
     names: set[str] = set()
     for index, item in enumerate(operations):
+        if item.ref is None and not item.refs:
+            continue
         for field, name in sorted(item.refs.items()):
             if name not in names:
                 why = f"${name} names no earlier operation"
@@ -399,17 +404,29 @@ def _check_digests(operation: Operation, refs: Collection[str], problems: list[P
             problems.append({"where": field, "why": "must be a CID"})
 
 
-def _content(operation: CreateNode | UpdateNode | CreateEdge | UpdateEdge) -> list[Any]:
-    """What the request asks for, in a form whose canonical encoding is one for equal requests."""
+def _content(operation: Operation) -> bytes:
+    """What the request asks for, as a canonical list: one for equal requests. That of a creation is
+    joined from pieces, as its block is."""
     if isinstance(operation, CreateNode):
-        return [1, sorted(set(operation.labels)), present(operation.properties)]
+        labels = encode_labels(tuple(operation.labels))
+        return b"\x83\x01" + labels + encode_properties(operation.properties)
     if isinstance(operation, CreateEdge):
-        ends = [operation.source, operation.target]
-        return [4, operation.label, *ends, present(operation.properties)]
+        ends = _encode_end(operation.source) + _encode_end(operation.target)
+        label = encode_label(operation.label)
+        return b"\x85\x04" + label + ends + encode_properties(operation.properties)
+    digest, if_version = operation.digest, operation.if_version
     if isinstance(operation, UpdateNode):
-        labels = None if operation.labels is None else sorted(set(operation.labels))
-        return [2, operation.digest, operation.properties, labels, operation.if_version]
-    return [5, operation.digest, operation.properties, operation.if_version]
+        given = None if operation.labels is None else sorted(set(operation.labels))
+        return encode_content([2, digest, operation.properties, given, if_version])
+    if isinstance(operation, DeleteNode):
+        return encode_content([3, digest, operation.detach, if_version])
+    if isinstance(operation, UpdateEdge):
+        return encode_content([5, digest, operation.properties, if_version])
+    return encode_content([6, digest, if_version])
+
+
+def _encode_end(digest: Digest) -> bytes:
+    return b"\x58\x20" + digest if len(digest) == _DIGEST_BYTES else encode_content(digest)
 
 
 def fingerprint(operation: Operation) -> bytes:
@@ -417,13 +434,7 @@ def fingerprint(operation: Operation) -> bytes:
 
     The order of properties and labels and an edge's source hint make no difference.
     """
-    if isinstance(operation, DeleteNode):
-        content: list[Any] = [3, operation.digest, operation.detach, operation.if_version]
-    elif isinstance(operation, DeleteEdge):
-        content = [6, operation.digest, operation.if_version]
-    else:
-        content = _content(operation)
-    return sha256(encode_content(content)).digest()[:16]
+    return sha256(_content(operation)).digest()[:16]
 
 
 # Placing
@@ -558,8 +569,6 @@ def place_creation(
         attempt += 1
 
 
-_BYTES: Final = tuple(bytes((byte,)) for byte in range(256))
-_first_number: Final = struct.Struct(">Q").unpack_from
 _TRY_BYTES: Final = 1 << 10
 """To try a nonce costs as much as to hash its block and so many bytes more."""
 _SEARCH_BYTES_MAX: Final = 128 << 10
@@ -571,10 +580,10 @@ def place_among(
 ) -> Creation:
     """The creation of a vertex in one of ``partitions``, with a nonce that begins like ``nonce``.
 
-    Takes ``partition_count / len(partitions)`` tries on average, 1 µs each; of a large block, more.
+    Takes ``partition_count / len(partitions)`` tries on average.
     """
     block = first_node_block(operation.labels, operation.properties, nonce)
-    return _search(block, partitions, nonce, partition_count)
+    return _search(block, partitions, partition_count)
 
 
 def place_first(
@@ -584,29 +593,21 @@ def place_first(
     it saves, for the block is large or partitions are many, in one of the first few."""
     block = first_node_block(operation.labels, operation.properties, nonce)
     width = 1 + (len(block) + _TRY_BYTES) * partition_count // _SEARCH_BYTES_MAX
-    return _search(block, partitions[:width], nonce, partition_count)
+    return _search(block, partitions[:width], partition_count)
 
 
-def _search(
-    block: bytes, partitions: Collection[int], nonce: bytes, partition_count: int
-) -> Creation:
-    """Hot: the inner loop makes nothing but a block and its digest, in 0.7 µs."""
-    tail = block[NODE_NONCE.stop :]
-    attempt = int.from_bytes(nonce[12:15], "big")
-    while True:
-        stem = nonce[:12] + attempt.to_bytes(3, "big")
-        head = block[: NODE_NONCE.start] + stem
-        for last in _BYTES:
-            digest = digest_of(head + last + tail)
-            partition = _first_number(digest)[0] % partition_count
-            if partition in partitions:
-                return Creation(stem + last, head + last + tail, digest, partition)
-        attempt = (attempt + 1) & 0xFFFFFF
+def _search(block: bytes, partitions: Collection[int], partition_count: int) -> Creation:
+    block, digest = steer(block, partitions, partition_count)
+    return Creation(block[NODE_NONCE], block, digest, partition_of(digest, partition_count))
 
 
 def _seed(principal: str, idempotency_key: str, index: int) -> Any:
     """The hash of the three, each with its length before it, open for more."""
-    hashing = sha256()
-    for part in (principal.encode(), idempotency_key.encode(), index.to_bytes(8, "big")):
-        hashing.update(len(part).to_bytes(4, "big") + part)
-    return hashing
+    return sha256(_seed_head(principal, idempotency_key) + index.to_bytes(8, "big"))
+
+
+@lru_cache(maxsize=16)
+def _seed_head(principal: str, idempotency_key: str) -> bytes:
+    """What all operations of a request share, up to the length of the index."""
+    parts = (principal.encode(), idempotency_key.encode(), bytes(8))
+    return b"".join(len(part).to_bytes(4, "big") + part for part in parts)[:-8]

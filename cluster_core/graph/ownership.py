@@ -25,7 +25,6 @@ from cluster_core.graph.parts import (
     Part,
     PutVertex,
     View,
-    locks_of,
 )
 from cluster_core.graph.records import (
     VERTEX,
@@ -134,23 +133,22 @@ def evaluate_ownership(part: ChangeKey | KeepKey | KeepVertex, view: View) -> Ou
             record = b"" if found is None else found[1]
             if not is_named(digest, record) or record_version(id_of(digest), record) != version:
                 raise Conflict("the node changed meanwhile")
-    return Outcome(locks=locks_of(part))
+    return Outcome()
 
 
 def _change_key(part: ChangeKey, view: View) -> Outcome:
-    locks = locks_of(part)
     index = view.definition(index_of(part.key))
     if index is not None and index.state >= IndexState.DROPPING:
-        return Outcome(locks=locks)
+        return Outcome()
     entry, owner = keys.unique(view.group, part.key), owner_of(view, part.key)
     is_given = owner in part.givers
     if not part.taker:
-        return Outcome(locks=locks, writes=[(entry, b"")] if is_given else [])
+        return Outcome(writes=[(entry, b"")] if is_given else [])
     if owner == part.taker:
-        return Outcome(locks=locks)
+        return Outcome()
     if owner and not is_given:
         raise _is_taken(owner, index)
-    return Outcome(locks=locks, writes=[(entry, part.taker)])
+    return Outcome(writes=[(entry, part.taker)])
 
 
 def _is_taken(owner: Digest, index: IndexDefinition | None) -> AlreadyExists:

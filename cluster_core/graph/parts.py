@@ -127,6 +127,11 @@ class LockKind(IntEnum):
 
 Lock = tuple[EntityId, LockKind]
 
+# An edge takes seven locks, and to look up a member of an enum takes as long as to make one.
+_SHARED: Final = LockKind.SHARED
+_WRITE: Final = LockKind.WRITE
+_EXCLUSIVE: Final = LockKind.EXCLUSIVE
+
 
 class PutVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
     """Write a new vertex, unless this very one was written before.
@@ -274,30 +279,29 @@ Part = (
 
 def locks_of(part: Part) -> list[Lock]:
     """The locks that ``part`` needs in its partition."""
+    if isinstance(part, PutEdge):
+        return [
+            (part.digest[:ID_BYTES], _EXCLUSIVE),
+            (part.source[:ID_BYTES], _SHARED),
+            (_between(part), _EXCLUSIVE if part.only else _SHARED),
+        ]
+    if isinstance(part, (PutEdgeIn, DropEdgeIn)):
+        return [(part.digest[:ID_BYTES], _EXCLUSIVE), (part.target[:ID_BYTES], _SHARED)]
     if isinstance(part, ChangeKey):
-        return [(lock_of(part.key), LockKind.EXCLUSIVE)]
+        return [(lock_of(part.key), _EXCLUSIVE)]
     if isinstance(part, KeepKey):
-        return [(lock_of(part.key), LockKind.SHARED)]
+        return [(lock_of(part.key), _SHARED)]
     entity = id_of(part.digest)
     match part:
         case DropVertex(chunked=True) | HoldEdges():
-            return [(LARGE_DETACH, LockKind.EXCLUSIVE), (entity, LockKind.EXCLUSIVE)]
+            return [(LARGE_DETACH, _EXCLUSIVE), (entity, _EXCLUSIVE)]
         case PutVertex() | DropVertex():
-            return [(entity, LockKind.EXCLUSIVE)]
+            return [(entity, _EXCLUSIVE)]
         case ChangeVertex() | ChangeEdge() | KeepVertex():
-            return [(entity, LockKind.WRITE)]
-        case PutEdgeIn() | DropEdgeIn():
-            return [(entity, LockKind.EXCLUSIVE), (id_of(part.target), LockKind.SHARED)]
-        case PutEdge():
-            alike = LockKind.EXCLUSIVE if part.only else LockKind.SHARED
-            return [
-                (entity, LockKind.EXCLUSIVE),
-                (id_of(part.source), LockKind.SHARED),
-                (_between(part), alike),
-            ]
+            return [(entity, _WRITE)]
         case DropEdge():
-            edge = (entity, LockKind.EXCLUSIVE)
-            return [edge, (id_of(part.source), LockKind.SHARED)] if part.source else [edge]
+            edge = (entity, _EXCLUSIVE)
+            return [edge, (id_of(part.source), _SHARED)] if part.source else [edge]
 
 
 def _between(part: PutEdge) -> EntityId:
@@ -313,23 +317,24 @@ def guards_of(parts: Iterable[Part], view: View) -> list[Lock]:
     guards: list[Name] = []
     compared: list[EntityId] = []
     for part in parts:
-        if isinstance(part, PutEdge) and part.only and part.like:
-            between = keys.between(view.group, part.source, part.label, part.target)
-            compared += [key[-ID_BYTES:] for key in view.edges(between, ALIKE_MAX)]
-        match part:
-            case PutEdge(target=far) | DropEdge(target=far) if far:
-                guards.append(far)
-            case PutEdgeIn(source=far):
-                guards.append(far)
-            case ChangeEdge(digest):
-                found = view.newest(keys.entity(view.group, digest))
-                guards += edge_ends(found[1]) if found is not None else ()
-            case DropVertex(digest, adjacency=None, chunked=False):
-                for prefix in (keys.out_prefix, keys.in_prefix):
-                    for key in view.edges(prefix(view.group, digest), 1):
-                        guards.append(keys.split_adjacency(key)[1])
-    held = [(edge, LockKind.WRITE) for edge in compared]
-    return held + [(id_of(far), LockKind.SHARED) for far in guards]
+        if isinstance(part, PutEdge):
+            guards.append(part.target)
+            if part.only and part.like:
+                between = keys.between(view.group, part.source, part.label, part.target)
+                compared += [key[-ID_BYTES:] for key in view.edges(between, ALIKE_MAX)]
+        elif isinstance(part, PutEdgeIn):
+            guards.append(part.source)
+        elif isinstance(part, DropEdge) and part.target:
+            guards.append(part.target)
+        elif isinstance(part, ChangeEdge):
+            found = view.newest(keys.entity(view.group, part.digest))
+            guards += edge_ends(found[1]) if found is not None else ()
+        elif isinstance(part, DropVertex) and part.adjacency is None and not part.chunked:
+            for prefix in (keys.out_prefix, keys.in_prefix):
+                for key in view.edges(prefix(view.group, part.digest), 1):
+                    guards.append(keys.split_adjacency(key)[1])
+    held = [(edge, _WRITE) for edge in compared]
+    return held + [(far[:ID_BYTES], _SHARED) for far in guards]
 
 
 OperationName = Literal[
@@ -406,7 +411,6 @@ class Outcome(msgspec.Struct, array_like=True, frozen=True):
     yet: it is given like a strong read's.
     """
 
-    locks: list[Lock]
     writes: list[tuple[bytes, bytes]] = []
     """Keys without timestamp, of versioned tables; the value ``b""`` is a tombstone."""
     pointers: list[tuple[bytes, bytes]] = []

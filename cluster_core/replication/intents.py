@@ -50,6 +50,9 @@ class IntentIndex:
     def __init__(self) -> None:
         self._intents: dict[bytes, tuple[Intent, float]] = {}
         self._by_entity: dict[EntityId, dict[bytes, None]] = {}
+        self._unlisted: dict[bytes, Intent] = {}
+        """Not in ``_by_entity`` until a reader asks: most come and go unseen, and to list the locks
+        of an edge on three nodes takes 15 µs."""
         self._waiting: dict[bytes, Waiters[Timestamp]] = {}
         self.detaching: set[EntityId] = set()
         """Vertices whose edges here are held by a transaction: a read that met such an edge, by
@@ -64,8 +67,7 @@ class IntentIndex:
         if (before := self._intents.get(intent.transaction)) is not None:
             self._unlink(before[0])
         self._intents[intent.transaction] = (intent, now)
-        for entity, _ in intent.locks:
-            self._by_entity.setdefault(entity, {})[intent.transaction] = None
+        self._unlisted[intent.transaction] = intent
         if intent.detach:
             self.detaching.add(intent.detach)
 
@@ -78,8 +80,16 @@ class IntentIndex:
         if waiters is not None:
             waiters.tell(commit)
 
+    def _list_all(self) -> None:
+        for transaction, intent in self._unlisted.items():
+            for entity, _ in intent.locks:
+                self._by_entity.setdefault(entity, {})[transaction] = None
+        self._unlisted.clear()
+
     def _unlink(self, intent: Intent) -> None:
         self.detaching.discard(intent.detach)
+        if self._unlisted.pop(intent.transaction, None) is not None:
+            return
         for entity, _ in intent.locks:
             holders = self._by_entity.get(entity)
             if holders is not None:
@@ -116,6 +126,7 @@ class IntentIndex:
                 if intent.prepared <= timestamp and not (past_holds and intent.only_holds):
                     return intent
             return None
+        self._list_all()
         for name in names:
             for transaction in self._by_entity.get(id_of(name), ()):
                 intent = self._intents[transaction][0]

@@ -21,6 +21,7 @@ Lock = tuple[EntityId, LockKind]
 Priority = tuple[int, bytes]
 """(begin timestamp, transaction id): the smaller is the older, and the older waits."""
 
+_SHARED: Final = LockKind.SHARED
 _NOBODY: Final[dict[bytes, tuple[LockKind, Priority]]] = {}
 
 
@@ -41,32 +42,31 @@ class LockTable:
         return len(self._shared) + len(self._stronger)
 
     def acquire(self, locks: Iterable[Lock], priority: Priority) -> None:
-        transaction = priority[1]
+        transaction, shared, stronger = priority[1], self._shared, self._stronger
         for entity, kind in locks:
-            stronger = self._stronger.get(entity, _NOBODY)
-            before = stronger.get(transaction)
-            if kind is LockKind.SHARED:
+            before = stronger[entity].get(transaction) if entity in stronger else None
+            if kind is _SHARED:
                 if before is None:
-                    self._shared.setdefault(entity, {})[transaction] = priority
+                    shared.setdefault(entity, {})[transaction] = priority
             elif before is None or before[0] < kind:
-                _drop(self._shared, entity, transaction)
-                self._stronger.setdefault(entity, {})[transaction] = (kind, priority)
+                if entity in shared:
+                    _drop(shared, entity, transaction)
+                stronger.setdefault(entity, {})[transaction] = (kind, priority)
 
     def release(self, locks: Iterable[Lock], transaction: bytes) -> None:
+        shared, stronger, waiting = self._shared, self._stronger, self._waiting
         for entity, _ in locks:
-            if not _drop(self._stronger, entity, transaction) and not _drop(
-                self._shared, entity, transaction
-            ):
-                continue
-            waiters = self._waiting.pop(entity, None)
-            if waiters is not None:
-                waiters.tell(None)
+            was_stronger = entity in stronger and _drop(stronger, entity, transaction)
+            if (was_stronger or _drop(shared, entity, transaction)) and entity in waiting:
+                waiting.pop(entity).tell(None)
 
     def conflict(
         self, locks: Iterable[Lock], transaction: bytes
     ) -> tuple[EntityId, Priority] | None:
         """The first lock in the way of ``locks``, with the oldest of those that hold it."""
         for entity, wanted in locks:
+            if entity not in self._stronger and (wanted is _SHARED or entity not in self._shared):
+                continue
             against = [
                 priority
                 for holder, (kind, priority) in self._stronger.get(entity, _NOBODY).items()

@@ -496,12 +496,13 @@ class Replica:
             self.differs = True
             batch.put(RAFT, keys.distrusted(self.group), self.applied.to_bytes(8, "big"))
             return
+        version, changes = keys.versioned(b"", commit), keys.change(self.group, commit, b"")
         for user_key, value in intent.writes:
-            batch.put(DATA, keys.versioned(user_key, commit), value)
+            batch.put(DATA, user_key + version, value)
         for key, value in intent.pointers:
             batch.put(DATA, key, value)
         for entity, description in intent.changes:
-            batch.put(DATA, keys.change(self.group, commit, entity), description)
+            batch.put(DATA, changes + entity, description)
 
     def _index_intents(self, command: Command) -> None:
         now = asyncio.get_running_loop().time()
