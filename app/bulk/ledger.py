@@ -39,7 +39,8 @@ CREATE TABLE IF NOT EXISTS merged_rows (
     identity BLOB PRIMARY KEY, file INTEGER NOT NULL, line INTEGER NOT NULL) WITHOUT ROWID;
 """
 _TABLES: Final = ("facts", "files", "chunks", "errors", "nodes", "merges", "merged_rows")
-_FORMAT: Final = "1"
+_FORMAT: Final = "2"
+"""Grows also when a chunk that is sent again would make other CIDs than before."""
 _CACHE_KIB: Final = 65_536
 """What sqlite may keep of the file in memory."""
 

@@ -120,9 +120,10 @@ def fingerprint_several(each: Iterable[bytes]) -> bytes:
     return sha256(b"transaction" + b"".join(each)).digest()[:16]
 
 
-def fingerprint_of_batch(several: bytes) -> bytes:
-    """Of a batch with the same operations as the transaction whose fingerprint is ``several``."""
-    return sha256(b"batch" + several).digest()[:16]
+def fingerprint_of_batch(several: bytes, *, packed: bool = False) -> bytes:
+    """Of a batch with the same operations as the transaction whose fingerprint is ``several``.
+    ``packed``: its new vertices share partitions, and so have other CIDs."""
+    return sha256((b"packed batch" if packed else b"batch") + several).digest()[:16]
 
 
 def fold_updates(operations: Sequence[BatchOperation]) -> list[tuple[BatchOperation, int]]:

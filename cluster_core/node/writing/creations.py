@@ -11,7 +11,8 @@ The creations of batches share partitions in the same way, but of another node e
 loads a graph often asks one node only, and still all partitions shall get the same share of it. The
 smaller a batch, the fewer it uses: each partition costs an entry of its log on three nodes.
 
-Requests with an Idempotency-Key are spread over all partitions.
+Under an Idempotency-Key the key says where, since every retry has to make the same CIDs: a
+partition for each vertex, or for all of a large batch a quarter of them (it is *packed*).
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from cluster_core.ports import Random
 from cluster_core.replication.router import Router
 from cluster_core.types import group_of
 
-__all__ = ["StickyPlacement"]
+__all__ = ["PACKED_MIN", "StickyPlacement", "packed_partitions"]
 
 RUN_MAX: Final = 256
 """Single creations that go to one partition in a row."""
@@ -35,6 +36,13 @@ RUN_SHARE: Final = 16
 
 MOMENT_S: Final = 0.004
 """How long a window lasts: about as long as a flush takes to be replicated where many write."""
+
+PACKED_MIN: Final = 256
+"""Vertices from which on a batch under a key is packed. CIDs follow from this, and from the next:
+an import that goes on after either was changed would make nodes twice."""
+
+_PACKED_STRIDE: Final = 4
+"""Tries that a nonce takes then, instead of as many as there are partitions."""
 
 _GOLDEN: Final = (5**0.5 - 1) / 2
 """What goes round a circle in steps of this part of it never comes near where it just was, and in
@@ -46,6 +54,11 @@ def window_of(creations: int) -> int:
     on all its nodes together, and to find a nonce for one of 64 / w partitions takes w tries: the
     sum of both is least near this."""
     return max(2, isqrt(creations) // 2)
+
+
+def packed_partitions(home: int, partition_count: int) -> frozenset[int]:
+    """Those of a packed batch whose key names ``home``."""
+    return frozenset(range(home % _PACKED_STRIDE, partition_count, _PACKED_STRIDE))
 
 
 class _Moment:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -50,6 +51,7 @@ from cluster_core.graph.operations import (
     entity_nonce,
     fingerprint,
     home_partition,
+    place_among,
     place_creation,
     request_name,
     resolve_refs,
@@ -57,7 +59,7 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.graph.several import fingerprint_of_batch
 from cluster_core.node.writing.assembly import Assembler, created_once, fingerprint_in_pauses
-from cluster_core.node.writing.creations import StickyPlacement
+from cluster_core.node.writing.creations import PACKED_MIN, StickyPlacement, packed_partitions
 from cluster_core.node.writing.delivery import Delivery, Outcome, as_told, unknown
 from cluster_core.node.writing.merges import LATE, PAUSE_S, Findings, Merges
 from cluster_core.ports import Random
@@ -86,6 +88,8 @@ class _Origin(NamedTuple):
     key: str | None = None
     batch: bytes = b""
     fingerprint: bytes = b""
+    packed: frozenset[int] = frozenset()
+    """The partitions that its new vertices share; none where the key names one for each."""
 
 
 LocateEdges = Callable[[list[Digest], float], Any]
@@ -200,12 +204,7 @@ class Writes:
         try:
             origin = _Origin(principal)
             if idempotency_key is not None:
-                batch = batch_name(principal, idempotency_key)
-                print_ = await fingerprint_in_pauses(operations)
-                of_batch = fingerprint_of_batch(print_)  # its home knows other requests too
-                asked = self._assembler.named(idempotency_key, principal, of_batch)
-                await self._delivery.transaction(asked, deadline)
-                origin = _Origin(principal, idempotency_key, batch, print_)
+                origin = await self._claim_batch(operations, idempotency_key, principal, deadline)
             outcomes: list[Outcome | None] = [None] * len(operations)
             known: dict[str, Digest | None] = {}
             todo = list(range(len(operations)))
@@ -231,6 +230,27 @@ class Writes:
         for outcome in finished:
             self._count(outcome)
         return finished
+
+    async def _claim_batch(
+        self,
+        operations: Sequence[BatchOperation | FindingOperation],
+        key: str,
+        principal: str,
+        deadline: float,
+    ) -> _Origin:
+        """From now on ``key`` stands for this batch, and for how it names its vertices: a version
+        that packs none may have begun it. Raises IdempotencyKeyReused."""
+        print_ = await fingerprint_in_pauses(operations)
+        origin = _Origin(principal, key, batch_name(principal, key), print_)
+        if sum(isinstance(one.operation, CreateNode) for one in operations) >= PACKED_MIN:
+            asked = self._assembler.named(key, principal, fingerprint_of_batch(print_, packed=True))
+            with suppress(IdempotencyKeyReused):
+                await self._delivery.transaction(asked, deadline)
+                packed = packed_partitions(asked.partition, self._partition_count)
+                return origin._replace(packed=packed)
+        asked = self._assembler.named(key, principal, fingerprint_of_batch(print_))
+        await self._delivery.transaction(asked, deadline)
+        return origin
 
     async def transaction(
         self,
@@ -448,15 +468,20 @@ class Writes:
         self, operation: Operation, partitions: frozenset[int], origin: _Origin, index: int
     ) -> Item | None:
         """``partitions`` are for creations without a key."""
-        principal, key, batch, fingerprint = origin
+        principal, key, batch, fingerprint, packed = origin
+        if packed and key is not None and isinstance(operation, CreateNode):
+            nonce = entity_nonce(principal, key, index, 0)
+            return self._created(
+                operation, place_among(operation, packed, nonce, self._partition_count)
+            )
         if key is None and isinstance(operation, CreateNode):
             made = self._placement.place_in(partitions, operation)
             if made is not None:
                 return self._created(operation, made)
-        if key is None or not isinstance(operation, CreateNode | CreateEdge):
+        if key is None or not isinstance(operation, (CreateNode, CreateEdge)):
             alone = self._item(operation)
             return None if alone is None else _answered(alone, origin, index)
-        if isinstance(operation, CreateEdge):  # its leader makes the block
+        if isinstance(operation, CreateEdge):  # who executes it makes the block
             home = partition_of(operation.source, self._partition_count)
             nonce = entity_nonce(principal, key, index, 0)
             return Item(home, operation, nonce, fingerprint=fingerprint, batch=batch)
