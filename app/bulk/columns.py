@@ -116,8 +116,8 @@ def _unknown(text: str, rest: str) -> BadColumn:
 
 
 def _int(text: str) -> int:
-    if _INT.fullmatch(text) and INT_MIN <= int(text) <= INT_MAX:
-        return int(text)
+    if _INT.fullmatch(text) and INT_MIN <= (number := int(text)) <= INT_MAX:
+        return number
     raise BadValue(f"{text[:80]!r} is no 64-bit int")
 
 

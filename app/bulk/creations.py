@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from app.bulk.ledger import Ledger, Place, RowError
-from app.bulk.sources import BadRow, EdgeRow, Key, NodeRow, Row
+from app.bulk.sources import BadRow, EdgeRow, Key, Row
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import cid_text, parse_cid
 
@@ -22,29 +22,26 @@ class Creations:
         """Rows whose node an earlier import has made."""
 
     def operation(self, file: int, row: Row) -> dict[str, Any] | RowError:
-        match row:
-            case BadRow(line, why, key):
-                if key is not None:
-                    self._ledger.claim(key, file, line)
-                return RowError(line, "unreadable", why)
-            case NodeRow(line, key, labels, properties):
-                if key is not None and not self._ledger.claim(key, file, line):
-                    return self._repeated(file, line, key)
-                return {"op": "create_node", "labels": labels, "properties": properties}
-            case EdgeRow(line, source, target, label, properties):
-                ends = []
-                for key in (source, target):
-                    cid = cid_called(self._ledger, key)
-                    if cid is None:
-                        return unknown(line, key)
-                    ends.append(cid)
-                return {
-                    "op": "create_edge",
-                    "label": label,
-                    "source_cid": ends[0],
-                    "target_cid": ends[1],
-                    "properties": properties,
-                }
+        if isinstance(row, EdgeRow):
+            return self._edge(row)
+        is_first = row.key is None or self._ledger.claim(row.key, file, row.line)
+        if isinstance(row, BadRow):
+            return RowError(row.line, "unreadable", row.why)
+        if row.key is not None and not is_first:
+            return self._repeated(file, row.line, row.key)
+        return {"op": "create_node", "labels": row.labels, "properties": row.properties}
+
+    def _edge(self, row: EdgeRow) -> dict[str, Any] | RowError:
+        source, target = cid_called(self._ledger, row.source), cid_called(self._ledger, row.target)
+        if source is None or target is None:
+            return unknown(row.line, row.source if source is None else row.target)
+        return {
+            "op": "create_edge",
+            "label": row.label,
+            "source_cid": source,
+            "target_cid": target,
+            "properties": row.properties,
+        }
 
     def _repeated(self, file: int, line: int, key: Key) -> RowError:
         first = self._ledger.holder(key)

@@ -321,10 +321,9 @@ def _batches(work: _Work, first_line: int) -> Iterator[_Batch]:
 
 def _unsettled(answer: Answer) -> str | None:
     """Why a batch has to be sent again: some operation in it may succeed yet."""
-    document = answer.json()
-    if not document["failed"]:
+    if b'"error"' not in answer.content:  # it is parsed once, where all is well
         return None
-    for result in document["results"]:
+    for result in answer.json()["results"]:
         problem = result.get("error")
         if problem is not None and problem["code"] in TRANSIENT:
             return f"{problem['code']}: {problem['detail']}"

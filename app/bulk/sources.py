@@ -425,6 +425,6 @@ def _labels(field_: Any, list_delimiter: str) -> list[str]:
 
 def _name(field_: Any) -> str:
     """What a node or the label of an edge is called; the names of nodes are often numbers."""
-    if isinstance(field_, bool) or not isinstance(field_, str | int | float):
+    if isinstance(field_, bool) or not isinstance(field_, (str, int, float)):
         raise BadValue("neither a string nor a number")
     return str(field_)

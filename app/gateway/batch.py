@@ -53,6 +53,7 @@ SHORT_BYTES: Final = 64 << 10
 _TEXT: Final = re.compile(rb"[^ \t\r\n]")
 _HEAD: Final = re.compile(rb'\s*+\{\s*+"operations"\s*+:\s*+\[\s*+')
 _TAIL: Final = re.compile(rb"\s*+\}\s*+")
+_BETWEEN: Final = re.compile(rb"\}[ \t\r\n]*+,[ \t\r\n]*+\{")
 _RAW: Final = msgspec.json.Decoder(msgspec.Raw)
 _TRAILING: Final = re.compile(r"trailing characters \(byte (\d+)\)")
 _MANY: Final = re.compile(
@@ -81,6 +82,8 @@ async def read_json_batch(
         if lines is not None:
             _check_count(len(lines), operations_max, what)
             return lines
+    elif (lines := await _in_runs(body, operations_max, bytes_max, pace)) is not None:
+        return lines
     await pace.turn()
     texts: list[bytes] = []
     for text in _texts(body, bytes_max):
@@ -100,6 +103,33 @@ def _all_at_once(body: bytes) -> Sequence[Line] | None:
     if 1 + sum(map(keys_of, request.operations)) != body.count(b":"):
         refuse_repeated_keys(body)
     return request.operations
+
+
+async def _in_runs(
+    body: bytes, operations_max: int, bytes_max: int, pace: Pace
+) -> Sequence[Line] | None:
+    """A long body as several short ones; None where something is wrong, or an operation long.
+
+    Where one operation ends and the next begins is guessed. A cut anywhere else leaves a string or
+    a bracket open, so what is before it is no JSON.
+    """
+    lines: list[Line] = []
+    head, position = b"", 0
+    while position < len(body):
+        await pace.turn()
+        cut = _BETWEEN.search(body, position + SHORT_BYTES // 2, position + SHORT_BYTES)
+        end, tail = (len(body), b"") if cut is None else (cut.start() + 1, b"]}")
+        if end - position > min(SHORT_BYTES, bytes_max):
+            return None
+        try:
+            run = _all_at_once(head + body[position:end] + tail)
+        except KotobaError:
+            return None
+        if run is None or len(lines) + len(run) > operations_max:
+            return None
+        lines += run
+        head, position = b'{"operations":[', end if cut is None else cut.end() - 1
+    return lines
 
 
 def _texts(body: bytes, bytes_max: int) -> Iterator[bytes]:
@@ -256,7 +286,7 @@ def refuse_very_many_values(text: bytes) -> None:
 
 def keys_of(model: BaseModel) -> int:
     """How many keys the JSON object of ``model`` had, where no value of it is an object."""
-    count = len(model.model_fields_set)
+    count = len(model.__pydantic_fields_set__)
     properties = getattr(model, "properties", None)
     return count + len(properties) if properties else count
 

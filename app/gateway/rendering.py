@@ -150,9 +150,10 @@ async def _array(
 
 
 def _result_json(result: OperationResult) -> dict[str, Any]:
+    cid = cid_text(result.digest)
     document = {
-        "cid": cid_text(result.digest),
-        "version": cid_text(result.version),
+        "cid": cid,
+        "version": cid if result.version == result.digest else cid_text(result.version),
         "partition": result.partition,
         "timestamp": format_timestamp(result.timestamp),
     }

@@ -22,7 +22,6 @@ texts, integers and booleans are written by libipld: the same bytes in 1.5 µs.
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
-from functools import lru_cache
 from hashlib import sha256
 from struct import Struct
 from typing import Any, Final
@@ -99,7 +98,7 @@ def first_node_block(labels: Iterable[str], properties: dict[str, Value], nonce:
             b"\xa4\x64kind\x64node\x65nonce\x50",
             nonce,
             b"\x66labels",
-            encode_labels(tuple(labels)),
+            encode_labels(labels),
             b"\x6aproperties",
             encode_properties(properties),
         )
@@ -141,15 +140,13 @@ def first_edge_block(
     )
 
 
-@lru_cache(maxsize=256)
 def encode_label(label: str) -> bytes:
-    return dumps(label)
+    return encode_dag_cbor(label)
 
 
-@lru_cache(maxsize=256)
-def encode_labels(labels: tuple[str, ...]) -> bytes:
+def encode_labels(labels: Iterable[str]) -> bytes:
     """As a block has them: each once, in order."""
-    return dumps(sorted(set(labels)))
+    return encode_dag_cbor(sorted(set(labels)))
 
 
 def encode_properties(properties: dict[str, Value]) -> bytes:

@@ -319,13 +319,15 @@ def resolve_refs(item: BatchOperation, known: Mapping[str, Digest | None]) -> Op
 
     Raises :class:`~cluster_core.errors.DependencyFailed`.
     """
+    if not item.refs:
+        return item.operation
     changes: dict[str, Digest] = {}
     for field, name in item.refs.items():
         digest = known[name]
         if digest is None:
             raise DependencyFailed(f"the operation that ${name} names failed", ref=name)
         changes[CID_FIELDS[field]] = digest
-    return msgspec.structs.replace(item.operation, **changes) if changes else item.operation
+    return msgspec.structs.replace(item.operation, **changes)
 
 
 def values_in(operation: Operation) -> int:
@@ -408,7 +410,7 @@ def _content(operation: Operation) -> bytes:
     """What the request asks for, as a canonical list: one for equal requests. That of a creation is
     joined from pieces, as its block is."""
     if isinstance(operation, CreateNode):
-        labels = encode_labels(tuple(operation.labels))
+        labels = encode_labels(operation.labels)
         return b"\x83\x01" + labels + encode_properties(operation.properties)
     if isinstance(operation, CreateEdge):
         ends = _encode_end(operation.source) + _encode_end(operation.target)

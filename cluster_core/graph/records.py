@@ -27,6 +27,7 @@ from cbor2 import loads
 
 from cluster_core.errors import StorageFailed
 from cluster_core.graph.blocks import (
+    NODE_NONCE,
     NONCE_BYTES,
     decode_block,
     digest_of,
@@ -106,6 +107,7 @@ def _constants() -> tuple[bytes, ...]:
     _SOURCE_NAME,
     _TARGET_NAME,
 ) = _constants()
+_NODE_PLACES: Final = (NODE_NONCE.start, NODE_NONCE.stop, NODE_NONCE.stop + len(_LABELS_NAME))
 _EDGE_NAMES: Final = (_NONCE_NAME, _SOURCE_NAME, _TARGET_NAME, _PROPERTIES_NAME)
 
 
@@ -128,9 +130,7 @@ def next_record(
 
 def _cut_node(digest: Digest, block: bytes) -> bytes:
     """Empty for a block of another shape, here and below."""
-    nonce = len(_NODE_HEAD)
-    name = nonce + NONCE_BYTES
-    labels = name + len(_LABELS_NAME)
+    nonce, name, labels = _NODE_PLACES
     if not block.startswith(_NODE_HEAD) or block[name:labels] != _LABELS_NAME:
         return b""
     if block[labels] > _SHORT_LIST_MAX:

@@ -226,7 +226,9 @@ class Executor:
         blocked = [job for job in jobs if job.blocked_by is not None]
         # Those of one home side by side: they share entries of its log.
         begun = [one for ones in by_group.values() for one in ones if one.transaction is not None]
-        await asyncio.gather(*waits, self._run_transactions(begun, deadline))
+        if begun:
+            waits.append(asyncio.ensure_future(self._run_transactions(begun, deadline)))
+        await asyncio.gather(*waits)
         return blocked + [job for job in begun if job.again]
 
     def _begin_group(
@@ -373,7 +375,7 @@ class Executor:
     def _write(self, job: _Job, replica: Replica, draft: Draft, outcomes: list[Outcome]) -> _Begun:
         answer = answer_of(outcomes)
         item = job.item
-        if not item.dedupe and not any(outcome.writes for outcome in outcomes):
+        if not (item.dedupe or outcomes[0].writes or any(one.writes for one in outcomes)):
             assert answer.timestamp is not None
             job.result = result_of(answer, item.partition, answer.timestamp)
             return _Begun.ANSWERED

@@ -78,7 +78,10 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
 
 def answer_of(outcomes: Sequence[Outcome]) -> Answer:
     """The answer of an operation: one of its outcomes has it."""
-    return next(outcome.answer for outcome in outcomes if outcome.answer is not None)
+    for outcome in outcomes:
+        if outcome.answer is not None:
+            return outcome.answer
+    raise AssertionError("an operation without an answer")
 
 
 def result_of(answer: Answer, partition: int, timestamp: Timestamp) -> OperationResult:

@@ -286,7 +286,7 @@ def read_operation(
         return b""
 
     operation = written.to_core(entity_items_max, parse)
-    if keys or isinstance(operation, merging.MergeNode | merging.MergeEdge):
+    if keys or isinstance(operation, (merging.MergeNode, merging.MergeEdge)):
         return merging.FindingOperation(operation, keys, ref, refs)
     return core.BatchOperation(operation, ref, refs)
 

@@ -205,11 +205,13 @@ class Delivery:
         """Send all to their leaders. What has none yet waits by itself, holding up nothing else."""
         by_node: dict[NodeId, list[int]] = {}
         leaderless: dict[GroupId, list[int]] = {}
+        partitions = {items[position].partition for position in todo}
+        leaders = {one: self._router.ready_leader(group_of(one)) for one in partitions}
         for position in todo:
-            group = group_of(items[position].partition)
-            node = self._router.ready_leader(group)
+            partition = items[position].partition
+            node = leaders[partition]
             if node is None:
-                leaderless.setdefault(group, []).append(position)
+                leaderless.setdefault(group_of(partition), []).append(position)
             else:
                 by_node.setdefault(node, []).append(position)
         await asyncio.gather(
@@ -304,6 +306,6 @@ def unknown() -> OutcomeUnknown:
 
 def _is_retriable(item: Item, outcome: Outcome) -> bool:
     """Certainly not executed; or unknown, where a second execution gives the first answer."""
-    if isinstance(outcome, NameTaken | NoLeader | Unavailable):
+    if isinstance(outcome, (NameTaken, NoLeader, Unavailable)):
         return True
     return isinstance(outcome, OutcomeUnknown) and bool(item.dedupe or item.nonce)

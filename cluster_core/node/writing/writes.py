@@ -209,7 +209,7 @@ class Writes:
             known: dict[str, Digest | None] = {}
             todo = list(range(len(operations)))
             while todo:
-                wave = [i for i in todo if all(n in known for n in operations[i].refs.values())]
+                wave = [i for i in todo if _are_known(operations[i].refs, known)]
                 assert wave, "a ref names an earlier operation"
                 await self._wave(
                     wave,
@@ -585,6 +585,10 @@ class Writes:
             if item.nonce:
                 extra["nonce"] = item.nonce.hex()
             raise NotLeader(f"{name_of(node)} leads partition {item.partition}", **extra)
+
+
+def _are_known(refs: dict[str, str], known: dict[str, Digest | None]) -> bool:
+    return not refs or all(name in known for name in refs.values())
 
 
 def _answered(item: Item, origin: _Origin, index: int) -> Item:

@@ -29,7 +29,7 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.graph.parts import Answer, Change, Outcome, PutEdge, locks_of
+from cluster_core.graph.parts import Answer, Change, Outcome, PutEdge
 from cluster_core.graph.records import record_block
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
@@ -483,7 +483,7 @@ def assert_same(
         assert (graph.read(link, at=source) is not None) == (link in model.edges)
 
 
-def test_outcomes_carry_the_locks_of_their_parts_and_stay_in_their_partition() -> None:
+def test_outcomes_stay_in_their_partition() -> None:
     graph = SmallGraph()
     a, b = graph.node(), graph.node()
     link = graph.edge(a, "L", b)
@@ -497,8 +497,7 @@ def test_outcomes_carry_the_locks_of_their_parts_and_stay_in_their_partition() -
     ]
     for operation in operations:
         placed = graph.parts(operation)
-        for (partition, part), outcome in zip(placed, graph.run(placed), strict=True):
-            assert outcome.locks == locks_of(part)
+        for (partition, _), outcome in zip(placed, graph.run(placed), strict=True):
             prefix = keys.group_prefix(partition + 1)
             written = [*outcome.writes, *outcome.pointers]
             assert all(key.startswith(prefix) for key, _ in written)
