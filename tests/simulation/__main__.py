@@ -42,6 +42,7 @@ def parser() -> argparse.ArgumentParser:
     add("--tellers", type=int, default=usual.tellers)
     add("--surveyors", type=int, default=usual.surveyors, help="delete in chunks (hubs.py)")
     add("--registrars", type=int, default=usual.registrars, help="unique keys (registrar.py)")
+    add("--weavers", type=int, default=usual.weavers, help="edges in bundles (weaver.py)")
     add("--impatient", action="store_true", help="decide at once for silent coordinators")
     add("--turnover", action="store_true", help="members come and go")
     add("--ids", type=int, default=usual.ids, help="so few, that CIDs meet which begin alike")
@@ -57,6 +58,7 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         tellers=options.tellers,
         surveyors=options.surveyors,
         registrars=options.registrars,
+        weavers=options.weavers,
         pace=options.pace,
         impatient=options.impatient,
         ids=options.ids,

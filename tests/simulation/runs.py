@@ -18,6 +18,7 @@ from tests.simulation.clients.feed_reader import FeedReader
 from tests.simulation.clients.hubs import HUB_LIMITS, Hubs, Surveyor
 from tests.simulation.clients.librarian import Librarian
 from tests.simulation.clients.registrar import OwnerModel, Registrar
+from tests.simulation.clients.weaver import Loom, Weaver
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.namesakes import few_ids
@@ -49,6 +50,7 @@ class Plan:
     tellers: int = 2
     surveyors: int = 0
     registrars: int = 0
+    weavers: int = 0
     chaos: bool = True
     pace: float = 1.0
     impatient: bool = False
@@ -63,7 +65,7 @@ class Plan:
             f" --{name} {getattr(self, name):g}"
             for name in (
                 *("nodes", "seconds", "clients", "tellers", "surveyors", "registrars"),
-                *("pace", "ids"),
+                *("weavers", "pace", "ids"),
             )
             if getattr(self, name) != getattr(usual, name)
         ]
@@ -83,6 +85,7 @@ class Run:
     configurations: int
     """Changes of the groups' configurations."""
     hubs: Hubs
+    loom: Loom
 
     @property
     def summary(self) -> str:
@@ -106,6 +109,7 @@ def run(
     tellers: int = 2,
     surveyors: int = 0,
     registrars: int = 0,
+    weavers: int = 0,
     chaos: bool = True,
     pace: float = 1.0,
     impatient: bool = False,
@@ -121,7 +125,8 @@ def run(
     a vertex with three edges is deleted in chunks (``hubs.py``). ``registrars`` work with vertices
     by their unique keys (``registrar.py``). With ``ids`` there are no more
     different ones, so that entities meet whose CIDs begin alike (``namesakes.py``). With
-    ``turnover`` members come and go (``turnover.py``).
+    ``turnover`` members come and go (``turnover.py``). ``weavers`` send batches of edges
+    (``weaver.py``).
     """
     plan = Plan(
         nodes=nodes,
@@ -130,6 +135,7 @@ def run(
         tellers=tellers,
         surveyors=surveyors,
         registrars=registrars,
+        weavers=weavers,
         chaos=chaos,
         pace=pace,
         impatient=impatient,
@@ -144,16 +150,20 @@ def run(
     worlds: list[World] = []
     watches: list[Watch] = []
     history, registry = History(), History()
-    hubs = Hubs()
+    hubs, loom = Hubs(), Loom()
 
     async def scenario(world: World) -> None:
         worlds.append(world)
         trouble = Chaos(world, pace=pace, turnover=turnover, only=only) if chaos else None
         banks.append(Bank(world, history))
         watches.append(Watch(world))
-        workers = [
+        workers: list[Client] = [
             Surveyor(hubs, world, history, f"surveyor{number}", home=world.nodes[number % nodes])
             for number in range(1, surveyors + 1)
+        ]
+        workers += [
+            Weaver(loom, world, history, f"weaver{number}", home=world.nodes[number % nodes])
+            for number in range(1, weavers + 1)
         ]
         registering = [
             Registrar(world, registry, f"registrar{number}", home=world.nodes[number % nodes])
@@ -169,6 +179,8 @@ def run(
             clients=clients,
             tellers=tellers,
         )
+        if weavers:
+            await Weaver(loom, world, history, "inspector", attempts=30).audit()
 
     try:
         with few_ids(ids):
@@ -187,7 +199,7 @@ def run(
             f"replay: {plan.command(seed)}\n"
             f"the end of its trace:\n{tail}"
         ) from error
-    return Run(world, history, banks[0], watches[0].chain.changes, hubs)
+    return Run(world, history, banks[0], watches[0].chain.changes, hubs, loom)
 
 
 def _config(seed: int, *, impatient: bool) -> ClusterConfig:
@@ -204,7 +216,7 @@ async def _live(
     bank: Bank,
     watch: Watch,
     trouble: Chaos | None,
-    surveyors: Sequence[Client],
+    specialists: Sequence[Client],
     registrars: Sequence[Registrar],
     *,
     seconds: float,
@@ -227,7 +239,7 @@ async def _live(
         Teller(bank, f"teller{number}", home=world.nodes[number % len(world.nodes)])
         for number in range(1, tellers + 1)
     ]
-    workers += [*surveyors, *registrars]
+    workers += [*specialists, *registrars]
     workers.append(Librarian(world, history, "librarian", home=world.random.choice(world.nodes)))
     reader = FeedReader(world, "reader", entities=world.seed % 2 == 0)
     following = asyncio.ensure_future(reader.run())

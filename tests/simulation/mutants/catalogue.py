@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from tests.simulation.mutants import (
+    of_bundles,
     of_feed,
     of_indexes,
     of_members,
@@ -30,6 +31,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_requests.MUTANTS,
     *of_names.MUTANTS,
     *of_transactions.MUTANTS,
+    *of_bundles.MUTANTS,
     *of_unique_keys.MUTANTS,
     *of_time.MUTANTS,
     *of_feed.MUTANTS,
