@@ -34,8 +34,9 @@ RUN_MAX: Final = 256
 RUN_SHARE: Final = 16
 """A run is no longer than this part of all that came before it: small graphs are spread too."""
 
-MOMENT_S: Final = 0.004
-"""How long a window lasts: about as long as a flush takes to be replicated where many write."""
+MOMENT_S: Final = 0.05
+"""How long a window lasts: batches that are under way together share messages, and the other groups
+go on resting."""
 
 PACKED_MIN: Final = 256
 """Vertices from which on a batch under a key is packed. CIDs follow from this, and from the next:
@@ -53,7 +54,7 @@ def window_of(creations: int) -> int:
     """How many partitions a batch with so many creations uses. An entry of a log costs some 250 µs,
     on all its nodes together, and to find a nonce for one of 64 / w partitions takes w tries: the
     sum of both is least near this."""
-    return max(2, isqrt(creations) // 2)
+    return max(2, isqrt(creations // 3))
 
 
 def packed_partitions(home: int, partition_count: int) -> frozenset[int]:
