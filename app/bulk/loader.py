@@ -29,7 +29,8 @@ from cluster_core.graph.cid import parse_cid
 
 __all__ = ["CHUNK_ROWS", "CHUNK_ROWS_MAX", "FileReport", "Loader", "Update", "Watcher"]
 
-CHUNK_ROWS: Final = 1_000
+CHUNK_ROWS: Final = 2_000
+"""A chunk of edges costs two entries of each partition's log, however many rows it has."""
 CHUNK_ROWS_MAX: Final = 10_000
 """What a node takes in one batch, unless configured otherwise."""
 _CHUNK_BYTES: Final = 4 << 20

@@ -81,10 +81,10 @@ def import_(
     ] = None,
     chunk: Annotated[
         int, typer.Option(min=1, max=10_000, help="Rows in one request, at most.", metavar="N")
-    ] = 1_000,
+    ] = 2_000,
     connections: Annotated[
         int, typer.Option(min=1, max=64, help="Requests at a time.", metavar="N")
-    ] = 6,
+    ] = 4,
     errors_max: Annotated[
         int,
         typer.Option(

@@ -53,8 +53,8 @@ class ImportOptions:
     node_keys: Sequence[str] = ()
     """With ``update``, as ``edge_keys``: ``LABEL=PROPERTY[,PROPERTY]``."""
     edge_keys: Sequence[str] = ()
-    chunk_rows: int = 1_000
-    connections: int = 6
+    chunk_rows: int = 2_000
+    connections: int = 4
     errors_max: int | None = None
     errors_file: Path | None = None
     patience_s: float = 300.0

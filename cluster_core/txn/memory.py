@@ -9,11 +9,11 @@ done. Entries are swept away after ``dedupe_retention_ms``.
 
 That entry only tells what was asked, and is written before anything else, where a single operation
 writes to another partition: there is the one with the answer. And so it is of a batch, which has
-one more in each partition that it writes to. It leads to the answers, one for each operation that
-is no creation (what was made is found by its CID, which follows from the key). They are in a
-table of their own: whoever looks for entries that have expired does not pass them. An answer takes
-less than the write that it tells of leaves as history, and goes no later, so it is the entries that
-are counted.
+one more in each partition that it writes to, other than by bundles or packed vertices. It
+leads to the answers, one for each operation that is no creation (what was made is found by its CID,
+which follows from the key). They are in a table of their own: whoever looks for entries that have
+expired does not pass them. An answer takes less than the write that it tells of leaves as history,
+and goes no later, so it is the entries that are counted.
 
 A full partition refuses those who hold an equal share or more of its entries, and nobody else.
 """

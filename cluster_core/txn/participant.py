@@ -71,6 +71,9 @@ LOCK_WAIT_S: Final = 0.05
 """How long a prepare waits for a lock before it answers Conflict and is tried again. All prepares
 of a request are answered together, so a long wait of one would hold up, or even block, others."""
 
+PARTS_PER_TURN: Final = 1_000
+"""Evaluated between two pauses, at some 10 µs each; but those of one group at one go."""
+
 FIND_LEADER_S: Final = 0.5
 """How long a transaction waits for a participant's leader before it is tried again as a whole."""
 
@@ -215,7 +218,12 @@ class Participant:
             by_group: dict[GroupId, list[int]] = {}
             for position in todo:
                 by_group.setdefault(items[position].group, []).append(position)
+            unpaused = 0
             for group, positions in by_group.items():
+                if unpaused >= PARTS_PER_TURN:
+                    unpaused = 0
+                    await asyncio.sleep(0)
+                unpaused += sum(len(items[position].parts) for position in positions)
                 await self._prepare_group(group, positions, items, round_, deadline)
             todo = await self._locks_released(round_, deadline)
         answers = [answer for answer in round_.answers if answer is not None]

@@ -18,9 +18,12 @@ from cluster_core.graph.blocks import (
     link_of,
     linked_digest,
     next_block,
+    steer,
 )
 from cluster_core.graph.cid import cid_bytes
-from cluster_core.graph.values import Link, Value
+from cluster_core.graph.operations import CreateEdge, CreateNode, fingerprint
+from cluster_core.graph.values import INT_MAX, INT_MIN, Link, Value
+from cluster_core.types import partition_of
 from tests.cluster_core.graph.strategies import digests, exact, labels, names, properties
 
 NONCE = bytes(range(16))
@@ -122,3 +125,31 @@ def test_a_nonce_makes_equal_vertices_two() -> None:
 @pytest.mark.parametrize(("one", "other"), [(1, 1.0), (1, True), ("a", b"a")])
 def test_contents_that_differ_in_type_differ_in_bytes(one: Value, other: Value) -> None:
     assert encode_content(one) != encode_content(other)
+
+
+simple = st.dictionaries(names, st.text() | st.booleans() | st.integers(INT_MIN, INT_MAX))
+
+
+@given(labels, names, digests, properties | simple)
+def test_what_is_joined_from_pieces_is_what_the_encoder_writes(
+    drawn_labels: tuple[str, ...], label: str, end: bytes, drawn: dict[str, Value]
+) -> None:
+    kept, ordered = without_nulls(drawn), sorted(set(drawn_labels))
+    both = {"nonce": NONCE, "properties": kept}
+    node = {"kind": "node", "labels": ordered}
+    edge = {"kind": "edge", "label": label, "source": link_of(end), "target": link_of(end[::-1])}
+    assert first_node_block(drawn_labels, drawn, NONCE) == encode_content(node | both)
+    assert first_edge_block(label, end, end[::-1], drawn, NONCE) == encode_content(edge | both)
+    of_node, of_edge = (
+        encode_content([1, ordered, kept]),
+        encode_content([4, label, end, b"", kept]),
+    )
+    assert fingerprint(CreateNode(drawn_labels, drawn)) == digest_of(of_node)[:16]
+    assert fingerprint(CreateEdge(label, end, b"", drawn)) == digest_of(of_edge)[:16]
+
+
+@pytest.mark.parametrize("count", [1, 64, 5_000])
+def test_a_vertex_is_steered_by_its_nonce_alone(count: int) -> None:
+    block, digest = steer(first_node_block(("A",), {"x": 1}, NONCE), (count - 1,), count)
+    assert block == first_node_block(("A",), {"x": 1}, block[NODE_NONCE])
+    assert (digest, partition_of(digest, count)) == (digest_of(block), count - 1)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
+from hashlib import sha256
 from typing import cast
 
 import pytest
@@ -23,6 +24,7 @@ from cluster_core.graph.operations import (
     UpdateNode,
     request_name,
 )
+from cluster_core.node.writing import writes
 from cluster_core.query.plan import Get
 from cluster_core.storage import keys
 from cluster_core.txn.memory import owner_of
@@ -181,3 +183,23 @@ async def test_where_no_more_is_remembered_new_batches_wait_and_known_ones_go_on
         await send(cluster, PEOPLE, "more people")
     mine = [BatchOperation(one) for one in PEOPLE]
     digests(await cluster.execute_batch(mine, idempotency_key="people", principal="somebody else"))
+
+
+async def test_a_large_batch_packs_its_vertices_and_makes_them_once(cluster: KotobaCluster) -> None:
+    first = await send(cluster, 2 * PEOPLE, "many")
+    made = digests(first)
+    assert len({partition_of(one, PARTITIONS) for one in made}) == PARTITIONS // 4
+    assert sha256(b"".join(made)).hexdigest()[:16] == "PIN", "imports rely on these CIDs"
+    assert await send(cluster, 2 * PEOPLE, "many") == first
+    with pytest.raises(IdempotencyKeyReused):
+        await send(cluster, 3 * PEOPLE, "many")
+    assert await count(cluster, "nodes") == 2 * len(PEOPLE)
+
+
+async def test_a_batch_that_was_begun_unpacked_stays_so(
+    cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as earlier_version:
+        earlier_version.setattr(writes, "PACKED_MIN", 1 << 30)
+        first = await send(cluster, 2 * PEOPLE, "many")
+    assert await send(cluster, 2 * PEOPLE, "many") == first

@@ -1,0 +1,48 @@
+"""A long batch is read in runs, where it is guessed that an operation ends."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Sequence
+
+import pytest
+
+from app.gateway import batch
+from app.gateway.batch import Line, Malformed, read_json_batch
+from app.gateway.pace import Pace
+from app.gateway.schemas.operations import BATCH
+from cluster_core.errors import InvalidRequest, TooLarge
+
+COUNT = 3_000
+
+
+def body_with(value: object) -> bytes:
+    operations = [{"op": "create_node", "properties": {"n": n, "v": value}} for n in range(COUNT)]
+    return json.dumps({"operations": operations}).encode()
+
+
+async def read(body: bytes, operations_max: int = COUNT) -> Sequence[Line]:
+    return await read_json_batch(body, operations_max, 1 << 20, Pace(asyncio.Lock()))
+
+
+async def test_no_operation_is_read_by_itself(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(batch, "_texts")
+    assert await read(body_with(1)) == BATCH.validate_json(body_with(1)).operations
+
+
+@pytest.mark.parametrize("value", ["},{" * 9, [{"/": {"bytes": ""}}] * 3])
+async def test_a_wrong_guess_changes_nothing(value: object) -> None:
+    assert await read(body_with(value)) == BATCH.validate_json(body_with(value)).operations
+
+
+async def test_what_is_wrong_in_a_later_run_is_found() -> None:
+    body, late = body_with(1), b'{"op": "create_node", "properties": {"n": 2000,'
+    lines = await read(body.replace(late, late.replace(b"create", b"creat")))
+    assert [n for n, line in enumerate(lines) if isinstance(line, Malformed)] == [2_000]
+    with pytest.raises(TooLarge):
+        await read(body, COUNT - 1)
+    with pytest.raises(InvalidRequest):
+        await read(body.replace(b", " + late, b'], "operations": [' + late))
+    with pytest.raises(InvalidRequest):
+        await read(body.replace(late, late + b'"n": 1,'))
