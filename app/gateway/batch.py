@@ -50,6 +50,9 @@ properties and labels. A query has at most as many literals as an entity has ite
 SHORT_BYTES: Final = 64 << 10
 """A body that is no longer is parsed in one piece: some milliseconds."""
 
+RUN_BYTES: Final = 8 << 10
+"""Of a longer one at least so much is: some 40 edges."""
+
 _TEXT: Final = re.compile(rb"[^ \t\r\n]")
 _HEAD: Final = re.compile(rb'\s*+\{\s*+"operations"\s*+:\s*+\[\s*+')
 _TAIL: Final = re.compile(rb"\s*+\}\s*+")
@@ -115,14 +118,16 @@ async def _in_runs(
     """
     lines: list[Line] = []
     head, position = b"", 0
+    await pace.turn()
     while position < len(body):
-        await pace.turn()
-        cut = _BETWEEN.search(body, position + SHORT_BYTES // 2, position + SHORT_BYTES)
+        cut = _BETWEEN.search(body, position + RUN_BYTES, position + SHORT_BYTES)
         end, tail = (len(body), b"") if cut is None else (cut.start() + 1, b"]}")
         if end - position > min(SHORT_BYTES, bytes_max):
             return None
+        text = head + body[position:end] + tail
+        await pace.before(_work_in(text) + text.count(b"{") + text.count(b"}"))
         try:
-            run = _all_at_once(head + body[position:end] + tail)
+            run = _all_at_once(text)
         except KotobaError:
             return None
         if run is None or len(lines) + len(run) > operations_max:

@@ -2,7 +2,7 @@
 
 An operation is decomposed at its home partition's leader (:mod:`~cluster_core.graph.decompose`) and
 each part is evaluated at the leader of its own partition (:mod:`~cluster_core.graph.evaluate`).
-Parts travel between nodes, outcomes rest in intents until their transaction is decided.
+Parts travel between nodes, what they write rests in intents until their transaction is decided.
 
 Locks (rule: no edge dangles, hubs are not serialised) follow from a part alone, so that they can be
 checked *before* it is evaluated: whoever has to wait for a lock decomposes and evaluates anew.
@@ -404,7 +404,7 @@ class Answer(msgspec.Struct, array_like=True, frozen=True, gc=False):
     timestamp: Timestamp | None = None
 
 
-class Outcome(msgspec.Struct, array_like=True, frozen=True):
+class Outcome(msgspec.Struct, frozen=True, gc=False):
     """What evaluating a part yields. Nothing has happened yet: the caller proposes it.
 
     Without ``writes`` the part changes nothing, and its answer has seen what may not be committed

@@ -107,10 +107,8 @@ class Router:
     ) -> dict[GroupId, NodeId | None]:
         """The leader of each of ``groups``, looked for at the same time; None where none is known
         by ``deadline``."""
-        leaders = {group: self.ready_leader(group) for group in groups}
-        sought = [group for group in groups if leaders[group] is None or self.host.is_closed]
-        found = await asyncio.gather(*(self._leader_or_none(group, deadline) for group in sought))
-        return leaders | dict(zip(sought, found, strict=True))
+        found = await asyncio.gather(*(self._leader_or_none(group, deadline) for group in groups))
+        return dict(zip(groups, found, strict=True))
 
     async def _leader_or_none(self, group: GroupId, deadline: float) -> NodeId | None:
         try:

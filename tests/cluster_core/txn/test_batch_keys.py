@@ -189,7 +189,7 @@ async def test_a_large_batch_packs_its_vertices_and_makes_them_once(cluster: Kot
     first = await send(cluster, 2 * PEOPLE, "many")
     made = digests(first)
     assert len({partition_of(one, PARTITIONS) for one in made}) == PARTITIONS // 4
-    assert sha256(b"".join(made)).hexdigest()[:16] == "PIN", "imports rely on these CIDs"
+    assert sha256(b"".join(made)).hexdigest()[:16] == "dee95b14ceb7176e", "imports rely on it"
     assert await send(cluster, 2 * PEOPLE, "many") == first
     with pytest.raises(IdempotencyKeyReused):
         await send(cluster, 3 * PEOPLE, "many")

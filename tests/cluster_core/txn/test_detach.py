@@ -133,6 +133,7 @@ async def test_while_edges_go_only_who_looks_for_edges_waits(
 async def nodes_once_deleted(cluster: KotobaCluster, monkeypatch: pytest.MonkeyPatch) -> int:
     """How many are counted when the deletion of a hub is answered: certain, and not carried out."""
     hub, _ = await hub_with(cluster, EDGES)
+    assert await count(cluster, "edges") == EDGES  # so they are settled, and hold nothing
     go_on = hold_back(monkeypatch, Settlement, "_finish")
     await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=2_000)
     counting = asyncio.ensure_future(count(cluster, "nodes"))
