@@ -24,7 +24,7 @@ from cluster_core.graph.operations import (
     keyed_partition,
     place_creation,
 )
-from cluster_core.graph.parts import Outcome, PutEdge, PutEdgeIn, View, locks_of
+from cluster_core.graph.parts import Outcome, PutEdge, PutEdgeIn, View
 from cluster_core.graph.several import fingerprint_among, fingerprint_several
 from cluster_core.node.reading.queries import Queries
 from cluster_core.node.writing import writes
@@ -86,7 +86,7 @@ def lets_each_end_decide(patch: pytest.MonkeyPatch) -> None:
 
     def look(part: PutEdgeIn, view: View) -> Outcome:
         key = keys.in_edge(view.group, part.target, part.label, part.source, part.digest)
-        return put(part, view) if view.newest(key) is None else Outcome(locks=locks_of(part))
+        return put(part, view) if view.newest(key) is None else Outcome()
 
     patch.setattr(evaluate, "_put_edge_in", look)
 

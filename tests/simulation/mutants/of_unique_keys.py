@@ -21,7 +21,6 @@ from cluster_core.graph.parts import (
     Outcome,
     PutVertex,
     View,
-    locks_of,
 )
 from cluster_core.graph.several import PlacedOperation, Wanted
 from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes, UniqueKey
@@ -82,7 +81,7 @@ def frees_what_others_own(patch: pytest.MonkeyPatch) -> None:
 
     def generous(part: ChangeKey, view: View) -> Outcome:
         if part.givers and not part.taker:
-            return Outcome(locks=locks_of(part), writes=[(keys.unique(view.group, part.key), b"")])
+            return Outcome(writes=[(keys.unique(view.group, part.key), b"")])
         return change(part, view)
 
     patch.setattr(ownership, "_change_key", generous)
@@ -205,7 +204,7 @@ def _only_lock(patch: pytest.MonkeyPatch, kind: type[KeepKey | KeepVertex]) -> N
 
     def trusting(part: ChangeKey | KeepKey | KeepVertex, view: View) -> Outcome:
         if isinstance(part, kind):
-            return Outcome(locks=locks_of(part))
+            return Outcome()
         return evaluate_ownership(part, view)
 
     patch.setattr(evaluate, "evaluate_ownership", trusting)
