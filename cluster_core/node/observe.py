@@ -138,11 +138,18 @@ def _status_before_founding(cluster: Observed) -> ClusterStatus:
 def leaders_of(node: ClusterNode) -> dict[int, NodeId | None]:
     """The leader of each partition's group. A leader that is known to be gone leads nothing."""
     count = node.founding.partition_count
-    leaders = {group_of(p): node.router.leader(group_of(p)) for p in range(count)}
+    leaders = {group_of(p): _leader_of(node, group_of(p)) for p in range(count)}
     return {
         group: leader if leader is None or node.liveness.state(leader) != "failed" else None
         for group, leader in leaders.items()
     }
+
+
+def _leader_of(node: ClusterNode, group: int) -> NodeId | None:
+    leader, claimant = node.router.leader(group), node.router.claims.get(group)
+    if leader is None and group not in node.host.replicas and claimant in node.peers_up:
+        return claimant
+    return leader
 
 
 def _membership(node: ClusterNode) -> MembershipStatus:

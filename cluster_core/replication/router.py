@@ -34,6 +34,9 @@ class Router:
         self.mesh = mesh
         self.tables = tables
         self._hints: dict[GroupId, NodeId] = {}
+        self.claims: dict[GroupId, NodeId] = {}
+        """Who said last that it leads. That is said once, while a hint goes with any request that
+        fails, and only another request brings it back."""
         self._electorates: dict[GroupId, tuple[GroupTable, frozenset[NodeId]]] = {}
         """With the table that each follows from."""
         mesh.handle("leader_of", self._serve_leader_of)
@@ -124,6 +127,8 @@ class Router:
         """``node`` leads ``groups``, and no others."""
         self._hints = {group: other for group, other in self._hints.items() if other != node}
         self._hints.update(dict.fromkeys(groups, node))
+        self.claims = {group: other for group, other in self.claims.items() if other != node}
+        self.claims.update(dict.fromkeys(groups, node))
 
     def may_try_again(self, deadline: float) -> bool:
         """Whether there is time for another try, and this node takes part in its cluster."""

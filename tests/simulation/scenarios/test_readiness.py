@@ -1,0 +1,23 @@
+"""A node that is not ready gets no requests, so it must become ready without any."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.simulation.harness.world import World, play
+from tests.simulation.schedules.steps import AT_HOME_S, IDLE, settle
+
+pytestmark = pytest.mark.simulation
+
+
+async def doubt_all_leaders(world: World) -> None:
+    """As after requests that were not answered in time, by leaders that go on leading."""
+    await settle(world, AT_HOME_S)
+    for node in world.nodes:
+        for group in node.cluster.node.tables:
+            node.cluster.node.router.forget(group)
+    await world.until_ready(2.0)
+
+
+def test_a_request_that_failed_leaves_no_node_unready() -> None:
+    play(0, doubt_all_leaders, nodes=5, config=IDLE)
