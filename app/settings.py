@@ -321,6 +321,12 @@ class NodeSettings(BaseSettings):
         description="As detach_edges_max, for a deletion that is one of the operations of a "
         "transaction.",
     )
+    warm_bytes_max: int = Field(
+        _DEFAULTS.storage.warm_bytes_max,
+        ge=0,
+        description="Memory for the records and lists of edges that were read last: a record "
+        "takes 400 bytes more than it has, a list 660 and 16 for each edge. 0 keeps none.",
+    )
     disk_reserve_bytes: int = Field(
         _DEFAULTS.storage.reserve_bytes,
         ge=0,
@@ -491,7 +497,11 @@ class NodeSettings(BaseSettings):
                 suspect_after_ms=self.suspect_after_ms,
                 failure_timeout_ms=self.failure_timeout_ms,
             ),
-            storage=replace(_DEFAULTS.storage, reserve_bytes=self.disk_reserve_bytes),
+            storage=replace(
+                _DEFAULTS.storage,
+                reserve_bytes=self.disk_reserve_bytes,
+                warm_bytes_max=self.warm_bytes_max,
+            ),
             replication=replace(
                 _DEFAULTS.replication,
                 history_retention_ms=self.history_retention_ms,

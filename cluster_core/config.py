@@ -102,6 +102,9 @@ class StorageConfig:
     """Room kept free for the database's own bookkeeping, on a small disk at most a sixteenth of it;
     when it is touched, writes of clients are refused. Four times a memtable: the flush of what is
     in memory must not fail for want of room, and nor must opening the store."""
+    warm_bytes_max: int = 64 << 20
+    """Memory for records and lists of edges that were read (``storage/warm.py``): some 80,000
+    lists of ten edges. 0: none are kept."""
     reopen_after_ms: int = 500
     """Between two tries to open the store again after its disk was full; grows to ten times."""
 

@@ -46,3 +46,7 @@ class Measures(NamedTuple):
     subscribers: int
     subscribers_dropped: int
     """They did not keep up."""
+    warm_hits: int
+    warm_misses: int
+    """Records and lists of edges for which the store was asked."""
+    warm_bytes: int

@@ -228,6 +228,15 @@ def _of_work(measures: Measures) -> Iterator[Metric]:
         "Readers of events that were let go because they did not keep up.",
         measures.subscribers_dropped,
     )
+    yield _counter(
+        "kotoba_warm_hits", "Records and lists of edges read from memory.", measures.warm_hits
+    )
+    yield _counter(
+        "kotoba_warm_misses",
+        "Records and lists of edges read from the store.",
+        measures.warm_misses,
+    )
+    yield _gauge("kotoba_warm_bytes", "Memory taken of warm_bytes_max.", measures.warm_bytes)
 
 
 def _gauge(name: str, documentation: str, value: float) -> Metric:

@@ -39,6 +39,8 @@ Headers = Mapping[bytes, bytes]
 JSON: Final = b"application/json"
 NDJSON: Final = b"application/x-ndjson"
 
+UNWATCHED_S: Final = 0.01
+"""Most reads are answered by then, and need no task that looks after their client."""
 PARAMETERS_MAX: Final = 32
 IDEMPOTENCY_KEY_CHARACTERS_MAX: Final = 256
 
@@ -127,16 +129,26 @@ async def _read_on(receive: Any, first: bytes, bytes_max: int) -> bytes:
 async def while_connected(receive: Any, work: Coroutine[Any, Any, T]) -> T:
     """What ``work`` returns; it is cancelled when the client closes its connection, and ClientGone
     raised. Only for what may be given up half-way: reads. The body must have been read."""
-    working = asyncio.ensure_future(work)
-    leaving = asyncio.ensure_future(receive())
+    connected = asyncio.timeout(None)
+    watching: list[asyncio.Task[None]] = []
+
+    async def watch() -> None:
+        await receive()
+        connected.reschedule(0)
+
+    loop = asyncio.get_running_loop()
+    later = loop.call_later(UNWATCHED_S, lambda: watching.append(loop.create_task(watch())))
     try:
-        await asyncio.wait((working, leaving), return_when=asyncio.FIRST_COMPLETED)
-        if not working.done():
-            raise ClientGone
-        return working.result()
+        async with connected:
+            return await work
+    except TimeoutError:
+        if connected.expired():
+            raise ClientGone from None
+        raise
     finally:
-        working.cancel()
-        leaving.cancel()
+        later.cancel()
+        for task in watching:
+            task.cancel()
 
 
 def _too_large(bytes_max: int, name: str | None) -> TooLarge:

@@ -23,7 +23,10 @@ def main(
     quick: Annotated[bool, typer.Option(help="5,000 vertices and 25,000 edges.")] = False,
     vertices: Annotated[int | None, typer.Option(min=10, help="How many.  [100000]")] = None,
     edges: Annotated[int | None, typer.Option(min=1, help="How many.  [500000]")] = None,
-    seconds: Annotated[float | None, typer.Option(help="For each question, at most.  [10]")] = None,
+    seconds: Annotated[float | None, typer.Option(help="For each pass, at most.  [10]")] = None,
+    folder: Annotated[
+        Path | None, typer.Option(help="Keep the graph here, and load it only once.")
+    ] = None,
     json: Annotated[Path | None, typer.Option(help="Write all samples to this file.")] = None,
 ) -> None:
     """Load a graph into a cluster of three nodes on this machine, and ask it questions."""
@@ -39,8 +42,8 @@ def main(
     console = Console(highlight=False)
     if not console.is_terminal:
         console = Console(highlight=False, width=_PLAIN_WIDTH)
-    with tempfile.TemporaryDirectory(prefix="kotoba-bench-") as folder:
-        results = run(plan, Path(folder), say)
+    with tempfile.TemporaryDirectory(prefix="kotoba-bench-") as temporary:
+        results = run(plan, folder or Path(temporary), say)
     console.print()
     print_report(console, results, plan)
     if json is not None:

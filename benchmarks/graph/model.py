@@ -71,27 +71,25 @@ class Graph:
         return nodes, edges
 
     def reached(self, start: int, depth: int) -> int:
-        """How many others are reached from ``start`` over at most ``depth`` edges."""
-        seen = {start}
-        border = [start]
+        """How many others are within ``depth`` edges of ``start``, followed in either direction."""
+        near = {start}
         for _ in range(depth):
-            border = sorted({b for a in border for b in self.followed[a]} - seen)
-            seen.update(border)
-        return len(seen) - 1
+            near = self._around(near)
+        return len(near) - 1
 
     def distance(self, source: int, target: int) -> int | None:
         """Edges between two vertices, followed in either direction; None without a path."""
-        seen = {source}
-        border, length = {source}, 0
-        while border:
-            if target in seen:
-                return length
-            border = {
-                far for one in border for far in (*self.followed[one], *self.followers[one])
-            } - seen
-            seen |= border
-            length += 1
-        return None
+        near, far, length = {source}, {target}, 0
+        while near.isdisjoint(far):
+            grown = self._around(near)
+            if grown == near:
+                return None
+            near, far, length = far, grown, length + 1
+        return length
+
+    def _around(self, vertices: set[int]) -> set[int]:
+        """These and their neighbours."""
+        return vertices.union(*(self.followed[one] + self.followers[one] for one in vertices))
 
 
 def _targets(draw: random.Random, ends: list[int], vertex: int, count: int) -> set[int]:

@@ -12,36 +12,41 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from benchmarks.graph.run import Plan, Results
+from benchmarks.graph.run import Loading, Pass, Plan, Results
 
 __all__ = ["as_json", "print_report"]
 
 
 def print_report(console: Console, results: Results, plan: Plan) -> None:
     """What loading and each kind of question cost."""
-    loading = _table("loading", "rows", "seconds", "rows/s")
-    for name, loaded in (("vertices", results.nodes), ("edges", results.edges)):
-        loading.add_row(
-            name, f"{loaded.rows:,}", f"{loaded.seconds:.1f}", f"{loaded.per_second:,.0f}"
-        )
-    console.print(loading)
-    console.print()
-    asking = _table("one client, strong", "asked", "rows each", "p50 ms", "p99 ms", "checked")
-    asking.add_column("")
+    if results.loading is not None:
+        _print_loading(console, results.loading)
+    passes = ("cold p50", "p99", "hits", "warm p50", "p99", "hits")
+    asking = _table("one client, strong, ms", "vertices", *passes, "answers")
     for asked in results.asked:
-        count = len(asked.latencies_ms)
+        count = len(asked.cold.latencies_ms) + len(asked.warm.latencies_ms)
         asking.add_row(
             asked.name,
-            f"{count:,}",
-            f"{asked.rows / max(count, 1):,.1f}",
-            f"{asked.percentile_ms(50):.1f}",
-            f"{asked.percentile_ms(99):.1f}",
-            Text(f"{asked.wrong} wrong", "bold red") if asked.wrong else f"{asked.checked:,} right",
-            Text(asked.note, "dim"),
+            f"{asked.vertices:,.0f}",
+            *_cells(asked.cold),
+            *_cells(asked.warm),
+            Text(f"{asked.wrong} wrong", "bold red") if asked.wrong else f"{count:,} right",
         )
     console.print(asking)
-    for line in _notes(results, plan):
-        console.print(Text(line, "dim"))
+    console.print(
+        f"\n{plan.vertices:,} vertices, {plan.edges:,} edges by preferential attachment, followed in "
+        f"both directions; three nodes on this machine ({os.cpu_count()} cores for all).\n"
+        "Starts are chosen by the size of their neighbourhoods, ends of paths at random.\n"
+        "Cold: each question for the first time since the nodes were started. Warm: the same "
+        "again. Hits: records and lists of edges that a node had in memory.",
+        style="dim",
+    )
+
+
+def _cells(done: Pass) -> tuple[str, str, str]:
+    reads = done.hits + done.misses
+    hits = f"{done.hits / reads:.0%}" if reads else ""
+    return f"{done.percentile_ms(50):.2f}", f"{done.percentile_ms(99):.1f}", hits
 
 
 def _table(name: str, *columns: str) -> Table:
@@ -52,17 +57,20 @@ def _table(name: str, *columns: str) -> Table:
     return table
 
 
-def _notes(results: Results, plan: Plan) -> list[str]:
-    peaks = ", ".join(f"{peak:,.0f}" for peak in results.node_peaks_mib)
-    return [
-        "",
-        f"{plan.vertices:,} vertices, {plan.edges:,} edges by preferential attachment; outgoing "
-        "edges are followed for neighbourhoods, both directions for paths.",
-        "Loaded with kotoba import, exactly once, synced by a majority of three nodes on this "
-        f"machine ({os.cpu_count()} cores for all).",
-        f"Peak memory: import {results.client_peak_mib:,.0f} MiB, nodes {peaks or 'not known'} "
-        f"MiB; on disk {results.disk_bytes / (1 << 20):,.0f} MiB in all.",
-    ]
+def _print_loading(console: Console, loading: Loading) -> None:
+    table = _table("loading", "rows", "seconds", "rows/s")
+    for name, loaded in (("vertices", loading.nodes), ("edges", loading.edges)):
+        table.add_row(
+            name, f"{loaded.rows:,}", f"{loaded.seconds:.1f}", f"{loaded.per_second:,.0f}"
+        )
+    console.print(table)
+    peaks = ", ".join(f"{peak:,.0f}" for peak in loading.node_peaks_mib)
+    console.print(
+        "\nLoaded with kotoba import, exactly once, synced by a majority.\n"
+        f"Peak memory: import {loading.client_peak_mib:,.0f} MiB, nodes {peaks or 'not known'} "
+        f"MiB; on disk {loading.disk_bytes / (1 << 20):,.0f} MiB in all.\n",
+        style="dim",
+    )
 
 
 def as_json(results: Results, plan: Plan) -> dict[str, Any]:

@@ -1,35 +1,44 @@
-"""Load the graph with ``kotoba import``, then ask one question after the other, one at a time."""
+"""Load the graph with ``kotoba import``, then ask one question after the other, one at a time.
+
+Each kind of question is asked twice over. *Cold*: of nodes that were just started, so only what
+earlier questions of the pass have read is in their memory (and their files in the system's).
+*Warm*: the same questions again, of the same nodes.
+"""
 
 from __future__ import annotations
 
-import http.client
 import itertools
-import random
 import resource
+import statistics
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
+import httpx
 import orjson
 
 from app.bulk.ledger import Ledger
 from app.dev_cluster import LocalCluster
-from benchmarks.graph.model import SEED, Graph, name_of
+from benchmarks.graph.connection import Connection
+from benchmarks.graph.model import Graph
+from benchmarks.graph.questions import Kind, Questions
 from cluster_core.graph.cid import cid_text
 
-__all__ = ["Asked", "Loaded", "Plan", "Results", "load", "run"]
+__all__ = ["Asked", "Loaded", "Loading", "Pass", "Plan", "Results", "load", "run"]
 
 _READY_S: Final = 60.0
 _INDEX_S: Final = 60.0
 _STATE: Final = "state"
 """What the import remembers, in the folder of its files."""
-_SHORTEST_CHECKED: Final = 50
-"""Paths that are checked: each costs a walk over much of the graph here."""
+_LOADED: Final = "loaded"
+"""Says that a folder has a whole graph."""
+_SETTLE_S: Final = 4.0
+"""After a start, leaderships go to their places."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +48,7 @@ class Plan:
     vertices: int = 100_000
     edges: int = 500_000
     seconds: float = 10.0
-    asked_max: int = 1_000
+    asked_max: int = 500
     load_s_max: float = 1_800.0
 
 
@@ -54,15 +63,13 @@ class Loaded:
 
 
 @dataclass(slots=True)
-class Asked:
-    """One kind of question: how long each answer took, and how many were looked at and wrong."""
+class Pass:
+    """How long each answer took, how many were wrong, and what the nodes had in memory for them."""
 
-    name: str
     latencies_ms: list[float] = field(default_factory=list)
-    rows: int = 0
-    checked: int = 0
     wrong: int = 0
-    note: str = ""
+    hits: int = 0
+    misses: int = 0
 
     def percentile_ms(self, percent: float) -> float:
         ordered = sorted(self.latencies_ms)
@@ -70,40 +77,66 @@ class Asked:
 
 
 @dataclass(slots=True)
-class Results:
+class Asked:
+    """One kind of question; ``vertices`` is the median of its answers."""
+
+    name: str
+    vertices: float
+    cold: Pass
+    warm: Pass
+
+    @property
+    def wrong(self) -> int:
+        return self.cold.wrong + self.warm.wrong
+
+
+@dataclass(slots=True)
+class Loading:
     nodes: Loaded
     edges: Loaded
     client_peak_mib: float
     node_peaks_mib: list[float]
     disk_bytes: int
+
+
+@dataclass(slots=True)
+class Results:
+    loading: Loading | None
+    """None where the graph was there already."""
     asked: list[Asked]
 
 
 def run(plan: Plan, folder: Path, say: Callable[[str], None]) -> Results:
-    """Measure; the cluster and its data are gone afterwards."""
+    """Measure, with the graph that an earlier run of this size has left in ``folder``, if any."""
     say(f"growing {plan.vertices:,} vertices and {plan.edges:,} edges")
     graph = Graph.grow(plan.vertices, plan.edges)
-    with LocalCluster(3) as cluster:
-        cluster.wait_ready(_READY_S)
-        nodes, edges = load(cluster.urls[0], graph, folder, plan.load_s_max, say)
-        peak = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss / 1024
+    folder /= f"{plan.vertices}-{plan.edges}"
+    folder.mkdir(parents=True, exist_ok=True)
+    with closing(LocalCluster(3, folder=folder)) as cluster:
+        loading = None if (folder / _LOADED).exists() else _loading(cluster, graph, plan, say)
         with closing(Ledger(folder / _STATE)) as ledger:
             cids = {int(key[1]): cid_text(digest) for key, digest in ledger.keyed_nodes()}
         assert len(cids) == plan.vertices, "every vertex was loaded"
-        asking = _Asking(cluster.urls, graph, cids, plan)
-        asked = []
-        for question in asking.questions():
-            say(question.name)
-            asked.append(question)
-        return Results(
-            nodes=nodes,
-            edges=edges,
-            client_peak_mib=peak,
-            node_peaks_mib=_peaks_mib(cluster),
-            disk_bytes=sum(one.stat().st_size for one in cluster.folder.rglob("*.sst"))
-            + sum(one.stat().st_size for one in cluster.folder.rglob("*.log")),
-            asked=asked,
-        )
+        questions = Questions(graph, cids, plan.asked_max)
+        kinds = [*questions.of_the_graph(), questions.finds("find, by a scan")]
+        asked = [_ask(cluster, kind, plan.seconds, say) for kind in kinds]
+        with _index(cluster.urls[0]):
+            asked.append(_ask(cluster, questions.finds("find, by an index"), plan.seconds, say))
+        return Results(loading, asked)
+
+
+def _loading(
+    cluster: LocalCluster, graph: Graph, plan: Plan, say: Callable[[str], None]
+) -> Loading:
+    cluster.start()
+    cluster.wait_ready(_READY_S)
+    nodes, edges = load(cluster.urls[0], graph, cluster.folder, plan.load_s_max, say)
+    (cluster.folder / _LOADED).touch()
+    peak = resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss / 1024
+    files = [*cluster.folder.rglob("*.sst"), *cluster.folder.rglob("*.log")]
+    return Loading(
+        nodes, edges, peak, _peaks_mib(cluster), sum(one.stat().st_size for one in files)
+    )
 
 
 def load(
@@ -149,118 +182,62 @@ def _peaks_mib(cluster: LocalCluster) -> list[float]:
     return peaks
 
 
-class _Asking:
-    """The questions, each to the next node."""
+def _ask(cluster: LocalCluster, kind: Kind, seconds: float, say: Callable[[str], None]) -> Asked:
+    say(kind.name)
+    cluster.stop()
+    cluster.start()
+    cluster.wait_ready(_READY_S)
+    time.sleep(_SETTLE_S)
+    with ExitStack() as stack:
+        connections = [
+            stack.enter_context(closing(Connection(node.address)))
+            for node in cluster.nodes.values()
+        ]
+        cold = _pass(connections, kind, seconds)
+        asked = kind._replace(questions=kind.questions[: len(cold.latencies_ms)])
+        warm = _pass(connections, asked, seconds)
+    return Asked(kind.name, statistics.median(one.vertices for one in asked.questions), cold, warm)
 
-    def __init__(self, urls: list[str], graph: Graph, cids: dict[int, str], plan: Plan) -> None:
-        self._connections = itertools.cycle(
-            [http.client.HTTPConnection(url.removeprefix("http://"), timeout=60) for url in urls]
-        )
-        self._graph = graph
-        self._cids = cids
-        self._plan = plan
 
-    def questions(self) -> Iterator[Asked]:
-        yield self._ask("point read", self._point_read)
-        for depth in (1, 2, 3):
-            yield self._ask(f"{depth}-hop neighbourhood", self._neighbourhood(depth))
-        yield self._ask("shortest path", self._shortest_path)
-        scanned = self._ask("find by property", self._find, note="scan of the label")
-        yield scanned
-        if self._declare_index():
-            yield self._ask("find by property", self._find, note="index Person.name")
+def _pass(connections: list[Connection], kind: Kind, seconds: float) -> Pass:
+    """Each question to the next node."""
+    done = Pass()
+    hits, misses = _hits_and_misses(connections)
+    ends = time.monotonic() + seconds
+    for question, connection in zip(kind.questions, itertools.cycle(connections)):
+        answer = connection.ask(question.path, question.body)
+        if answer.status != httpx.codes.OK:
+            raise RuntimeError(f"{kind.name}: {answer.body!r}")
+        done.latencies_ms.append(answer.took_ms)
+        done.wrong += kind.told(orjson.loads(answer.body)) != question.right
+        if time.monotonic() >= ends:
+            break
+    after = _hits_and_misses(connections)
+    done.hits, done.misses = after[0] - hits, after[1] - misses
+    return done
 
-    def _ask(
-        self, name: str, once: Callable[[Asked, random.Random], None], note: str = ""
-    ) -> Asked:
-        asked = Asked(name, note=note)
-        draw = random.Random(SEED)
-        once(Asked("warm up"), draw)
-        ends = time.monotonic() + self._plan.seconds
-        while time.monotonic() < ends and len(asked.latencies_ms) < self._plan.asked_max:
-            once(asked, draw)
-        return asked
 
-    def _send(self, method: str, path: str, body: Any = None) -> tuple[int, Any, float]:
-        connection = next(self._connections)
-        content = None if body is None else orjson.dumps(body)
-        headers = {} if body is None else {"Content-Type": "application/json"}
-        began = time.perf_counter()
-        connection.request(method, path, content, headers)
-        answer = connection.getresponse()
-        received = answer.read()
-        took_ms = (time.perf_counter() - began) * 1000
-        return answer.status, orjson.loads(received), took_ms
+def _hits_and_misses(connections: list[Connection]) -> list[int]:
+    lines = [line for one in connections for line in one.ask("/metrics").body.splitlines()]
+    return [
+        sum(int(float(line.split()[1])) for line in lines if line.startswith(name))
+        for name in (b"kotoba_warm_hits_total", b"kotoba_warm_misses_total")
+    ]
 
-    def _query(self, asked: Asked, query: dict[str, Any]) -> list[Any]:
-        status, document, took_ms = self._send(
-            "POST", "/v1/query", {"query": query, "timeout_ms": 60_000}
-        )
-        if status != 200:
-            raise RuntimeError(f"{asked.name}: {document}")
-        asked.latencies_ms.append(took_ms)
-        rows: list[Any] = document["rows"]
-        asked.rows += len(rows)
-        return rows
 
-    def _vertex(self, draw: random.Random) -> int:
-        return draw.randrange(self._graph.vertices)
-
-    def _point_read(self, asked: Asked, draw: random.Random) -> None:
-        vertex = self._vertex(draw)
-        status, document, took_ms = self._send("GET", f"/v1/nodes/{self._cids[vertex]}")
-        asked.latencies_ms.append(took_ms)
-        asked.rows += 1
-        _check(asked, status == 200 and document["properties"]["name"] == name_of(vertex))
-
-    def _neighbourhood(self, depth: int) -> Callable[[Asked, random.Random], None]:
-        def once(asked: Asked, draw: random.Random) -> None:
-            vertex = self._vertex(draw)
-            start = [self._cids[vertex]]
-            rows = self._query(
-                asked, {"kind": "traverse", "start": start, "max_depth": depth, "limit": 10_000}
-            )
-            _check(asked, len(rows) == self._graph.reached(vertex, depth))
-
-        return once
-
-    def _shortest_path(self, asked: Asked, draw: random.Random) -> None:
-        source, target = self._vertex(draw), self._vertex(draw)
-        rows = self._query(
-            asked,
-            {
-                "kind": "shortest_path",
-                "source": self._cids[source],
-                "target": self._cids[target],
-                "direction": "both",
-            },
-        )
-        if asked.checked < _SHORTEST_CHECKED:
-            length = rows[0]["length"] if rows else None
-            _check(asked, length == self._graph.distance(source, target))
-
-    def _find(self, asked: Asked, draw: random.Random) -> None:
-        vertex = self._vertex(draw)
-        where = {"property": "name", "op": "eq", "value": name_of(vertex)}
-        rows = self._query(asked, {"kind": "find_nodes", "labels": ["Person"], "where": where})
-        _check(asked, [row["cid"] for row in rows] == [self._cids[vertex]])
-
-    def _declare_index(self) -> bool:
-        """Whether there is an index now, built and used."""
-        status, _, _ = self._send("POST", "/v1/indexes", {"label": "Person", "property": "name"})
-        if status >= 300:
-            return False
-        where = {"property": "name", "op": "eq", "value": name_of(0)}
-        query = {"kind": "find_nodes", "labels": ["Person"], "where": where}
+@contextmanager
+def _index(url: str) -> Iterator[None]:
+    """Of the names of persons, ready; and dropped again, for the next run in this folder."""
+    with httpx.Client(base_url=url, timeout=_INDEX_S, trust_env=False) as http:
+        wanted = {"label": "Person", "property": "name"}
         deadline = time.monotonic() + _INDEX_S
-        while time.monotonic() < deadline:
-            _, answer, _ = self._send("POST", "/v1/query", {"query": query, "timeout_ms": 60_000})
-            if answer.get("statistics", {}).get("index") == "Person.name":
-                return True
-            time.sleep(0.2)
-        return False
-
-
-def _check(asked: Asked, holds: bool) -> None:
-    asked.checked += 1
-    asked.wrong += not holds
+        try:
+            while (
+                http.post("/v1/indexes", json=wanted).raise_for_status().json()["state"] != "ready"
+            ):
+                if time.monotonic() >= deadline:
+                    raise TimeoutError("the index is not built")
+                time.sleep(0.2)
+            yield
+        finally:
+            http.delete("/v1/indexes/Person/name").raise_for_status()

@@ -20,4 +20,7 @@ def measures_of(node: ClusterNode) -> Measures:
         clock_ahead_ms=node.clocks.measured_ms,
         subscribers=node.bus.subscribers,
         subscribers_dropped=node.bus.dropped,
+        warm_hits=node.host.warm.hits,
+        warm_misses=node.host.warm.misses,
+        warm_bytes=node.host.warm.size,
     )

@@ -166,7 +166,7 @@ class ClusterNode:
             size=lambda: sum(1 for _ in self.acquaintances.members),
             quorum=lambda: smallest_quorum(self.tables, founded),
         )
-        self.closed_reads = ClosedReads(self.host, self.closed, engine, founding.partition_count)
+        self.closed_reads = ClosedReads(self.host, self.closed, founding.partition_count)
         self.router = Router(self.host, self.mesh, self.tables)
         self.leaders = ConfirmedLeaders(self.host, first_number, self.router.learn_led)
         self.beats = Beats(

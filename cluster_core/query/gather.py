@@ -66,6 +66,8 @@ ENTRIES_MAX: Final = 8_192
 """Adjacency entries in one answer, half a megabyte: a hub is read in pieces."""
 PIECE_GROWTH: Final = 4
 """A piece that did not bring enough is followed by one so many times as large."""
+TASK_STEPS: Final = 20
+"""A task that finds nothing takes about as long as so many entries."""
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -88,6 +90,16 @@ class Entries(msgspec.Struct, frozen=True):
     outward: bool
     """The vertices are the sources; else the targets."""
     entries: Adjacency
+
+    def new_fars(
+        self, seen: set[EntityId], reached: Mapping[EntityId, bytes]
+    ) -> dict[EntityId, bytes]:
+        """The far ends that are in neither, each once, in their order. Most are new, so Python
+        takes a step only for the others."""
+        fars = dict.fromkeys(self.entries.fars, b"")
+        for far in (fars.keys() & seen) | (fars.keys() & reached.keys()):
+            del fars[far]
+        return fars
 
 
 def flip(direction: Direction) -> Direction:
@@ -117,6 +129,7 @@ class Gather:
         self.index: str | None = None
         """The index that was used, where the caller says so."""
         self._deadline = deadline
+        self._unpaused = 0
         self._serving: dict[int, NodeId] = {}
 
     @property
@@ -132,15 +145,33 @@ class Gather:
     def exhausted(self) -> bool:
         return self.scanned >= self.limits.query_scanned_max
 
+    async def spend(self, steps: int) -> None:
+        """Let the event loop run when enough was done: a small query takes one turn of it."""
+        self._unpaused += steps
+        if self._unpaused >= PAUSE_AFTER:
+            self._unpaused = 0
+            await asyncio.sleep(0)
+
     def home(self, name: Name) -> int:
         """The partition of the vertex ``name``."""
         return partition_of(name, self.host.partition_count)
+
+    def homes(self, names: Iterable[Name]) -> list[int]:
+        count = self.host.partition_count
+        return [partition_of(name, count) for name in names]
 
     def by_node(self, partitions: Iterable[int]) -> dict[NodeId, list[int]]:
         """Which cluster node serves which of ``partitions``."""
         nodes: dict[NodeId, list[int]] = {}
         for partition in partitions:
             nodes.setdefault(self.node_of(partition), []).append(partition)
+        return nodes
+
+    def share_out(self, vertices: list[EntityId]) -> dict[NodeId, list[EntityId]]:
+        """Which cluster node serves which of ``vertices``."""
+        nodes: dict[NodeId, list[EntityId]] = {}
+        for vertex, partition in zip(vertices, self.homes(vertices), strict=True):
+            nodes.setdefault(self.node_of(partition), []).append(vertex)
         return nodes
 
     def every_partition(self) -> dict[NodeId, list[int]]:
@@ -173,7 +204,9 @@ class Gather:
             raise ReadAgain(result.timestamp)
         if not isinstance(result, kind):
             raise InternalError(f"{node} answers {type(task).__name__} with another's result")
-        self.scanned += cast("Any", result).scanned
+        looked_at: int = cast("Any", result).scanned
+        self.scanned += looked_at
+        await self.spend(TASK_STEPS + looked_at)
         return result
 
     async def _ask_remote(self, node: NodeId, task: Task, budget: Budget) -> Result | Again:
@@ -238,7 +271,7 @@ class Gather:
         return await self._columns(edges, partitions, LoadTask([], [], EDGE, want="digests"))
 
     def _places(self, names: Sequence[Name], partitions: Sequence[int] | None) -> Sequence[int]:
-        return list(map(self.home, names)) if partitions is None else partitions
+        return self.homes(names) if partitions is None else partitions
 
     async def _columns(
         self, names: Sequence[Name], places: Sequence[int], task: LoadTask
@@ -334,13 +367,11 @@ class Gather:
             pass
 
     async def expand_ahead(
-        self, vertices: Iterable[EntityId], hop: Hop, limit: int
+        self, vertices: list[EntityId], hop: Hop, limit: int
     ) -> list[tuple[list[EntityId], ExpandResult]]:
         """One piece from each node that serves some of ``vertices``: up to ``limit`` edges of
         those, and no more looks. It ends no budget of the query: what is cut was not asked for."""
-        nodes: dict[NodeId, list[EntityId]] = {}
-        for vertex in vertices:
-            nodes.setdefault(self.node_of(self.home(vertex)), []).append(vertex)
+        nodes = self.share_out(vertices)
         results = await together(
             [self.expand_some(node, ones, hop, limit, b"", limit) for node, ones in nodes.items()]
         )
@@ -357,7 +388,7 @@ class Gather:
     ) -> ExpandResult:
         """Up to ``limit`` edges of ``vertices``, which ``node`` serves."""
         task = ExpandTask(
-            list(map(self.home, vertices)),
+            self.homes(vertices),
             vertices,
             hop.direction != "out",
             hop.direction != "in",
@@ -374,7 +405,7 @@ class Gather:
 
     async def _read_in_records(self, ins: Adjacency, hop: Hop) -> Adjacency:
         """What the serving node does for OUT: the records of IN live with the far ends."""
-        places = list(map(self.home, ins.fars))
+        places = self.homes(ins.fars)
         marks = await self._columns(ins.edges, places, LoadTask([], [], EDGE, hop.where, "marks"))
         weights: list[Value] = []
         if hop.weight is not None:
@@ -405,12 +436,8 @@ class Expansion:
         """What each node has yet to read of the chunk at work, and where it goes on."""
 
     def _next_chunk(self) -> dict[NodeId, tuple[list[EntityId], bytes]]:
-        gather = self._gather
-        left: dict[NodeId, tuple[list[EntityId], bytes]] = {}
-        for vertex in next(self._chunks, []):
-            node = gather.node_of(gather.home(vertex))
-            left.setdefault(node, ([], b""))[0].append(vertex)
-        return left
+        served = self._gather.share_out(next(self._chunks, []))
+        return {node: (vertices, b"") for node, vertices in served.items()}
 
     async def read(self) -> bool:
         """A round. False when nothing is left to read, or a budget of the query has ended."""
@@ -425,7 +452,6 @@ class Expansion:
             self._take(node, vertices, result)
         self._piece = min(PIECE_GROWTH * self._piece, ENTRIES_MAX)
         self._left = self._left or self._next_chunk()
-        await asyncio.sleep(0)
         return bool(self._left) and self._gather.bound is None
 
     def _take(self, node: NodeId, vertices: list[EntityId], result: ExpandResult) -> None:

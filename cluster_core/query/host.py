@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence, Set
+from collections.abc import Collection, Iterable, Sequence, Set
 from typing import Protocol
 
 import msgspec
 
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.ports import Engine
+from cluster_core.storage.warm import Warm
 from cluster_core.types import EntityId, Name, NodeId, Timestamp
 
 __all__ = ["QueryHost", "ReadAgain", "ReadPoint"]
@@ -47,6 +48,9 @@ class QueryHost(Protocol):
     @property
     def engine(self) -> Engine: ...
 
+    @property
+    def warm(self) -> Warm: ...
+
     def steady_s(self) -> float:
         """Of the port ``Clock``."""
         ...
@@ -69,6 +73,11 @@ class QueryHost(Protocol):
         """
         ...
 
+    def unsettled(self, partitions: Iterable[int], point: ReadPoint) -> list[int]:
+        """Those of ``partitions`` where a read may have to wait. The replicas of all others have
+        applied what ``point`` names and have no intent: one that comes later is above it."""
+        ...
+
     async def wait_applied(self, partition: int, index: int) -> None:
         """Return when the local replica of ``partition`` has applied ``index``."""
         ...
@@ -86,8 +95,8 @@ class QueryHost(Protocol):
 
     def detaching(self, partition: int) -> Set[EntityId]:
         """Vertices, of any partition, that an undecided intent holds here with all their edges: an
-        edge of one of them is there, or not, only once the vertex is settled in this partition. It
-        is looked at after the edge was read; mostly there is none."""
+        edge of one of them is there, or not, only once the vertex is settled in this partition.
+        Mostly there is none."""
         ...
 
     async def settle(

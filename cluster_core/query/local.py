@@ -55,11 +55,12 @@ async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget
     """Run ``task`` here. Raises ReadAgain, and what the host raises when it cannot serve."""
     partitions = partitions_of(task)
     replicas = [host.require_history(partition, point.timestamp) for partition in partitions]
-    for partition in partitions:
+    unsettled = host.unsettled(partitions, point)
+    for partition in unsettled:
         index = point.applied.get(partition)
         if index is not None:
             await host.wait_applied(partition, index)
-    result = await _run(task, Work(host, point, budget))
+    result = await _run(task, Work(host, point, budget, unsettled))
     if replicas != [host.require_history(partition, point.timestamp) for partition in partitions]:
         raise NoLeader("a replica was replaced while it was read; ask again")
     return result

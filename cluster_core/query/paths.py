@@ -6,8 +6,10 @@ A path that a budget hides is not "no path": both raise TooLarge when one ends.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from heapq import heappop, heappush, heapreplace
+from itertools import accumulate
 from math import isinf
 from typing import Final, NamedTuple
 
@@ -31,7 +33,7 @@ from cluster_core.query.gather import (
 from cluster_core.query.plan import ShortestPath
 from cluster_core.query.results import Answer, PathRow
 from cluster_core.query.tasks import Stored
-from cluster_core.types import EntityId, id_of
+from cluster_core.types import ID_BYTES, EntityId, id_of
 
 __all__ = ["shortest_path"]
 
@@ -120,14 +122,38 @@ def _check_bounds(visited: int, gather: Gather) -> None:
 # Fewest edges
 
 
+class _Followed:
+    """Edges that a search has followed, at 16 bytes each. Of thousands a path has a few: to look
+    for those in the end is far cheaper than to note for every vertex how it was reached."""
+
+    def __init__(self, entries: Entries) -> None:
+        self.count = len(entries.entries.fars)
+        self._counts = entries.entries.counts
+        self._vertices = entries.vertices[: len(self._counts)]
+        self._outward = entries.outward
+        self._fars = b"".join(entries.entries.fars)
+        self._edges = b"".join(entries.entries.edges)
+
+    def steps_to(self, far: EntityId) -> Iterator[_Step]:
+        ends = list(accumulate(self._counts))
+        at = -1
+        while (at := self._fars.find(far, at + 1)) >= 0:
+            if at % ID_BYTES == 0:  # else it is the end of one id and the beginning of the next
+                vertex = self._vertices[bisect_right(ends, at // ID_BYTES)]
+                yield _Step(
+                    vertex, self._edges[at : at + ID_BYTES], vertex if self._outward else far
+                )
+
+
 class _Side:
     """The search from one end, level by level, each a piece at a time."""
 
     def __init__(self, start: EntityId, hop: Hop, gather: Gather) -> None:
-        self.steps: dict[EntityId, _Step | None] = {start: None}
-        """How each vertex of whole levels was reached; the start was not."""
-        self.reached: dict[EntityId, _Step] = {}
-        """The level at work: each vertex by the smallest edge that leads there."""
+        self._start = start
+        self.seen = {start}
+        """The vertices of whole levels."""
+        self.reached: dict[EntityId, bytes] = {}
+        """Those of the level at work, as keys."""
         self.frontier = [start]
         self.depth = 0
         self.cost = 1
@@ -135,19 +161,21 @@ class _Side:
         self._gather = gather
         self._hop = hop
         self._expansion: Expansion | None = None
+        self._levels: list[list[_Followed]] = []
 
     async def advance(self) -> bool:
         """Read a piece of the next level; True when it is whole."""
         if self._expansion is None:
+            self._levels.append([])
             self._expansion = Expansion(
                 self._gather, self.frontier, self._hop, self._consume, PIECE_MIN
             )
         if await self._expansion.read():
             return False
         self._expansion = None
-        for chunk in in_chunks(self.reached.items(), SLICE):
-            self.steps.update(chunk)
-            await asyncio.sleep(0)
+        for chunk in in_chunks(self.reached, SLICE):
+            self.seen.update(chunk)
+            await self._gather.spend(len(chunk))
         self.frontier = list(self.reached)
         self.reached = {}
         self.cost = len(self.frontier)
@@ -155,38 +183,41 @@ class _Side:
         return True
 
     def _consume(self, entries: Entries) -> None:
-        known, reached = self.steps, self.reached
-        columns = entries.entries
-        self.cost += len(columns.edges)
-        at = 0
-        for vertex, number in zip(entries.vertices, columns.counts, strict=False):
-            for place in range(at, at + number):
-                far, edge = columns.fars[place], columns.edges[place]
-                if far not in known:
-                    step = reached.get(far)
-                    if step is None or edge < step.edge:
-                        source = vertex if entries.outward else far
-                        reached[far] = _Step(vertex, edge, source)
-            at += number
+        self.cost += len(entries.entries.edges)
+        self.reached.update(entries.new_fars(self.seen, self.reached))
+        self._levels[-1].append(_Followed(entries))
 
     async def meeting(self, other: _Side) -> EntityId | None:
         """The smallest vertex of this level that the other side knows."""
-        best: EntityId | None = None
+        smallest: list[EntityId] = []
         for chunk in in_chunks(self.frontier, SLICE):
-            best = min(
-                (each for each in chunk if each in other.steps and (best is None or each < best)),
-                default=best,
-            )
-            await asyncio.sleep(0)
-        return best
+            if common := other.seen.intersection(chunk):
+                smallest.append(min(common))
+            await self._gather.spend(len(chunk))
+        return min(smallest, default=None)
 
-    def trail(self, vertex: EntityId) -> list[tuple[EntityId, _Step]]:
-        """The steps back to the start, each with the vertex that it reaches."""
+    async def trail(self, vertex: EntityId) -> list[tuple[EntityId, _Step]]:
+        """The steps back to the start, each with the vertex that it reaches: by the smallest edge
+        of the first level that leads there."""
         trail = []
-        while (step := self.steps[vertex]) is not None:
+        while vertex != self._start:
+            step = await self._step_to(vertex)
             trail.append((vertex, step))
             vertex = step.vertex
         return trail
+
+    async def _step_to(self, vertex: EntityId) -> _Step:
+        best: _Step | None = None
+        for level in self._levels:
+            for followed in level:
+                for step in followed.steps_to(vertex):
+                    if best is None or step.edge < best.edge:
+                        best = step
+                await self._gather.spend(followed.count)
+            if best is not None:
+                break
+        assert best is not None, "an edge has led to each vertex that was seen"
+        return best
 
 
 async def _fewest_edges(query: ShortestPath, gather: Gather) -> list[_Step] | None:
@@ -204,17 +235,17 @@ async def _fewest_edges(query: ShortestPath, gather: Gather) -> list[_Step] | No
     while near.depth + far.depth < query.max_depth and near.frontier and far.frontier:
         side, other = (near, far) if near.cost <= far.cost else (far, near)
         whole = await side.advance()
-        _check_bounds(sum(len(one.steps) + len(one.reached) for one in (near, far)), gather)
+        _check_bounds(sum(len(one.seen) + len(one.reached) for one in (near, far)), gather)
         meeting = await side.meeting(other) if whole else None
         if meeting is not None:
-            return _join(meeting, near, far)
+            return await _join(meeting, near, far)
     return None
 
 
-def _join(meeting: EntityId, near: _Side, far: _Side) -> list[_Step]:
-    path = [step for _, step in reversed(near.trail(meeting))]
+async def _join(meeting: EntityId, near: _Side, far: _Side) -> list[_Step]:
+    path = [step for _, step in reversed(await near.trail(meeting))]
     # The far side's steps lead to the target's side: turned around, each leaves where it arrived.
-    path += [_Step(vertex, step.edge, step.source) for vertex, step in far.trail(meeting)]
+    path += [_Step(vertex, step.edge, step.source) for vertex, step in await far.trail(meeting)]
     return path
 
 

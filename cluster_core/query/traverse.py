@@ -7,11 +7,10 @@ a hub only as many edges are read as are wanted.
 
 from __future__ import annotations
 
-import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import nsmallest
-from itertools import repeat
+from itertools import islice
 from typing import Final, NamedTuple, cast
 
 from cluster_core.graph.entities import Edge, Vertex
@@ -74,15 +73,6 @@ async def _existing(names: Iterable[Name], gather: Gather, where: bytes) -> list
     return passed
 
 
-async def _smallest(ids: Iterable[bytes], count: int) -> list[bytes]:
-    """The first ``count`` in order, without holding up the event loop for millions of them."""
-    best: list[bytes] = []
-    for chunk in in_chunks(ids, SLICE):
-        best = nsmallest(count, best + chunk) if count < len(best) + len(chunk) else best + chunk
-        await asyncio.sleep(0)
-    return sorted(best)
-
-
 class _Place(NamedTuple):
     """A row before its record is read."""
 
@@ -135,8 +125,13 @@ class _Walk(ABC):
         """What was found."""
 
     async def smallest(self, ids: Iterable[bytes]) -> list[bytes]:
-        """The first of ``ids`` in order, as many as are wanted."""
-        return await _smallest(ids, self.wanted)
+        """The first of ``ids`` in order, as many as are wanted, without holding up the event loop
+        for millions of them."""
+        best: list[bytes] = []
+        for chunk in in_chunks(ids, SLICE):
+            best = nsmallest(self.wanted, best + chunk)
+            await self.gather.spend(len(chunk))
+        return best
 
     async def records(
         self, kind: int, bytes_left: int = 0
@@ -156,11 +151,11 @@ class _Walk(ABC):
 
     async def hop(self, frontier: list[EntityId], depth: int) -> list[EntityId]:
         """Take the rows of ``depth``; returns the next frontier."""
-        self.reached, self.passed = {}, []
-        await self._expand(frontier, depth)
         for chunk in in_chunks(self.reached, SLICE):
             self.seen.update(chunk)
-            await asyncio.sleep(0)
+            await self.gather.spend(len(chunk))
+        self.reached, self.passed = {}, []
+        await self._expand(frontier, depth)
         if depth >= self.query.min_depth:
             await self.take(depth)
         return self.passed
@@ -178,21 +173,23 @@ class _Walk(ABC):
             await self._look()
 
     def _reach(self, entries: Entries) -> None:
-        seen, reached, fresh = self.seen, self.reached, self._fresh
-        room = self.gather.limits.query_visited_max - len(seen)
-        links = _links(entries) if self.query.via else repeat(b"")
-        for far, link in zip(entries.entries.fars, links, strict=False):
-            if far not in seen:
-                known = reached.get(far)
-                if known is None:
-                    if len(reached) >= room:
-                        self.gather.bound = "visited"
-                        break
-                    reached[far] = link
-                    fresh.append(far)
-                elif link < known:
-                    reached[far] = link
+        new = entries.new_fars(self.seen, self.reached)
+        room = max(0, self.gather.limits.query_visited_max - len(self.seen) - len(self.reached))
+        if len(new) > room:
+            self.gather.bound = "visited"
+            new = dict(islice(new.items(), room))
+        self.reached.update(new)
+        self._fresh += new
+        if self.query.via:
+            self._note_links(entries)
         self.followed(entries)
+
+    def _note_links(self, entries: Entries) -> None:
+        reached = self.reached
+        for far, link in zip(entries.entries.fars, _links(entries), strict=True):
+            known = reached.get(far)
+            if known is not None and (not known or link < known):
+                reached[far] = link
 
     def followed(self, entries: Entries) -> None:  # noqa: B027
         """Edges that were followed in this hop."""
@@ -255,7 +252,7 @@ class _VertexWalk(_Walk):
                 TraversedVertex(node=as_vertex(stored), depth=place.depth, via=via.get(place.link))
                 for place, stored in chunk
             ]
-            await asyncio.sleep(0)
+            await self.gather.spend(len(chunk))
         return Answer(rows=rows, bound=bound)
 
     async def _digests(self, links: Sequence[_Link]) -> dict[_Link, Digest | None]:
@@ -304,7 +301,7 @@ class _EdgeWalk(_Walk):
         passed = await super().hop(frontier, depth)
         for chunk in in_chunks(self._ends, SLICE):
             self._told.update(chunk)
-            await asyncio.sleep(0)
+            await self.gather.spend(len(chunk))
         return passed
 
     def followed(self, entries: Entries) -> None:
@@ -342,7 +339,7 @@ class _EdgeWalk(_Walk):
         counting: list[_Link] = []
         for chunk in in_chunks(self._ends.items(), SLICE):
             counting += [link for link, far in chunk if self._counts(far)]
-            await asyncio.sleep(0)
+            await self.gather.spend(len(chunk))
         return counting
 
     async def answer(self) -> Answer:
@@ -352,7 +349,7 @@ class _EdgeWalk(_Walk):
             rows += [
                 TraversedEdge(edge=as_edge(stored), depth=place.depth) for place, stored in chunk
             ]
-            await asyncio.sleep(0)
+            await self.gather.spend(len(chunk))
         return Answer(rows=rows, bound=bound)
 
 

@@ -19,7 +19,7 @@ from cluster_core.query.host import QueryHost, ReadPoint
 from cluster_core.query.predicates import predicate
 from cluster_core.query.tasks import Budget, Stored
 from cluster_core.storage import keys
-from cluster_core.storage.mvcc import last_value, read_at
+from cluster_core.storage.mvcc import last_value
 from cluster_core.types import ID_BYTES, EntityId, Name, group_of, id_of
 
 __all__ = ["PAUSE_AFTER", "Work", "fitting", "weight_of"]
@@ -34,14 +34,27 @@ _pack_u64: Final = Struct(">Q").pack
 class Work:
     """What one task has spent, and what it may."""
 
-    __slots__ = ("budget", "engine", "host", "point", "scanned", "timestamp", "unpaused")
+    __slots__ = (
+        "budget",
+        "engine",
+        "host",
+        "point",
+        "scanned",
+        "timestamp",
+        "unpaused",
+        "unsettled",
+    )
 
-    def __init__(self, host: QueryHost, point: ReadPoint, budget: Budget) -> None:
+    def __init__(
+        self, host: QueryHost, point: ReadPoint, budget: Budget, unsettled: list[int]
+    ) -> None:
         self.host = host
         self.engine = host.engine
         self.point = point
         self.timestamp = point.timestamp
         self.budget = budget
+        self.unsettled = unsettled
+        """See :meth:`QueryHost.unsettled`; mostly there is none."""
         self.scanned = 0
         self.unpaused = 0
 
@@ -56,7 +69,7 @@ class Work:
 
     async def settle_each(self, partitions: list[int], names: Sequence[Name]) -> None:
         """``names`` lie in ``partitions``, place by place."""
-        if self.point.skip_intents:
+        if self.point.skip_intents or not self.unsettled:
             return
         grouped: dict[int, list[Name]] = {}
         for partition, name in zip(partitions, names, strict=True):
@@ -97,18 +110,18 @@ class Work:
     def read(self, partition: int, name: Name) -> Stored | None:
         """The entity at the read's timestamp; a deletion has no record, and below the horizon it is
         none: this replica may have collected it, or not."""
-        key = keys.entity(group_of(partition), name)
-        found = read_at(self.engine, key, self.timestamp)
-        if found is None or not self._is_of(name, key, found[1]):
+        found = self.host.warm.record(group_of(partition), name, self.timestamp)
+        if found is None or not self._is_of(partition, name, found[1]):
             return None
         if not found[1] and found[0] <= self.host.horizon(partition):
             return None
         return Stored(id_of(name), *found)
 
-    def _is_of(self, name: Name, key: bytes, record: bytes) -> bool:
+    def _is_of(self, partition: int, name: Name, record: bytes) -> bool:
         """Whether what was found under the id of ``name`` is that entity, or its deletion."""
         if len(name) == ID_BYTES:
             return True
+        key = keys.entity(group_of(partition), name)
         return is_named(name, record or last_value(self.engine, key, self.timestamp))
 
     async def read_settled(self, partition: int, name: Name) -> Stored | None:

@@ -38,6 +38,7 @@ from cluster_core.replication.holds import Holds
 from cluster_core.replication.replica import Replica, Room
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
+from cluster_core.storage.warm import Warm
 from cluster_core.types import GroupId, NodeId, ReplicaId
 from cluster_core.wire.messages import Message, Vote
 
@@ -122,14 +123,14 @@ class ReplicationHost:
         """Those that were added to their group and do not have its state yet."""
         self._withdrawn: dict[GroupId, Replica] = {}
         self.holds = Holds(clock)
+        self.warm: Final = Warm(engine, config.storage.warm_bytes_max)
         self.storage_error: KotobaError | None = None
         self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), ())
         """Of a group that is led here: who follows, and who is out of reach (:meth:`Raft.tick`)."""
         self.on_tick: Callable[[], None] = lambda: None
         """Called behind the groups' ticks: the readers that begin there share the round of the
         heartbeats."""
-        self._engine = engine
-        self._clock = clock
+        self._engine, self._clock = engine, clock
         self._config = config
         self._random = random
         self._steady_s = steady_s
@@ -186,6 +187,7 @@ class ReplicationHost:
         founding: Configuration,
         before: Replica | None = None,
     ) -> Replica:
+        self.warm.begin(group)
         return Replica(
             group=group,
             replica=own,
@@ -197,6 +199,7 @@ class ReplicationHost:
             random=self._random,
             mark=self.mark,
             holds=self.holds,
+            warm=self.warm,
             before=before,
         )
 

@@ -33,6 +33,7 @@ from cluster_core.replication.intents import IntentIndex, decode_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
+from cluster_core.storage.warm import Warm
 from cluster_core.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
 from cluster_core.wire.messages import CHECKPOINT, CONFIGURATION, Entry
 
@@ -104,6 +105,7 @@ class Replica:
         random: Random,
         mark: Callable[[Replica], None],
         holds: Holds,
+        warm: Warm,
         before: Replica | None = None,
     ) -> None:
         self.group = group
@@ -121,14 +123,14 @@ class Replica:
         self.dedupe_refused: frozenset[bytes] = frozenset()
         """Whose requests are not remembered, as the last sweep found it (``txn/memory.py``)."""
         self._engine = engine
+        self._warm = warm
         self._clock = clock
         self._mark = mark
         self._applied_key = keys.state(group, APPLIED_STATE)
         self._configuration_key = keys.state(group, CONFIGURATION_STATE)
         self._highest_key = keys.state(group, HIGHEST_STATE)
         self.founding = founding
-        self.applied = 0
-        self.applied_timestamp: Timestamp = 0
+        self.applied, self.applied_timestamp = read_applied(engine, group)
         self.horizon: Timestamp = 0
         """Below it the past is not kept any more (``history.py``)."""
         self.highest_id: ReplicaId = 0
@@ -160,7 +162,6 @@ class Replica:
 
     def _read_state(self) -> None:
         """What the state machine was when it was last written."""
-        self.applied, self.applied_timestamp = read_applied(self._engine, self.group)
         value = self._engine.get(DATA, keys.state(self.group, HISTORY))
         self.horizon = 0 if value is None else int.from_bytes(value, "big")
         value = self._engine.get(DATA, self._highest_key)
@@ -467,6 +468,7 @@ class Replica:
     def _apply_command(self, batch: Batch, command: Command) -> None:
         for transaction, commit in command.carried_out:
             self._carry_out(batch, transaction, commit)
+        self._warm.forget(self.group, command.puts[::2] + command.deletes)
         put = batch.put
         pairs = iter(command.puts)
         for key, value in zip(pairs, pairs, strict=True):
@@ -497,6 +499,7 @@ class Replica:
             batch.put(RAFT, keys.distrusted(self.group), self.applied.to_bytes(8, "big"))
             return
         version, changes = keys.versioned(b"", commit), keys.change(self.group, commit, b"")
+        self._warm.forget(self.group, [user_key for user_key, _ in intent.writes])
         for user_key, value in intent.writes:
             batch.put(DATA, user_key + version, value)
         for key, value in intent.pointers:

@@ -391,6 +391,9 @@ class FakeDatabase:
             clock_ahead_ms=-12,
             subscribers=3,
             subscribers_dropped=1,
+            warm_hits=90,
+            warm_misses=10,
+            warm_bytes=7_000,
         )
 
     async def partitions(self) -> list[PartitionStatus]:

@@ -8,8 +8,9 @@ import pytest
 from rich.console import Console
 
 from benchmarks.graph.model import Graph
+from benchmarks.graph.questions import SIZES, Questions
 from benchmarks.graph.report import as_json, print_report
-from benchmarks.graph.run import Asked, Loaded, Plan, Results
+from benchmarks.graph.run import Asked, Loaded, Loading, Pass, Plan, Results
 
 
 @pytest.mark.parametrize(("vertices", "edges"), [(10, 20), (500, 2_500), (300, 100)])
@@ -34,7 +35,7 @@ def test_what_is_true_of_a_small_graph() -> None:
     graph = Graph(5, [], [[] for _ in range(5)], [[] for _ in range(5)])
     for source, target in ((0, 1), (1, 2), (2, 0), (3, 2)):
         graph._add(source, target)
-    assert [graph.reached(0, depth) for depth in (1, 2, 3)] == [1, 2, 2]
+    assert [graph.reached(0, depth) for depth in (1, 2, 3)] == [2, 3, 3]
     assert graph.distance(0, 3) == 2
     assert graph.distance(0, 0) == 0
     assert graph.distance(0, 4) is None
@@ -52,11 +53,18 @@ def test_the_files_are_what_import_reads(tmp_path: Path) -> None:
 
 
 def results() -> Results:
-    asked = Asked("point read", [float(n) for n in range(1, 101)], rows=100, checked=100)
-    wrong = Asked("shortest path", [7.0], rows=1, checked=1, wrong=1)
-    return Results(
-        Loaded(100, 2.0), Loaded(500, 5.0), 60.0, [100.0, 200.0], 1 << 20, [asked, wrong]
-    )
+    cold, warm = Pass([float(n) for n in range(1, 101)], misses=9), Pass([0.25], hits=3, misses=1)
+    wrong = Asked("shortest path", 5, Pass([7.0]), Pass([7.0], wrong=1))
+    loading = Loading(Loaded(100, 2.0), Loaded(500, 5.0), 60.0, [100.0, 200.0], 1 << 20)
+    return Results(loading, [Asked("point read", 1, cold, warm), wrong])
+
+
+def test_starts_are_chosen_by_the_size_of_their_neighbourhoods() -> None:
+    questions = Questions(Graph.grow(2_000, 10_000), {n: str(n) for n in range(2_000)}, 10)
+    kinds = {kind.name: kind.questions for kind in questions.of_the_graph()}
+    for depth, size in SIZES.items():
+        assert all(one.right == pytest.approx(size, rel=0.1) for one in kinds[f"{depth}-hop count"])
+    assert all(len({one[:2] for one in asked}) == 10 for asked in kinds.values())
 
 
 def test_the_report_tells_rates_latencies_and_what_was_wrong() -> None:
@@ -64,12 +72,12 @@ def test_the_report_tells_rates_latencies_and_what_was_wrong() -> None:
     print_report(console, results(), Plan())
     assert isinstance(console.file, io.StringIO)
     text = console.file.getvalue()
-    for part in ("51.0", "100.0", "100 right", "1 wrong", "vertices  "):
+    for part in ("51.0", "100.0", "0.25", "75%", "101 right", "1 wrong", "vertices  "):
         assert part in text
     assert "import 60 MiB, nodes 100, 200" in text
 
 
 def test_every_latency_is_in_the_json() -> None:
     document = as_json(results(), Plan())
-    assert len(document["results"]["asked"][0]["latencies_ms"]) == 100
+    assert len(document["results"]["asked"][0]["cold"]["latencies_ms"]) == 100
     assert document["plan"]["vertices"] == 100_000

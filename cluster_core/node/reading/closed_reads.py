@@ -16,12 +16,9 @@ import msgspec
 from cluster_core.graph.entities import Entity
 from cluster_core.graph.records import decode_record, is_named
 from cluster_core.node.reading.ages import Ages
-from cluster_core.ports import Engine
 from cluster_core.query.host import ReadPoint
 from cluster_core.replication.closed import ClosedTimestamps
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.storage import keys
-from cluster_core.storage.mvcc import read_at
 from cluster_core.types import Consistency, Digest, Timestamp, group_of, id_of, partition_of
 
 __all__ = ["ClosedReads", "Freshness"]
@@ -62,12 +59,10 @@ class ClosedReads:
         self,
         host: ReplicationHost,
         closed: ClosedTimestamps,
-        engine: Engine,
         partition_count: int,
     ) -> None:
         self._host = host
         self._closed = closed
-        self._engine = engine
         self._partition_count = partition_count
 
     def at(self, timestamp: Timestamp, partitions: Sequence[int]) -> ReadPoint | None:
@@ -116,7 +111,7 @@ class ClosedReads:
     def entity(self, digest: Digest, timestamp: Timestamp) -> tuple[Entity, Timestamp] | None:
         """The entity ``digest`` at a time of :meth:`time_for`, asked in this turn of the loop."""
         group = group_of(partition_of(digest, self._partition_count))
-        found = read_at(self._engine, keys.entity(group, digest), timestamp)
+        found = self._host.warm.record(group, digest, timestamp)
         if found is None or not is_named(digest, found[1]):
             return None
         return decode_record(id_of(digest), *found), timestamp

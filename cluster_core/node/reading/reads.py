@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from contextlib import suppress
 from typing import Final
 
@@ -35,8 +35,6 @@ from cluster_core.query.local import run_task_bytes
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.mesh import decoded
 from cluster_core.replication.router import RETRY_DELAY_S, Router
-from cluster_core.storage import keys
-from cluster_core.storage.mvcc import newest
 from cluster_core.types import (
     Digest,
     EntityId,
@@ -96,6 +94,7 @@ class Reads:
         steady_s: Callable[[], float],
     ) -> None:
         self.engine = engine
+        self.warm = router.host.warm
         self.indexes = indexes
         self.steady_s = steady_s
         self.partition_count = partition_count
@@ -215,7 +214,7 @@ class Reads:
                 except ReadAgain:
                     continue
             replica.require_intact()
-            found = newest(self.engine, keys.entity(replica.group, digest))
+            found = self.warm.record(replica.group, digest)
             if found is not None and replica.intents.detaching:
                 ends = map(id_of, edge_ends(found[1]))
                 held = [end for end in ends if end in replica.intents.detaching]
@@ -284,6 +283,17 @@ class Reads:
 
     async def _serve_query(self, peer: NodeId, body: bytes) -> bytes:
         return await run_task_bytes(self, body)
+
+    def unsettled(self, partitions: Iterable[int], point: ReadPoint) -> list[int]:
+        replicas, applied = self._router.host.replicas, point.applied
+        return [
+            partition
+            for partition in partitions
+            if (replica := replicas.get(group_of(partition))) is None
+            or replica.failed is not None
+            or replica.applied < applied.get(partition, 0)
+            or replica.intents
+        ]
 
     async def wait_applied(self, partition: int, index: int) -> None:
         replica = self._router.host.replicas.get(group_of(partition))

@@ -7,7 +7,7 @@ Python over whole snapshots, so it knows nothing of keys, records, partitions or
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 
 from msgspec import structs
@@ -53,6 +53,7 @@ from cluster_core.replication import history
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine
 from cluster_core.storage.mvcc import newest
+from cluster_core.storage.warm import Warm
 from cluster_core.types import (
     Digest,
     EntityId,
@@ -75,6 +76,7 @@ class QueryNode:
         self.node_id = node_id
         self.partition_count = PARTITIONS
         self.engine = MemoryEngine()
+        self.keep_warm(1 << 20)
         self.settled: list[tuple[int, Timestamp, Collection[Name] | None]] = []
         self.waited: list[tuple[int, int]] = []
         self.requests = 0
@@ -88,6 +90,11 @@ class QueryNode:
         """The property indexes that this node takes for ready."""
         self._mesh = mesh
         mesh[node_id] = self
+
+    def keep_warm(self, bytes_max: int) -> None:
+        self.warm = Warm(self.engine, bytes_max)
+        for partition in range(PARTITIONS):
+            self.warm.begin(group_of(partition))
 
     def steady_s(self) -> float:
         return asyncio.get_running_loop().time()
@@ -103,6 +110,9 @@ class QueryNode:
         self.requests += 1
         await asyncio.sleep(self.delay)
         return await run_task_bytes(self._mesh[node], task)
+
+    def unsettled(self, partitions: Iterable[int], point: ReadPoint) -> list[int]:
+        return list(partitions)
 
     async def wait_applied(self, partition: int, index: int) -> None:
         assert self.serving_node(partition) == self.node_id
@@ -344,4 +354,5 @@ class TwoNodes:
         engine = self._engine(group)
         batch = engine.batch()
         batch.put(DATA, key, value)
+        self.mesh[self.alpha.serving_node(group - 1)].warm.forget(group, [key])
         engine.write(batch)

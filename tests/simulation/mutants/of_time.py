@@ -184,7 +184,7 @@ def looks_at_the_horizon_once(patch: pytest.MonkeyPatch) -> None:
             index = point.applied.get(partition)
             if index is not None:
                 await host.wait_applied(partition, index)
-        return await local._run(task, Work(host, point, budget))
+        return await local._run(task, Work(host, point, budget, local.partitions_of(task)))
 
     patch.setattr(local, "run_task", run_task)
     patch.setattr(gather, "run_task", run_task)

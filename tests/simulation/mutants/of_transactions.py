@@ -13,16 +13,14 @@ from cluster_core.graph import evaluate as evaluation
 from cluster_core.graph.parts import ChangeVertex, Lock, LockKind, Part, locks_of
 from cluster_core.graph.several import locks_of_several
 from cluster_core.hlc import TIMESTAMP_MAX
-from cluster_core.node.reading import reads
 from cluster_core.node.reading.reads import Reads
-from cluster_core.ports import Engine
 from cluster_core.query.host import ReadPoint
 from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.locks import LockTable
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
-from cluster_core.storage.mvcc import read_at
+from cluster_core.storage.warm import Warm
 from cluster_core.txn import executor, participant, recovery, transactions
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.records import TransactionRecord, decode_transaction
@@ -216,11 +214,15 @@ def reads_at_its_moment(patch: pytest.MonkeyPatch) -> None:
         given.set(point.timestamp)
         return point
 
-    def by_then(engine: Engine, user_key: bytes) -> tuple[Timestamp, bytes] | None:
-        return read_at(engine, user_key, given.get())
+    record = Warm.record
+
+    def by_then(
+        self: Warm, group: int, name: bytes, timestamp: Timestamp | None = None
+    ) -> tuple[Timestamp, bytes] | None:
+        return record(self, group, name, given.get() if timestamp is None else timestamp)
 
     patch.setattr(Reads, "strong", noting)
-    patch.setattr(reads, "newest", by_then)
+    patch.setattr(Warm, "record", by_then)
 
 
 def reads_on_at_an_old_moment(patch: pytest.MonkeyPatch) -> None:

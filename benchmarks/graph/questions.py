@@ -1,0 +1,123 @@
+"""What the benchmark asks, with the right answers: all is made before anything is measured."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Mapping
+from typing import Any, Final, NamedTuple
+
+import orjson
+
+from benchmarks.graph.model import SEED, Graph, name_of
+
+__all__ = ["Kind", "Question", "Questions"]
+
+SIZES: Final = {1: 5, 2: 76, 3: 1_087}
+"""Vertices within so many hops. A neighbourhood costs by its size, which differs a hundredfold from
+start to start: so those starts are taken that come nearest, in a graph of any size."""
+_CANDIDATES: Final = 20
+"""For each start that is taken."""
+
+
+class Question(NamedTuple):
+    path: str
+    body: bytes
+    right: object
+    vertices: int
+    """In the answer, or counted by it."""
+
+
+class Kind(NamedTuple):
+    """``told`` takes from an answer what has to be ``right``."""
+
+    name: str
+    questions: list[Question]
+    told: Callable[[Any], object]
+
+
+class Questions:
+    """``count`` of each kind, no two of them about the same vertex."""
+
+    def __init__(self, graph: Graph, cids: Mapping[int, str], count: int) -> None:
+        self._graph = graph
+        self._cids = cids
+        self._count = count
+        self._draw = random.Random(SEED)
+
+    def of_the_graph(self) -> list[Kind]:
+        return [
+            self._point_reads(),
+            self._nothing(),
+            *map(self._counts, SIZES),
+            self._rows(2),
+            self._paths(),
+        ]
+
+    def finds(self, name: str) -> Kind:
+        questions = [
+            _query(
+                [self._cids[vertex]],
+                1,
+                kind="find_nodes",
+                labels=["Person"],
+                where={"property": "name", "op": "eq", "value": name_of(vertex)},
+            )
+            for vertex in self._some()
+        ]
+        return Kind(name, questions, lambda answer: [row["cid"] for row in answer["rows"]])
+
+    def _some(self, times: int = 1) -> list[int]:
+        vertices = self._graph.vertices
+        return self._draw.sample(range(vertices), min(vertices, times * self._count))
+
+    def _point_reads(self) -> Kind:
+        questions = [
+            Question(f"/v1/nodes/{self._cids[one]}", b"", name_of(one), 1) for one in self._some()
+        ]
+        return Kind("point read", questions, lambda answer: answer["properties"]["name"])
+
+    def _nothing(self) -> Kind:
+        """The floor under all queries: HTTP, the rounds of a snapshot, and a look at the start."""
+        questions = [
+            self._traversal(one, 0, {"max_depth": 1, "edge_labels": ["NONE"], "return": "count"})
+            for one in self._some()
+        ]
+        return Kind("no edge to follow", questions, _count_in)
+
+    def _counts(self, depth: int) -> Kind:
+        return Kind(f"{depth}-hop count", self._neighbourhoods(depth, "count"), _count_in)
+
+    def _rows(self, depth: int) -> Kind:
+        questions = self._neighbourhoods(depth, "nodes")
+        return Kind(f"{depth}-hop rows", questions, lambda answer: len(answer["rows"]))
+
+    def _neighbourhoods(self, depth: int, returned: str) -> list[Question]:
+        sizes = {one: self._graph.reached(one, depth) for one in self._some(_CANDIDATES)}
+        starts = sorted(sizes, key=lambda one: abs(sizes[one] - SIZES[depth]))[: self._count]
+        fields = {"max_depth": depth, "limit": 10_000, "return": returned}
+        return [self._traversal(one, sizes[one], fields) for one in starts]
+
+    def _traversal(self, start: int, size: int, fields: Mapping[str, object]) -> Question:
+        starts = [self._cids[start]]
+        return _query(size, size, kind="traverse", start=starts, direction="both", **fields)
+
+    def _paths(self) -> Kind:
+        questions = list(map(self._path, self._some(), self._some()))
+        return Kind(
+            "shortest path", questions, lambda answer: [row["length"] for row in answer["rows"]]
+        )
+
+    def _path(self, source: int, target: int) -> Question:
+        length = self._graph.distance(source, target)
+        right, vertices = ([], 0) if length is None else ([length], length + 1)
+        ends = {"source": self._cids[source], "target": self._cids[target]}
+        return _query(right, vertices, kind="shortest_path", direction="both", **ends)
+
+
+def _query(right: object, vertices: int, **query: object) -> Question:
+    body = orjson.dumps({"query": query, "timeout_ms": 60_000})
+    return Question("/v1/query", body, right, vertices)
+
+
+def _count_in(answer: Any) -> object:
+    return answer["rows"][0]["count"]
