@@ -34,8 +34,8 @@ def print_report(console: Console, results: Results, plan: Plan) -> None:
         )
     console.print(asking)
     console.print(
-        f"\n{plan.vertices:,} vertices, {plan.edges:,} edges by preferential attachment, followed in "
-        f"both directions; three nodes on this machine ({os.cpu_count()} cores for all).\n"
+        f"\n{plan.vertices:,} vertices, {plan.edges:,} edges by preferential attachment, followed "
+        f"in both directions; three nodes on this machine ({os.cpu_count()} cores for all).\n"
         "Starts are chosen by the size of their neighbourhoods, ends of paths at random.\n"
         "Cold: each question for the first time since the nodes were started. Warm: the same "
         "again. Hits: records and lists of edges that a node had in memory.",

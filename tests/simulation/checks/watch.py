@@ -27,6 +27,7 @@ from tests.simulation.checks.invariants.transaction_atomicity import Transaction
 from tests.simulation.checks.invariants.unique_ownership import UniqueOwnership
 from tests.simulation.checks.invariants.view import Invariant, Life, ReplicaView, Views
 from tests.simulation.checks.invariants.voters_remember import VotersRemember
+from tests.simulation.checks.invariants.warm_vertices import WarmVertices
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import World
 
@@ -59,6 +60,7 @@ class Watch:
             self.chain,
             VotersRemember(self.chain),
             MemberLists(),
+            WarmVertices(),
         ]
         self._next = 0.0
         self._sizes: dict[Life, int] = {}
@@ -110,6 +112,7 @@ class Watch:
         answers = [result for _, result in history.acknowledged]
         for invariant in (
             ReplicaEquality(),
+            WarmVertices(),
             TransactionAtomicity(),
             NoLostWrite(answers),
             IndexConsistency(),

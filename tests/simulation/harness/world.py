@@ -17,7 +17,13 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, MembershipConfig, RaftConfig, ReplicationConfig
+from cluster_core.config import (
+    ClusterConfig,
+    MembershipConfig,
+    RaftConfig,
+    ReplicationConfig,
+    StorageConfig,
+)
 from cluster_core.errors import StorageFailed
 from cluster_core.membership.hello import SPOKEN
 from cluster_core.node.node import ClusterNode
@@ -36,6 +42,7 @@ SIM_CONFIG: Final = ClusterConfig(
     raft=RaftConfig(log_keep_bytes=3_000, log_bytes_max=20_000),
     membership=MembershipConfig(),
     replication=ReplicationConfig(snapshot_chunk_bytes=4_000, full_sync_interval_ms=3_000),
+    storage=StorageConfig(warm_bytes_max=16_000),
 )
 """Few partitions: what goes wrong with 64 goes wrong with 4, sixteen times faster."""
 

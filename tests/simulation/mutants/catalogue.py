@@ -19,6 +19,7 @@ from tests.simulation.mutants import (
     of_time,
     of_transactions,
     of_unique_keys,
+    of_warm_vertices,
     of_writing,
 )
 from tests.simulation.mutants.hunt import Mutant, hunt
@@ -39,6 +40,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_indexes.MUTANTS,
     *of_membership.MUTANTS,
     *of_members.MUTANTS,
+    *of_warm_vertices.MUTANTS,
     *of_moves.MUTANTS,
     *of_refounding.MUTANTS,
 )

@@ -90,6 +90,8 @@ def damage(node: SimNode, what: Damage) -> None:
     else:
         batch.put(DATA, key, value)
     node.engine.write(batch)
+    if node.founded is not None:  # else its memory would hide the damage from readers
+        node.founded.host.warm.forget(GROUP, [key])
 
 
 def serves(node: SimNode) -> bool:
