@@ -21,24 +21,26 @@ def print_report(console: Console, results: Results, plan: Plan) -> None:
     """What loading and each kind of question cost."""
     if results.loading is not None:
         _print_loading(console, results.loading)
-    passes = ("cold p50", "p99", "hits", "warm p50", "p99", "hits")
-    asking = _table("one client, strong, ms", "vertices", *passes, "answers")
+    passes = ("cold p50", "p99", "hits", "warm p50", "p99", "hits", "written p50", "p99")
+    asking = _table("strong, ms", "vertices", *passes, "answers")
     for asked in results.asked:
-        count = len(asked.cold.latencies_ms) + len(asked.warm.latencies_ms)
+        count = sum(len(one.latencies_ms) for one in (asked.cold, asked.warm, asked.written))
         asking.add_row(
             asked.name,
             f"{asked.vertices:,.0f}",
             *_cells(asked.cold),
             *_cells(asked.warm),
+            *_cells(asked.written)[:2],
             Text(f"{asked.wrong} wrong", "bold red") if asked.wrong else f"{count:,} right",
         )
     console.print(asking)
     console.print(
         f"\n{plan.vertices:,} vertices, {plan.edges:,} edges by preferential attachment, followed "
         f"in both directions; three nodes on this machine ({os.cpu_count()} cores for all).\n"
-        "Starts are chosen by the size of their neighbourhoods, ends of paths at random.\n"
+        "One client. Starts are chosen by the size of their neighbourhoods, paths at random.\n"
         "Cold: each question for the first time since the nodes were started. Warm: the same "
-        "again. Hits: records and lists of edges that a node had in memory.",
+        "again; nobody writes.\nWritten: warm, each right after a write elsewhere.\n"
+        "Hits: records and lists of edges that a node had in memory.",
         style="dim",
     )
 

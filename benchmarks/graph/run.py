@@ -1,8 +1,9 @@
 """Load the graph with ``kotoba import``, then ask one question after the other, one at a time.
 
-Each kind of question is asked twice over. *Cold*: of nodes that were just started, so only what
+Each kind of question is asked three times. *Cold*: of nodes that were just started, so only what
 earlier questions of the pass have read is in their memory (and their files in the system's).
-*Warm*: the same questions again, of the same nodes.
+*Warm*: the same questions again, of the same nodes. *Written*: once more, each after a write
+elsewhere in the graph, for a snapshot is cheaper while nobody writes.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ _STATE: Final = "state"
 """What the import remembers, in the folder of its files."""
 _LOADED: Final = "loaded"
 """Says that a folder has a whole graph."""
+_WRITE: Final = orjson.dumps({"op": "create_node", "labels": ["Bystander"]})
 _SETTLE_S: Final = 4.0
 """After a start, leaderships go to their places."""
 
@@ -84,10 +86,11 @@ class Asked:
     vertices: float
     cold: Pass
     warm: Pass
+    written: Pass
 
     @property
     def wrong(self) -> int:
-        return self.cold.wrong + self.warm.wrong
+        return self.cold.wrong + self.warm.wrong + self.written.wrong
 
 
 @dataclass(slots=True)
@@ -196,15 +199,25 @@ def _ask(cluster: LocalCluster, kind: Kind, seconds: float, say: Callable[[str],
         cold = _pass(connections, kind, seconds)
         asked = kind._replace(questions=kind.questions[: len(cold.latencies_ms)])
         warm = _pass(connections, asked, seconds)
-    return Asked(kind.name, statistics.median(one.vertices for one in asked.questions), cold, warm)
+        written = _pass(connections, asked, seconds, writes=True)
+    return Asked(
+        kind.name, statistics.median(one.vertices for one in asked.questions), cold, warm, written
+    )
 
 
-def _pass(connections: list[Connection], kind: Kind, seconds: float) -> Pass:
+def _pass(
+    connections: list[Connection], kind: Kind, seconds: float, *, writes: bool = False
+) -> Pass:
     """Each question to the next node."""
     done = Pass()
     hits, misses = _hits_and_misses(connections)
     ends = time.monotonic() + seconds
     for question, connection in zip(kind.questions, itertools.cycle(connections)):
+        if (
+            writes
+            and connection.ask("/v1/operations?forward=true", _WRITE).status != httpx.codes.CREATED
+        ):
+            raise RuntimeError(f"{kind.name}: a write failed")
         answer = connection.ask(question.path, question.body)
         if answer.status != httpx.codes.OK:
             raise RuntimeError(f"{kind.name}: {answer.body!r}")

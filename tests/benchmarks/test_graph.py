@@ -54,9 +54,9 @@ def test_the_files_are_what_import_reads(tmp_path: Path) -> None:
 
 def results() -> Results:
     cold, warm = Pass([float(n) for n in range(1, 101)], misses=9), Pass([0.25], hits=3, misses=1)
-    wrong = Asked("shortest path", 5, Pass([7.0]), Pass([7.0], wrong=1))
+    wrong = Asked("shortest path", 5, Pass([7.0]), Pass([7.0], wrong=1), Pass())
     loading = Loading(Loaded(100, 2.0), Loaded(500, 5.0), 60.0, [100.0, 200.0], 1 << 20)
-    return Results(loading, [Asked("point read", 1, cold, warm), wrong])
+    return Results(loading, [Asked("point read", 1, cold, warm, Pass([0.75])), wrong])
 
 
 def test_starts_are_chosen_by_the_size_of_their_neighbourhoods() -> None:
@@ -72,7 +72,7 @@ def test_the_report_tells_rates_latencies_and_what_was_wrong() -> None:
     print_report(console, results(), Plan())
     assert isinstance(console.file, io.StringIO)
     text = console.file.getvalue()
-    for part in ("51.0", "100.0", "0.25", "75%", "101 right", "1 wrong", "vertices  "):
+    for part in ("51.0", "100.0", "0.25", "75%", "0.75", "102 right", "1 wrong", "vertices  "):
         assert part in text
     assert "import 60 MiB, nodes 100, 200" in text
 

@@ -36,6 +36,13 @@ A snapshot above T needs no hold to return after p, for it raised every leader a
 without snapshots there are no cycles: an operation of one partition, and a transaction, which locks
 all that it reads, happen at a moment in real time, which is when they are committed.
 
+**While nobody writes**, round 1 is enough, and nothing is held (the *double collect* of Afek et
+al., Atomic Snapshots of Shared Memory, 1993). Let it find the same leaders in the same terms with
+the same last indexes as the round before it, and no clock above T. Then take for p the moment at
+which it began. 1 holds, for after p the leaders still led, with clocks up to T. 2 holds, for none
+of them proposed anything from p until it raised its clock, and the round before has set the same
+read floors. A round without holds that finds anything else is void, and one with holds follows.
+
 Reads as of a past time see the order of timestamps, which is not that of real time for writers that
 have no entity in common; they take the same round without holds.
 """
@@ -67,7 +74,11 @@ HOLD_S: Final = 0.05
 """How long nodes hold answers at first, at most; where that is too short it is doubled."""
 
 PATIENCE_S: Final = 1.0
-"""For an answer, and for a round that holds nothing."""
+"""For an answer, and for a round of the past."""
+
+QUIET_ROUNDS: Final = 4
+"""After so many in a row that found nothing written, one without holds is tried: however writes
+come, few are void."""
 
 ASK_ALL_S: Final = 1.0
 """How long all nodes are asked, once those who have voters by the table here did not suffice."""
@@ -84,7 +95,7 @@ LEAD_MAX: Final = 500 << COUNTER_BITS
 
 
 class _Question(msgspec.Struct, array_like=True, frozen=True):
-    """``hold_ms`` 0: a moment of the past, hold nothing. ``known``: the version of the peer's table
+    """``hold_ms`` 0: hold and refuse nothing. ``known``: the version of the peer's table
     that the reader has already."""
 
     number: int
@@ -178,6 +189,10 @@ class SnapshotRounds:
         self._lead = 0
         self._hold_s = HOLD_S
         self._ask_all_until = 0.0
+        self._logs: dict[NodeId, tuple[int, list[int]]] = {}
+        """Version and last indexes of each node that led in the last round of the present."""
+        self._quiet = 0
+        """Rounds in a row that found them as they were."""
         self._mesh.handle_at_once("snapshot", self._serve_question)
         self._mesh.handle_at_once("release", self._serve_release)
 
@@ -255,12 +270,38 @@ class SnapshotRounds:
                 reader.snapshot.set_exception(error)
 
     async def _snapshot(self) -> Snapshot:
+        if self._quiet >= QUIET_ROUNDS and (point := await self._without_holds()) is not None:
+            return Snapshot(point)
         timestamp = self._clock.beyond(self._margin(), self._lead)
         round_, verdict = await self._ask(timestamp, self._hold_s)
+        self._quiet = self._quiet + 1 if self._finds_the_same(round_) else 0
         self._refusals = 0
         self._lead -= self._lead >> 3
         self._hold_s = max(HOLD_S, 0.9 * self._hold_s)
         return Snapshot(self._point(round_, verdict), self._release(round_))
+
+    async def _without_holds(self) -> ReadPoint | None:
+        """None where the round is void."""
+        self._quiet = 0
+        timestamp = self._clock.beyond(self._margin(), self._lead)
+        round_, verdict = await self._ask(timestamp, 0.0, self._hold_s)
+        if self._clock.latest > timestamp:  # nobody refuses, but each answer has brought its clock
+            raise _Refused(self._clock.latest)
+        if not self._finds_the_same(round_):
+            return None
+        self._quiet = QUIET_ROUNDS
+        self._lead -= self._lead >> 3
+        return self._point(round_, verdict)
+
+    def _finds_the_same(self, round_: _Round) -> bool:
+        """As the round before it; the next one is compared with this."""
+        before = self._logs
+        self._logs = {
+            node: (answer.version, answer.indexes)
+            for node, answer in round_.answers.items()
+            if answer.indexes
+        }
+        return self._logs == before
 
     def _margin(self) -> int:
         room = LEAD_MAX - self._clock.ahead(self._clock.latest)
@@ -275,7 +316,9 @@ class SnapshotRounds:
 
     # Round 1.
 
-    async def _ask(self, timestamp: Timestamp, hold_s: float) -> tuple[_Round, _Verdict]:
+    async def _ask(
+        self, timestamp: Timestamp, hold_s: float, patience_s: float = PATIENCE_S
+    ) -> tuple[_Round, _Verdict]:
         """Raises NoLeader or _Refused; then nothing is held any more."""
         if self._host.is_closed:
             raise Unavailable(f"{self._router.node_id} is stopping")
@@ -293,7 +336,7 @@ class SnapshotRounds:
             answer.add_done_callback(partial(self._answered, round_, peer))
         own = self._answer_here((self._router.node_id, round_.number), timestamp, hold_s)
         self._take(round_, self._router.node_id, own)
-        patience = asyncio.get_running_loop().call_later(hold_s or PATIENCE_S, _give_up, round_)
+        patience = asyncio.get_running_loop().call_later(hold_s or patience_s, _give_up, round_)
         try:
             return round_, await round_.done
         except BaseException as error:

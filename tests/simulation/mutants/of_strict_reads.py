@@ -9,6 +9,7 @@ from functools import partial
 import pytest
 
 from cluster_core.node.reading.snapshot_rounds import SnapshotRounds
+from cluster_core.query.host import ReadPoint
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.holds import Holds, Reader
 from cluster_core.replication.replica import Replica
@@ -20,6 +21,7 @@ from tests.simulation.schedules.strict_reads import (
     LONG_TERMS,
     change_leaders_under_a_snapshot,
     dawdle_with_a_snapshot,
+    end_the_quiet_under_a_snapshot,
     read_above_a_snapshot,
     read_what_was_promised,
     read_where_a_voter_has_left,
@@ -69,6 +71,16 @@ def tells_a_snapshot_whose_leaders_have_changed(patch: pytest.MonkeyPatch) -> No
         return rounds._host.holds.end(reader)
 
     patch.setattr(SnapshotRounds, "_release_here", whoever_leads)
+
+
+def trusts_the_quiet(patch: pytest.MonkeyPatch) -> None:
+    """Where nobody has written for some rounds, nobody is taken to do so during the next."""
+
+    async def unchecked(rounds: SnapshotRounds) -> ReadPoint:
+        timestamp = rounds._clock.beyond(rounds._margin(), rounds._lead)
+        return rounds._point(*await rounds._ask(timestamp, 0.0))
+
+    patch.setattr(SnapshotRounds, "_without_holds", unchecked)
 
 
 def forgets_what_was_promised(patch: pytest.MonkeyPatch) -> None:
@@ -140,6 +152,13 @@ MUTANTS = [
         area=AREA,
         rule="a snapshot is told if nobody has led in another term",
         scenario=Everywhere(change_leaders_under_a_snapshot, TWO_PARTITIONS, nodes=5),
+        within=3,
+    ),
+    Mutant(
+        broken=trusts_the_quiet,
+        area=AREA,
+        rule="a round without holds counts only if it finds logs and clocks as they were",
+        scenario=Everywhere(end_the_quiet_under_a_snapshot, TWO_PARTITIONS),
         within=3,
     ),
     Mutant(

@@ -16,9 +16,17 @@ from cluster_core.raft import Configuration
 from cluster_core.replication.holds import Reader
 from cluster_core.wire.messages import Heartbeat
 from tests.simulation.harness.world import World, play
-from tests.simulation.schedules.steps import AT_HOME_S, hand_over, leading, settle
+from tests.simulation.schedules.steps import (
+    AT_HOME_S,
+    TWO_PARTITIONS,
+    create,
+    hand_over,
+    leading,
+    settle,
+)
 from tests.simulation.schedules.strict_reads import (
     dawdle_with_a_snapshot,
+    end_the_quiet_under_a_snapshot,
     read_above_a_snapshot,
     stands,
     write_above_a_snapshot,
@@ -37,6 +45,31 @@ def test_a_read_that_sees_what_is_above_a_snapshot_is_answered_behind_it() -> No
 
 def test_a_snapshot_whose_holds_ended_by_themselves_does_not_stand() -> None:
     play(1, dawdle_with_a_snapshot)
+
+
+def test_a_snapshot_without_holds_is_void_if_somebody_writes_meanwhile() -> None:
+    play(1, end_the_quiet_under_a_snapshot, config=TWO_PARTITIONS)
+
+
+def test_a_snapshot_takes_one_round_until_somebody_writes() -> None:
+    async def takes_one_round(cluster: KotobaCluster) -> bool:
+        cluster.node.reads.rounds._lead = 300 << 16  # no clock is above it: the logs decide
+        deadline = asyncio.get_running_loop().time() + 5
+        return (await cluster.node.reads.snapshot(deadline)).verified is None
+
+    async def scenario(world: World) -> None:
+        await settle(world, AT_HOME_S)
+        reader = world.nodes[0]
+        for writer in world.nodes:
+            for _ in range(30):
+                if await reader.ask(takes_one_round):
+                    break
+            else:
+                pytest.fail("each snapshot takes two rounds")
+            await create(writer)
+            assert not await reader.ask(takes_one_round)
+
+    play(1, scenario)
 
 
 def test_a_snapshot_whose_leader_changed_meanwhile_does_not_stand() -> None:

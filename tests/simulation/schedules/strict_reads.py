@@ -15,6 +15,7 @@ from typing import Any, Final
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import KotobaError
 from cluster_core.hlc import TIMESTAMP_MAX
+from cluster_core.node.reading.snapshot_rounds import QUIET_ROUNDS
 from cluster_core.raft import Role
 from cluster_core.types import META_GROUP
 from tests.simulation.checks.watch import Watch
@@ -42,6 +43,7 @@ __all__ = [
     "LONG_TERMS",
     "change_leaders_under_a_snapshot",
     "dawdle_with_a_snapshot",
+    "end_the_quiet_under_a_snapshot",
     "read_above_a_snapshot",
     "read_by_an_old_leader",
     "read_what_is_being_resolved",
@@ -163,6 +165,37 @@ async def change_leaders_under_a_snapshot(world: World) -> None:
     writing = write(late, second)
     await world.until(lambda: raft.last_index > before, 1, "begun", every=0.001)
     for way in ((reader.address, late.address), *deaf):
+        world.network.heal(*way)
+    found = await reading
+    assert found != [0, 1], "a snapshot shows a write without the one that was acknowledged before"
+    await writing
+    await at_rest(world, watch)
+
+
+async def end_the_quiet_under_a_snapshot(world: World) -> None:
+    """Nobody has written for long, so a snapshot holds nothing. One leader has answered it and
+    acknowledges a write, upon which somebody writes to the other, which has not heard of it yet."""
+    watch = Watch(world)
+    (one, first), (other, second) = (await at_home(world)).items()
+    (reader, _), (late, replica) = leading(world, one), leading(world, other)
+    assert late is not reader
+    rounds = reader.cluster.node.reads.rounds
+    for _ in range(10 * QUIET_ROUNDS):
+        if rounds._quiet < QUIET_ROUNDS:
+            assert await read(reader, first, second) == [0, 0]
+    assert rounds._quiet == QUIET_ROUNDS, "it is never quiet"
+    rounds._lead, rounds._hold_s = 20 * AHEAD, 1.0  # ahead of all clocks, and patient
+    deaf = [(node.address, late.address) for node in world.nodes if node is not late]
+    for way in deaf:
+        world.network.cut(*way, hold=True)
+    reading = asyncio.ensure_future(read(reader, first, second))
+    await asyncio.sleep(0.01)
+    await write(reader, first)
+    before = replica.raft.last_index
+    writing = write(late, second)
+    await world.until(lambda: replica.raft.last_index > before, 1, "begun", every=0.001)
+    assert not reading.done()
+    for way in deaf:
         world.network.heal(*way)
     found = await reading
     assert found != [0, 1], "a snapshot shows a write without the one that was acknowledged before"
