@@ -105,7 +105,7 @@ def passes_over_intents(patch: pytest.MonkeyPatch) -> None:
     """A read at T does not wait for what was prepared below T."""
 
     def nothing(
-        index: IntentIndex, timestamp: Timestamp, digests: Collection[Digest] | None
+        index: IntentIndex, timestamp: Timestamp, digests: Collection[Digest] | None, **_: bool
     ) -> None:
         pass
 
