@@ -19,7 +19,7 @@ costs a seek, not a walk.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from struct import Struct
 from typing import Final
 
@@ -66,8 +66,15 @@ def last_value(engine: Engine, user_key: bytes, timestamp: Timestamp = TIMESTAMP
 def versions(engine: Engine, user_key: bytes) -> Iterator[tuple[Timestamp, bytes]]:
     """Every version of ``user_key``, tombstones too, newest first."""
     scan = engine.scan(DATA, user_key, user_key + ALL_VERSIONS)
-    offset = len(user_key)
-    return ((TIMESTAMP_MAX - _unpack_from(key, offset)[0], value) for key, value in scan)
+    return _with_timestamps(scan, len(user_key))
+
+
+def _with_timestamps(
+    scan: Iterable[tuple[bytes, bytes]], offset: int
+) -> Iterator[tuple[Timestamp, bytes]]:
+    """No generator expression: compiled, that is a list, and would read a whole history."""
+    for key, value in scan:
+        yield TIMESTAMP_MAX - _unpack_from(key, offset)[0], value
 
 
 def scan_at(
