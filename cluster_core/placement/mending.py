@@ -154,8 +154,10 @@ class _Mending:
         if not unheard:
             free -= self._nodes.unheard
         possible = free & self._nodes.zones.open_beside(others, voters)
+        if anywhere and not possible:
+            possible = free & self._nodes.zones.bearable_beside(others, voters) or free
         return min(
-            possible or (free if anywhere else ()),
+            possible,
             key=lambda node: (
                 node not in self._having,
                 self._loads.counts[node] >= self._loads.most(node),

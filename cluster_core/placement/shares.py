@@ -26,10 +26,11 @@ def shares(
     for node, weight in weights.items():
         name = apart[node]
         zones.setdefault((name, node if name is None else None), {})[node] = weight
+    most = most_in_one(voters, len(zones))
     by_zone = _divided(
         1.0,
         {zone: sum(nodes.values()) for zone, nodes in zones.items()},
-        {zone: min(len(nodes), most_in_one(voters)) / voters for zone, nodes in zones.items()},
+        {zone: min(len(nodes), most) / voters for zone, nodes in zones.items()},
     )
     found: dict[NodeId, float] = {}
     for zone, nodes in zones.items():

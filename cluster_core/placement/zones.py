@@ -2,8 +2,9 @@
 
 A zone may be called ``region/zone``. Whoever loses one shall keep a quorum: so where three regions
 have nodes, none of them has a majority of any partition's voters; else the same holds for zones,
-where there are three. With fewer there is nothing to promise, and voters stand apart as far as
-balance allows. A node without a zone shares the fate of no other.
+where there are three. Where there are as many as voters, each has one at most: five voters are
+there to outlive two failures. With fewer than three there is nothing to promise, and voters stand
+apart as far as balance allows. A node without a zone shares the fate of no other, and counts as one.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ def is_within(zone: Zone, place: str) -> bool:
     return zone is not None and place in (zone, _region(zone))
 
 
-def most_in_one(voters: int) -> int:
-    """How many of ``voters`` may stand in one zone."""
-    return max(1, voters // 2)
+def most_in_one(voters: int, zones: int = APART_MIN) -> int:
+    """How many of ``voters`` may stand in one of so many ``zones``."""
+    return 1 if zones >= voters else max(1, voters // 2)
 
 
 class Zones:
@@ -40,9 +41,12 @@ class Zones:
         self._regions = {node: zone and _region(zone) for node, zone in zones.items()}
         self.apart: Mapping[NodeId, Zone] = dict.fromkeys(zones)
         """Who shares a name in it fails together: regions, zones, or none of them matter."""
+        self._count = APART_MIN
         for names in (self._regions, zones):
-            if len({names[node] for node in staying} - {None}) >= APART_MIN:
-                self.apart = names
+            found = Counter(names[node] for node in staying)
+            count = found.pop(None, 0) + len(found)
+            if count >= APART_MIN:
+                self.apart, self._count = names, count
                 break
         self._open: dict[tuple[int, tuple[Zone, ...]], frozenset[NodeId]] = {}
 
@@ -51,19 +55,25 @@ class Zones:
         names = [self.apart[node] for node in voters]
         if len(set(names)) == len(names):
             return []
-        most = most_in_one(len(voters))
+        most = most_in_one(len(voters), self._count)
         crowded = {name for name in names if name is not None and names.count(name) > most}
         return [node for node in voters if self.apart[node] in crowded]
 
     def open_beside(self, others: Sequence[NodeId], voters: int) -> frozenset[NodeId]:
         """The nodes that can vote beside ``others``, when there shall be so many ``voters``."""
+        return self._with_room(others, most_in_one(voters, self._count))
+
+    def bearable_beside(self, others: Sequence[NodeId], voters: int) -> frozenset[NodeId]:
+        """Where none of those is to be had: the nodes that give no zone a majority, at least."""
+        return self._with_room(others, most_in_one(voters))
+
+    def _with_room(self, others: Sequence[NodeId], most: int) -> frozenset[NodeId]:
         names = tuple([self.apart[node] for node in others])
-        found = self._open.get((voters, names))
+        found = self._open.get((most, names))
         if found is None:
-            most = most_in_one(voters)
             full = {name for name in names if name is not None and names.count(name) >= most}
             found = frozenset(node for node, name in self.apart.items() if name not in full)
-            self._open[voters, names] = found
+            self._open[most, names] = found
         return found
 
     def have_room(self, nodes: Collection[NodeId], voters: int) -> bool:

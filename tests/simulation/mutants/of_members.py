@@ -131,7 +131,7 @@ def judges_by_the_founders(patch: pytest.MonkeyPatch) -> None:
 
 def fills_one_zone(patch: pytest.MonkeyPatch) -> None:
     """All voters of a partition may stand in one zone."""
-    patch.setattr(zones, "most_in_one", lambda voters: voters)
+    patch.setattr(zones, "most_in_one", lambda voters, zones=0: voters)
 
 
 def promotes_one_by_one(patch: pytest.MonkeyPatch) -> None:
