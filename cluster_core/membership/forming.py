@@ -15,7 +15,8 @@ apart by name and store, never by address: a peer may be known under several.
 
 A node without peers founds a cluster of its own, but not at once: it may be the first one of a
 cluster that has grown since, with a new disk. Members look for a node that is missing, so it waits
-until they would have found it.
+until they would have found it. So do nodes that are all of one zone: the processes of a machine
+lose their disks together.
 
 A set is reported only when it is complete. Else a node with a shorter list of peers could agree
 with the half of the set that another one has seen so far, and be bound to a cluster that nobody
@@ -299,10 +300,14 @@ class Forming:
         elif not self._peers:
             if self._may_be_alone and self._no_voter() is None:
                 return Found(Founding.of((self._own,), self._config))
-        elif (agreed := self._agreed()) is not None:
+        elif (agreed := self._agreed()) is not None and not self._may_be_sought(agreed):
             return Propose(agreed)
         unheard = tuple(peer for peer in self.peers if peer not in self._reports)
         return Wait(self._problem(), unheard)
+
+    def _may_be_sought(self, founding: Founding) -> bool:
+        zones = {member.zone for member in founding.members}
+        return not self._may_be_alone and len(zones) == 1 and None not in zones
 
     def _is_own(self, address: str) -> bool:
         return address in (self._given, self._own.address_for_peers)

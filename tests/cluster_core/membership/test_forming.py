@@ -144,6 +144,16 @@ def test_the_first_node_of_a_cluster_that_has_grown_founds_none_beside_it_with_a
     assert nodes.turn("a") == Join(("b:1",))
 
 
+def test_the_nodes_of_one_machine_wait_as_well_whether_somebody_looks_for_them() -> None:
+    nodes = Nodes({})
+    for name in "ab":
+        own = structs.replace(member(name), zone="machine")
+        nodes.machines[name] = Forming(own, ["a:1", "b:1"], CONFIG, None)
+    assert all(isinstance(nodes.turn(name), Wait) for name in "ababab")
+    nodes.machines["a"].on_silence()
+    assert isinstance(nodes.turn("a"), Propose)
+
+
 def test_the_own_address_among_the_peers_is_ignored_also_under_another_name() -> None:
     machine = Forming(member("a"), ["a:1", "localhost:1"], CONFIG, None)
     assert machine.peers == ["localhost:1"]
