@@ -31,7 +31,15 @@ from app.settings import child_environment, option_of
 from cluster_core.data_format import check_folder
 from cluster_core.errors import StorageFailed
 
-__all__ = ["ClusterFailed", "LocalCluster", "LocalNode", "free_ports"]
+__all__ = [
+    "ClusterFailed",
+    "LocalCluster",
+    "LocalNode",
+    "free_ports",
+    "free_run",
+    "node_command",
+    "node_environment",
+]
 
 HOST: Final = "127.0.0.1"
 PORTS = (20_000, 32_000)
@@ -62,8 +70,16 @@ def free_ports(count: int) -> list[int]:
     raise ClusterFailed(f"found no {count} free ports on {HOST}")
 
 
-def _free_addresses(count: int) -> list[str]:
-    return [f"{HOST}:{port}" for port in free_ports(count)]
+def free_run(count: int) -> int:
+    """The first of ``count`` consecutive ports of the loopback that nobody listens on now."""
+    for _ in range(1_000):
+        first = random.randrange(PORTS[0], PORTS[1] - count)
+        with contextlib.suppress(OSError):
+            for port in range(first, first + count):
+                with socket.socket() as probe:
+                    probe.bind((HOST, port))
+            return first
+    raise ClusterFailed(f"found no {count} consecutive free ports on {HOST}")
 
 
 @dataclass(slots=True)
@@ -100,7 +116,8 @@ class LocalCluster:
 
     ``folder`` keeps data and logs; without one a temporary folder is made, and removed by
     :meth:`close`. ``options`` are settings of every node (``{"tick_ms": 20}``). ``certs`` is a
-    folder as ``kotoba-cluster certs`` fills it: then all of them speak TLS. All calls block;
+    folder as ``kotoba-cluster certs`` fills it: then all of them speak TLS. With ``processes``
+    each of them is a machine that runs so many (``--processes``). All calls block;
     from a coroutine call the ones that wait through :func:`asyncio.to_thread`.
 
     Raises ClusterFailed, and leaves ``folder`` as it is, where that has data of another format.
@@ -114,21 +131,27 @@ class LocalCluster:
         folder: Path | None = None,
         options: Mapping[str, object] | None = None,
         certs: Path | None = None,
+        processes: int | None = None,
     ) -> None:
         self.is_temporary = folder is None
         self.folder = folder or Path(tempfile.mkdtemp(prefix="kotoba-"))
         _check_folders(self.folder / f"node{number}" for number in range(1, nodes + 1))
         self._options = dict(options or {})
         self._environment = {
-            **child_environment(),
+            **node_environment(),
             "KOTOBA_CLUSTER_SECRET": _lasting_secret(self.folder),
-            "PYTHONPATH": str(Path(__file__).parents[1]),
-            "PYTHONUNBUFFERED": "1",
         }
-        ports = free_ports(nodes) if port is None else list(range(port, port + nodes))
-        addresses = [f"{HOST}:{number}" for number in ports]
         self._certs = certs
-        self._peers = addresses if certs is None else _free_addresses(nodes)
+        self._processes = processes
+        if processes is None:
+            ports = free_ports(nodes) if port is None else list(range(port, port + nodes))
+            ports += free_ports(nodes)
+        else:
+            self._options["processes"] = processes
+            first = port or free_run(2 * nodes * processes)
+            ports = [first + place * processes for place in range(2 * nodes)]
+        addresses = [f"{HOST}:{number}" for number in ports[:nodes]]
+        self._peers = addresses if certs is None else [f"{HOST}:{one}" for one in ports[nodes:]]
         self._named = nodes
         self.nodes: dict[str, LocalNode] = {}
         for number, address in enumerate(addresses, start=1):
@@ -137,7 +160,7 @@ class LocalCluster:
     def add(self) -> LocalNode:
         """Another node: it joins the others when it is started, which it is not yet."""
         assert self._certs is None, "it would need a certificate"
-        (address,) = _free_addresses(1)
+        address = f"{HOST}:{free_run(self._processes or 1)}"
         self._named += 1
         members = [node.address for node in self.nodes.values()]
         return self._add(f"node{self._named}", address, address, members)
@@ -173,10 +196,11 @@ class LocalCluster:
     def _tls_options(self, node_id: str, peer_address: str) -> dict[str, object]:
         if self._certs is None:
             return {}
+        name = node_id if self._processes is None else "{node}"
         return {
             "peer_address": peer_address,
-            "tls_cert": self._certs / f"{node_id}.crt",
-            "tls_key": self._certs / f"{node_id}.key",
+            "tls_cert": self._certs / f"{name}.crt",
+            "tls_key": self._certs / f"{name}.key",
             "tls_ca": self._certs / "ca.crt",
         }
 
@@ -190,7 +214,11 @@ class LocalCluster:
     @property
     def urls(self) -> list[str]:
         """The base URLs of all nodes, in order."""
-        return [node.url for node in self.nodes.values()]
+        return [url for node in self.nodes.values() for url in self._urls_of(node)]
+
+    def _urls_of(self, node: LocalNode) -> list[str]:
+        host, _, port = node.url.rpartition(":")
+        return [f"{host}:{int(port) + place}" for place in range(self._processes or 1)]
 
     def start(self, node_id: str | None = None) -> None:
         """Start one node, or all that do not run."""
@@ -234,7 +262,8 @@ class LocalCluster:
         with httpx.Client(timeout=2.0, verify=self.tls) as http:
             for node in self._chosen(node_id):
                 if node.expected:
-                    self._wait_node(http, node, began + timeout_s)
+                    for url in self._urls_of(node):
+                        self._wait_node(http, node, url, began + timeout_s)
         return time.monotonic() - began
 
     def dead(self) -> list[LocalNode]:
@@ -285,13 +314,13 @@ class LocalCluster:
             )
         node.expected = True
 
-    def _wait_node(self, http: httpx.Client, node: LocalNode, deadline: float) -> None:
+    def _wait_node(self, http: httpx.Client, node: LocalNode, url: str, deadline: float) -> None:
         missing = "it does not answer"
         while time.monotonic() < deadline:
             if not node.is_running:
                 raise ClusterFailed(f"{node.node_id} ended:\n{node.log_tail()}")
             with contextlib.suppress(httpx.HTTPError):
-                answer = http.get(f"{node.url}/readyz")
+                answer = http.get(f"{url}/readyz")
                 if answer.status_code == httpx.codes.OK:
                     return
                 missing = answer.text
@@ -319,6 +348,12 @@ def node_command(settings: Mapping[str, object]) -> list[str]:
     """
     arguments = (_argument(name, value) for name, value in settings.items())
     return [sys.executable, "-P", "-m", "app", *arguments]
+
+
+def node_environment() -> dict[str, str]:
+    """In which a node runs the code that we run, with none of our settings."""
+    own = {"PYTHONPATH": str(Path(__file__).parents[1]), "PYTHONUNBUFFERED": "1"}
+    return child_environment() | own
 
 
 def _argument(name: str, value: object) -> str:

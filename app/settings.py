@@ -53,6 +53,7 @@ __all__ = [
     "load_settings",
     "option_of",
     "parse_address",
+    "variables_of",
 ]
 
 _DEFAULTS: Final = ClusterConfig()
@@ -139,6 +140,14 @@ class NodeSettings(BaseSettings):
     )
     zone: str | None = Field(
         None, description="Rack, room or availability zone: replicas are spread over zones."
+    )
+    processes: int | None = Field(
+        None,
+        ge=1,
+        le=64,
+        description="Run so many nodes on this machine, to use its cores: <node id>-1, -2 and so "
+        "on, as one zone. Every address, those of --peers too, is then the first of so many ports. "
+        "In --tls-cert and --tls-key, {node} stands for their names.",
     )
     role: Literal["voter", "witness"] = Field(
         "voter",
@@ -481,6 +490,11 @@ class NodeSettings(BaseSettings):
         """The folder of this node's data."""
         return self.data_dir if self.data_dir is not None else Path("data") / self.node_id
 
+    def given(self) -> dict[str, Any]:
+        """What somebody has set; it makes the same settings again."""
+        read = {"cluster_secret"} if self.cluster_secret_file else None
+        return self.model_dump(exclude_unset=True, exclude_none=True, exclude=read)
+
     def cluster_config(self) -> ClusterConfig:
         """What the database itself needs to know of these settings."""
         key = _key_of(self.admin_key_file, self.admin_key)
@@ -565,6 +579,18 @@ def _secret_in(path: Path) -> str:
 def child_environment() -> dict[str, str]:
     """This process's environment for a child, without settings that were meant for ourselves."""
     return {name: value for name, value in os.environ.items() if not name.startswith(PREFIX)}
+
+
+def variables_of(settings: NodeSettings, *, but: str) -> dict[str, str]:
+    """The environment in which a child has these settings, but for one."""
+    given = settings.given().items()
+    return {PREFIX + name.upper(): _as_variable(value) for name, value in given if name != but}
+
+
+def _as_variable(value: object) -> str:
+    if isinstance(value, SecretStr):
+        return value.get_secret_value()
+    return ",".join(value) if isinstance(value, tuple) else str(value)
 
 
 def _explain(error: ValidationError, given: Mapping[str, Any]) -> str:

@@ -87,12 +87,15 @@ class Kotoba:
 
     name = "kotoba"
 
-    def __init__(self, *, tls: bool = False) -> None:
+    def __init__(
+        self, *, tls: bool = False, machines: int = 3, processes: int | None = None
+    ) -> None:
         self._certs = tempfile.TemporaryDirectory(prefix="kotoba-certs-") if tls else None
         folder = None if self._certs is None else Path(self._certs.name)
         if folder is not None:
             make_certificates(folder, [NodeSpec(f"node{n}", (HOST,)) for n in (1, 2, 3)])
-        self._cluster = LocalCluster(3, certs=folder)
+        options = {"replication_factor": min(machines, 3)}
+        self._cluster = LocalCluster(machines, options=options, certs=folder, processes=processes)
         self._http = httpx.Client(verify=self._cluster.tls, timeout=30.0, trust_env=False)
 
     def start(self) -> None:

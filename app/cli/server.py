@@ -94,7 +94,7 @@ def _metavar(annotation: Any) -> str | None:
         return None
     if get_origin(annotation) is Literal:
         return "|".join(get_args(annotation))
-    return "N" if annotation is int else "TEXT"
+    return "N" if annotation in (int, int | None) else "TEXT"
 
 
 _serve.__signature__ = _options_of_settings()  # type: ignore[attr-defined]

@@ -1,4 +1,4 @@
-"""``kotoba-cluster``: run one node until SIGTERM or Ctrl-C."""
+"""``kotoba-cluster``: run one node, or those of a machine, until SIGTERM or Ctrl-C."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from app.client import CommandFailed
 from app.commands.exposure import is_exposed, missing_defences, way_past_keys
 from app.logs import configure_logs
+from app.machine import check_folders, nodes_of
 from app.private_files import close_to_others, write_privately
 from app.service_manager import tell_manager
 from app.settings import NodeSettings, SettingError, load_settings
@@ -46,9 +47,30 @@ def serve(given: dict[str, Any]) -> None:
     """Run the node that the settings describe; returns after a graceful stop."""
     try:
         settings = load_settings(NodeSettings, given)
+        check_folders(settings)
+        nodes = [] if settings.processes is None else nodes_of(settings)
     except SettingError as error:
         raise CommandFailed(str(error), exit_code=2) from None
     write_privately()
+    if nodes:
+        configure_logs(settings.log_level, settings.log_format)
+        asyncio.run(_serve_machine(settings, nodes))
+    else:
+        _run_node(settings)
+
+
+async def _serve_machine(settings: NodeSettings, nodes: list[NodeSettings]) -> None:
+    from app.commands.processes import Processes
+
+    stopped = asyncio.Event()
+    processes = Processes(nodes, stopped)
+    _stop_on_signals(stopped, processes.kill)
+    if settings.stop_on_stdin_eof:
+        await _stop_on_stdin_eof(stopped)
+    await processes.run()
+
+
+def _run_node(settings: NodeSettings) -> None:
     tls = _tls(settings)
     _check_data_path(settings.data_path)
     raise_limit()
@@ -216,17 +238,18 @@ def _compose(
     return cluster
 
 
-def _stop_on_signals(stopped: asyncio.Event) -> None:
+def _stop_on_signals(stopped: asyncio.Event, last: Callable[[], None] = lambda: None) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         # A shell that puts us in the background without job control ignores SIGINT on purpose.
         if signal.getsignal(number) is not signal.SIG_IGN:
-            loop.add_signal_handler(number, _stop_or_exit, stopped, number)
+            loop.add_signal_handler(number, _stop_or_exit, stopped, number, last)
 
 
-def _stop_or_exit(stopped: asyncio.Event, number: int) -> None:
+def _stop_or_exit(stopped: asyncio.Event, number: int, last: Callable[[], None]) -> None:
     if stopped.is_set():
         _say("stopping at once")
+        last()
         os._exit(128 + number)
     stopped.set()
 
