@@ -10,6 +10,11 @@ RUN python3 -c 'import tomllib; \
         print(*project["dependencies"], *project["optional-dependencies"]["telemetry"], sep="\n")' \
         > requirements.txt \
     && pip --python /opt/kotoba install --no-cache-dir -c constraints.txt -r requirements.txt
+# --build-arg KOTOBA_COMPILE=1 for the compiled build; the compiler stays in this stage.
+ARG KOTOBA_COMPILE=0
+RUN if [ "$KOTOBA_COMPILE" = 1 ]; then \
+        apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; \
+    fi
 COPY . .
 RUN pip --python /opt/kotoba install --no-cache-dir --no-deps .
 

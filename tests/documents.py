@@ -21,6 +21,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final
 
+from app.dev_cluster import node_environment
+
 __all__ = [
     "COMMAND_S",
     "ROOT",
@@ -188,7 +190,7 @@ def _environment() -> dict[str, str]:
     return {
         **kept,
         "PATH": f"{commands}{os.pathsep}{kept.get('PATH', os.defpath)}",
-        "PYTHONPATH": str(ROOT),
+        "PYTHONPATH": node_environment()["PYTHONPATH"],
         "TERM": "dumb",
         "COLUMNS": "80",
     }

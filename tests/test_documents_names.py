@@ -11,7 +11,16 @@ import pytest
 from tests.documents import ROOT
 
 NAMED: Final = re.compile(r"`((?:[\w-]+/)*[\w-]+\.(?:py|txt|json|yaml))`")
-FOLDERS: Final = ("app", "cluster_core", "tests", "benchmarks", "openapi", "clients", "docs")
+FOLDERS: Final = (
+    "app",
+    "cluster_core",
+    "tests",
+    "benchmarks",
+    "openapi",
+    "clients",
+    "docs",
+    "compiling",
+)
 DOCUMENTS: Final = sorted(
     [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("tests/**/*.md")]
 )

@@ -13,7 +13,7 @@ from app.cli.client import client_app
 from app.cli.examples import used
 from app.cli.server import server_app
 from app.settings import NodeSettings, option_of
-from app.version import package_version
+from app.version import build_kind, package_version
 
 
 def server(*arguments: str) -> int:
@@ -155,7 +155,7 @@ def test_nobody_at_the_url_is_one_line_and_exit_code_1(
 
 def test_both_commands_tell_their_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert client("--version") == server("--version") == 0
-    assert capsys.readouterr().out == f"{package_version()}\n" * 2
+    assert capsys.readouterr().out == f"{package_version()} ({build_kind()})\n" * 2
 
 
 def test_options_of_the_client_stand_anywhere_but_behind_two_dashes() -> None:

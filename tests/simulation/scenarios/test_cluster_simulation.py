@@ -70,7 +70,11 @@ def test_a_run_does_not_depend_on_the_order_of_sets() -> None:
     prints = {
         subprocess.run(
             [sys.executable, "-c", _PRINT],
-            env={**os.environ, "PYTHONHASHSEED": str(seed), "PYTHONPATH": "."},
+            env={
+                **os.environ,
+                "PYTHONHASHSEED": str(seed),
+                "PYTHONPATH": os.pathsep.join(sys.path),
+            },
             cwd=pathlib.Path(__file__).parents[3],
             check=True,
             capture_output=True,
