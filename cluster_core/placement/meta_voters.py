@@ -3,7 +3,8 @@
 They are chosen as those of a partition are (``mending.py``): so voters go from one to three to five
 in one change each, a lost one keeps its place until there is another for it, and no zone has a
 majority. But they follow the members both ways, and become fewer where too few are left: five
-become three when there are four, and three become one when somebody leaves two behind.
+become three when there are four, or when a zone would keep three of them for want of nodes
+elsewhere, and three become one when somebody leaves two behind.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ def _most(nodes: Nodes, voters: Sequence[NodeId]) -> int:
     somebody_leaves = not (nodes.staying | nodes.dead).issuperset(voters)
     if len(remaining) < len(voters) and (somebody_leaves or len(voters) > 3):
         return max(1, len(remaining) - 1 + len(remaining) % 2)
-    return VOTERS_MAX
+    return VOTERS_MAX if nodes.zones.have_room(remaining, len(voters)) else 3
 
 
 def _superfluous(nodes: Nodes, voters: Sequence[NodeId]) -> NodeId:

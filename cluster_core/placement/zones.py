@@ -4,7 +4,7 @@ A zone may be called ``region/zone``. Whoever loses one shall keep a quorum: so 
 have nodes, none of them has a majority of any partition's voters; else the same holds for zones,
 where there are three. Where there are as many as voters, each has one at most: five voters are
 there to outlive two failures. With fewer than three there is nothing to promise, and voters stand
-apart as far as balance allows. A node without a zone shares the fate of no other, and counts as one.
+apart as far as balance allows. A node without a zone is a zone by itself.
 """
 
 from __future__ import annotations
