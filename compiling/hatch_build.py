@@ -1,4 +1,4 @@
-"""What pip runs when it builds the project: the dashboard always, mypyc with ``KOTOBA_COMPILE=1``."""
+"""What pip runs to build the project: the dashboard always, mypyc with ``KOTOBA_COMPILE=1``."""
 
 from __future__ import annotations
 

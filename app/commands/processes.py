@@ -1,4 +1,4 @@
-"""``kotoba-cluster --processes``: runs the nodes of a machine, and is to them what systemd is to it.
+"""``kotoba-cluster --processes``: is to the nodes of a machine what systemd is to it.
 
 It takes no part in requests. Each node holds a pipe from it and stops gracefully when that is
 closed, so none outlives it, not even after SIGKILL. A node that ends is started again, while the
