@@ -17,6 +17,7 @@ from app import dev_cluster
 # How long an example takes says something of the machine, and nothing of a law.
 settings.register_profile("untimed", settings(), deadline=None)
 settings.load_profile("untimed")
+
 pytest_plugins = ["tests.builds"]
 
 
