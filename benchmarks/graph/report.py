@@ -37,7 +37,8 @@ def print_report(console: Console, results: Results, plan: Plan) -> None:
     console.print(asking)
     console.print(
         f"\n{plan.vertices:,} vertices, {plan.edges:,} edges by preferential attachment, followed "
-        f"in both directions; three nodes on this machine ({os.cpu_count()} cores for all; the {build_kind()} build).\n"
+        f"in both directions; three nodes on this machine ({os.cpu_count()} cores for all; the "
+        f"{build_kind()} build).\n"
         "One client. Starts are chosen by the size of their neighbourhoods, paths at random.\n"
         "Cold: each question for the first time since the nodes were started. Warm: the same "
         "again; nobody writes.\nWritten: warm, each right after a write elsewhere.\n"

@@ -481,6 +481,7 @@ class Replica:
                 self.records.pop(key, None)
         for begin, end in command.cleared:
             batch.delete_range(DATA, begin, end)
+            self._warm.begin(self.group)
         if command.prepared:
             self._index_intents(command)
         for transaction, commit in command.resolved:

@@ -8,7 +8,8 @@ intents before, and looks at the horizon afterwards. It says what the engine wou
 2. It serves reads at or above its newest version, tombstones included. Others ask the engine.
 3. A write makes it forget, in the turn in which that goes to the engine, whatever its timestamp:
    a commit is carried out below versions that are there already.
-4. A replica that comes to life, or is replaced by a snapshot, has nothing of the one before it.
+4. A replica that comes to life, or is replaced by a snapshot, has nothing of the one before it. So
+   it is with one that clears a range of its keys.
 
 Collecting history needs no rule: of the newest state it takes only tombstones, and none is kept.
 """
