@@ -80,12 +80,12 @@ def before_call(
 def filter_failure(
     _context: schemathesis.HookContext,
     failure: Failure,
-    _case: schemathesis.Case[Any],
+    case: schemathesis.Case[Any],
     response: Response,
 ) -> bool:
     """Whether it is one."""
     if failure.code == "ST201":  # a wrong request was not refused: 413 does that, too
-        return response.status_code < 400
+        return response.status_code < 400 and not _is_refused_in_a_batch(case, response)
     if failure.code not in ("ST101", "ST202"):
         return True
     problem = response.json()
@@ -93,3 +93,11 @@ def filter_failure(
         return False
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
     return not whys or not all(any(known in why for known in BEYOND_SCHEMAS) for why in whys)
+
+
+def _is_refused_in_a_batch(case: schemathesis.Case[Any], response: Response) -> bool:
+    """There a malformed operation fails alone, within an answer of 200."""
+    return case.path == "/v1/operations/batch" and any(
+        result.get("error", {}).get("code") == "invalid_request"
+        for result in response.json()["results"]
+    )

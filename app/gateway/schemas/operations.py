@@ -51,18 +51,26 @@ __all__ = [
 ]
 
 
+_NOT_NULL: Final[dict[str, Any]] = {"not": {"type": "null"}}
+
+KeyProperties = Annotated[
+    Properties,
+    Field(
+        description="Values of all properties of a unique index on the label; none is null.",
+        json_schema_extra={
+            "minProperties": 1,
+            "patternProperties": {"": {**_NOT_NULL, "items": _NOT_NULL}},
+        },
+        examples=[{"email": "ann@example.org"}],
+    ),
+]
+
+
 class NodeKey(RequestModel):
     """A node by what is unique about it, in place of its CID."""
 
     label: Annotated[NameText, Field(examples=["Person"])]
-    key: Annotated[
-        Properties,
-        Field(
-            description="Values of all properties of a unique index on the label.",
-            json_schema_extra={"minProperties": 1},
-            examples=[{"email": "ann@example.org"}],
-        ),
-    ]
+    key: KeyProperties
 
     def to_core(self, where: str, entity_items_max: int) -> merging.NodeKey:
         self.refuse_unknown(where)
@@ -211,14 +219,7 @@ class MergeNode(RequestModel):
 
     op: Literal["merge_node"]
     label: Annotated[NameText, Field(examples=["Person"])]
-    key: Annotated[
-        Properties,
-        Field(
-            description="Values of all properties of a unique index on the label.",
-            json_schema_extra={"minProperties": 1},
-            examples=[{"email": "ann@example.org"}],
-        ),
-    ]
+    key: KeyProperties
     labels: Annotated[
         Items[NameText], Field(description="Added to what it has.", examples=[["Customer"]])
     ] = ()

@@ -899,7 +899,7 @@ export interface components {
              */
             label: string;
             /**
-             * @description Values of all properties of a unique index on the label.
+             * @description Values of all properties of a unique index on the label; none is null.
              * @example {
              *       "email": "ann@example.org"
              *     }
@@ -1961,7 +1961,7 @@ export interface components {
              */
             label: string;
             /**
-             * @description Values of all properties of a unique index on the label.
+             * @description Values of all properties of a unique index on the label; none is null.
              * @example {
              *       "email": "ann@example.org"
              *     }
@@ -2091,7 +2091,7 @@ export interface components {
              */
             label: string;
             /**
-             * @description Values of all properties of a unique index on the label.
+             * @description Values of all properties of a unique index on the label; none is null.
              * @example {
              *       "email": "ann@example.org"
              *     }
