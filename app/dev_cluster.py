@@ -22,7 +22,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
-from typing import Final
+from typing import Final, Literal
 
 import httpx
 
@@ -205,7 +205,7 @@ class LocalCluster:
         }
 
     @property
-    def tls(self) -> ssl.SSLContext | bool:
+    def tls(self) -> ssl.SSLContext | Literal[False]:
         """What httpx takes as ``verify``."""
         if self._certs is None:
             return False

@@ -17,6 +17,7 @@ import httpx
 from app.commands.certs import NodeSpec, make_certificates
 from app.dev_cluster import HOST, LocalCluster, free_ports
 from benchmarks.load import BATCH
+from kotoba_client import Client, CreateNode, ProblemError
 
 __all__ = ["Etcd", "Kotoba", "System", "etcd_version"]
 
@@ -96,7 +97,6 @@ class Kotoba:
             make_certificates(folder, [NodeSpec(f"node{n}", (HOST,)) for n in (1, 2, 3)])
         options = {"replication_factor": min(machines, 3)}
         self._cluster = LocalCluster(machines, options=options, certs=folder, processes=processes)
-        self._http = httpx.Client(verify=self._cluster.tls, timeout=30.0, trust_env=False)
 
     def start(self) -> None:
         self._cluster.start()
@@ -104,7 +104,6 @@ class Kotoba:
         self._wait_settled()
 
     def close(self) -> None:
-        self._http.close()
         self._cluster.close()
         if self._certs is not None:
             self._certs.cleanup()
@@ -115,22 +114,14 @@ class Kotoba:
     read_urls = all_urls = write_urls
 
     def preload(self) -> list[str]:
-        names: list[str] = []
-        operation = {
-            "op": "create_node",
-            "labels": ["Read"],
-            "properties": {"name": "read", "data": "kotobadb" * 16},
-        }
-        while len(names) < READ_NAMES:
-            answer = self._http.post(
-                f"{self._cluster.urls[0]}/v1/operations/batch",
-                json={"operations": [operation] * 500},
-            ).raise_for_status()
-            names += [item["cid"] for item in answer.json()["results"] if "cid" in item]
-        return names
+        operation = CreateNode("Read", {"name": "read", "data": "kotobadb" * 16})
+        with self._client() as db:
+            made = db.write_many([operation] * READ_NAMES, batch_size=100)
+            return [one.cid for one in made if not isinstance(one, ProblemError)]
 
     def leader(self) -> str:
-        return str(self._status(self._cluster.urls[0])["leader"])
+        with self._client() as db:
+            return str(db.status().leader)
 
     def url_of(self, node: str) -> str:
         return self._cluster.nodes[node].url
@@ -149,23 +140,22 @@ class Kotoba:
         return "/v1/operations?forward=true", body
 
     def orphans_of(self, node: str, url: str) -> list[int] | None:
-        rows = self._http.get(f"{url}/v1/partitions").raise_for_status().json()
-        rows = rows["partitions"] if isinstance(rows, dict) else rows
+        with self._client(url) as db:
+            rows = db.request("GET", "/v1/partitions")["partitions"]
         return [row["partition"] for row in rows if row["leader"] == node]
 
-    def _status(self, url: str) -> dict[str, Any]:
-        status: dict[str, Any] = self._http.get(f"{url}/v1/status").json()
-        return status
+    def _client(self, url: str | None = None) -> Client:
+        return Client(url or self._cluster.urls[0], tls=self._cluster.tls or None)
 
     def _wait_settled(self) -> None:
         """Until the leaderships are spread as they are meant to be, or some seconds have passed."""
         deadline = time.monotonic() + 10.0
-        while time.monotonic() < deadline:
-            members = self._status(self._cluster.urls[0])["membership"]["nodes"]
-            leads = sorted(member["leads"] for member in members)
-            if leads[0] and leads[-1] <= 2 * leads[0]:
-                return
-            time.sleep(0.1)
+        with self._client() as db:
+            while time.monotonic() < deadline:
+                leads = sorted(member.leads for member in db.status().membership.nodes)
+                if leads[0] and leads[-1] <= 2 * leads[0]:
+                    return
+                time.sleep(0.1)
 
 
 def etcd_version() -> str | None:

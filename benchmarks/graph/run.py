@@ -17,10 +17,10 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
-import httpx
 import orjson
 
 from app.bulk.ledger import Ledger
@@ -29,6 +29,7 @@ from benchmarks.graph.connection import Connection
 from benchmarks.graph.model import Graph
 from benchmarks.graph.questions import Kind, Questions
 from cluster_core.graph.cid import cid_text
+from kotoba_client import Client
 
 __all__ = ["Asked", "Loaded", "Loading", "Pass", "Plan", "Results", "load", "run"]
 
@@ -215,11 +216,11 @@ def _pass(
     for question, connection in zip(kind.questions, itertools.cycle(connections)):
         if (
             writes
-            and connection.ask("/v1/operations?forward=true", _WRITE).status != httpx.codes.CREATED
+            and connection.ask("/v1/operations?forward=true", _WRITE).status != HTTPStatus.CREATED
         ):
             raise RuntimeError(f"{kind.name}: a write failed")
         answer = connection.ask(question.path, question.body)
-        if answer.status != httpx.codes.OK:
+        if answer.status != HTTPStatus.OK:
             raise RuntimeError(f"{kind.name}: {answer.body!r}")
         done.latencies_ms.append(answer.took_ms)
         done.wrong += kind.told(orjson.loads(answer.body)) != question.right
@@ -241,16 +242,13 @@ def _hits_and_misses(connections: list[Connection]) -> list[int]:
 @contextmanager
 def _index(url: str) -> Iterator[None]:
     """Of the names of persons, ready; and dropped again, for the next run in this folder."""
-    with httpx.Client(base_url=url, timeout=_INDEX_S, trust_env=False) as http:
-        wanted = {"label": "Person", "property": "name"}
+    with Client(url) as db:
         deadline = time.monotonic() + _INDEX_S
         try:
-            while (
-                http.post("/v1/indexes", json=wanted).raise_for_status().json()["state"] != "ready"
-            ):
+            while db.create_index("Person", "name").state != "ready":
                 if time.monotonic() >= deadline:
                     raise TimeoutError("the index is not built")
                 time.sleep(0.2)
             yield
         finally:
-            http.delete("/v1/indexes/Person/name").raise_for_status()
+            db.drop_index("Person", "name")
