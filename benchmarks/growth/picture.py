@@ -23,7 +23,7 @@ def draw(runs: list[Growth], path: Path) -> None:
     """A row by the size of the graph, one by partitions, and the memory of the longest run."""
     longest = max(runs, key=lambda run: len(run.memory))
     figure = Figure(figsize=(10, 7.5), layout="constrained")
-    rows = figure.subfigures(3)
+    rows: Any = figure.subfigures(3)
     by_size = {f"{costs.entities:,}": costs for costs in longest.costs}
     _bars(rows[0], by_size, f"vertices, in {longest.partitions} partitions")
     by_partitions = {str(run.partitions): run.costs[0] for run in runs}
