@@ -41,6 +41,8 @@ REQUESTS: Final = 20
 
 _READY_S: Final = 300.0
 _SETTLE_S: Final = 4.0
+_FOUNDING_S: Final = 15.0
+"""Until a new node is idle: it makes a first pass over the history of each partition."""
 """By then leaderships are at home, and groups at rest."""
 _REST_S: Final = 2.0
 _PAUSE_S: Final = 0.05
@@ -82,7 +84,7 @@ def measure_idle(seconds: float, say: Callable[[str], None]) -> Idle:
     with LocalCluster(3) as cluster:
         say("three nodes start")
         cluster.wait_ready(_READY_S)
-        time.sleep(_SETTLE_S)
+        time.sleep(_FOUNDING_S)
         say(f"three nodes, idle for {seconds:g} s")
         all_there = core_percent(cluster, seconds)
         cluster.kill("node3")

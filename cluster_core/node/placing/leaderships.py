@@ -73,7 +73,8 @@ class Leaderships:
         self._leaving.discard(peer)
 
     def preferred(self, group: GroupId) -> NodeId:
-        return self._tables[group].nodes[0]
+        table = self._tables[group]
+        return table.members[table.voters[0]]
 
     def send_home(self, now: float, unfit: Collection[NodeId]) -> None:
         """``unfit``: nodes that should lead nothing."""
@@ -100,7 +101,9 @@ class Leaderships:
         self._hindered = {
             group: self._hindered.get(group, now)
             for group, replica in self._host.replicas.items()
-            if replica.evaluation is not None and self._is_hindered(replica, is_alive)
+            if replica.evaluation is not None
+            and replica.raft.learners
+            and self._is_hindered(replica, is_alive)
         }
         for group, since in self._hindered.items():
             replica = self._host.replicas[group]
