@@ -30,6 +30,8 @@ BEYOND_SCHEMAS: Final = (
     "only a creation has a nonce",
     "contradicts if_version",
     "names no earlier operation",
+    "is the ref of an earlier operation",
+    "is another value than that in key",
     "must be as many as there are cids",
     "must be 0 to ",  # min_depth
     "goes without the others",  # a state, beside a zone or a role
