@@ -503,14 +503,22 @@ def as_edge(stored: Stored) -> Edge:
 
 
 async def together(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
-    """All results, or the error that matters most; then the other calls are cancelled."""
-    if len(calls) == 1:
-        return [await calls[0]]
+    """All results, or the error that matters most; then the other calls are cancelled.
+
+    No TaskGroup: before Python 3.13 one that fails leaves its caller marked as cancelled, and in
+    3.11.2 the next failure, or time-out, then ends that caller.
+    """
+    if len(calls) <= 1:
+        return [await call for call in calls]
+    tasks = [asyncio.create_task(call) for call in calls]
     try:
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(call) for call in calls]
-    except BaseExceptionGroup as failures:
-        raise _weightiest(failures.exceptions) from None
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+    finally:
+        if unfinished := [task for task in tasks if task.cancel()]:
+            await asyncio.wait(unfinished)
+        errors = [error for task in tasks if not task.cancelled() and (error := task.exception())]
+    if errors:
+        raise _weightiest(errors)
     return [task.result() for task in tasks]
 
 
