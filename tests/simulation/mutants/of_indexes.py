@@ -84,7 +84,7 @@ MUTANTS = [
         area=AREA,
         rule="all behind BUILDING maintains the index",
         scenario=MIXED,
-        first=5000,
+        first=5005,
         within=10,
         quick=False,
     ),

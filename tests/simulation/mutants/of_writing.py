@@ -22,7 +22,7 @@ from cluster_core.types import group_of
 from cluster_core.wire.messages import Entry
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
-from tests.simulation.schedules.requests import write_again_after_others
+from tests.simulation.schedules.requests import write_again_after_others, write_at_a_stranded_leader
 
 __all__ = ["MUTANTS"]
 
@@ -141,9 +141,7 @@ MUTANTS = [
         broken=succeeds_whatever_the_term,
         area=AREA,
         rule="executed is what is applied with the term it was proposed in",
-        scenario=STRANDED,
-        first=9,
-        quick=False,
+        scenario=Everywhere(write_at_a_stranded_leader),
     ),
     Mutant(
         broken=answers_what_writes_nothing_at_once,

@@ -54,8 +54,10 @@ from tests.simulation.schedules.steps import (
     execute,
     hand_over,
     leading,
+    led_by,
     read,
     replica_of,
+    set_links,
     settle,
     update,
 )
@@ -74,6 +76,7 @@ __all__ = [
     "write_a_batch_again",
     "write_again_after_others",
     "write_again_by_a_key_that_has_passed_on",
+    "write_at_a_stranded_leader",
     "write_edges_without_their_source",
 ]
 
@@ -93,6 +96,20 @@ async def deposed(world: World, digest: Digest) -> SimNode:
     new = next(node for node in world.nodes if node is not old)
     await hand_over(world, group, new)
     return new
+
+
+async def write_at_a_stranded_leader(world: World) -> None:
+    """It is cut off with a write in its log, and comes back when another entry has that place."""
+    group, vertex = next(iter((await at_home(world)).items()))
+    old, _ = leading(world, group)
+    others = [node for node in world.nodes if node is not old]
+    set_links(world, old, *others, cut=True)
+    writing = asyncio.create_task(execute(old, UpdateNode(vertex, {"n": 1}), timeout_ms=20_000))
+    await world.until(lambda: any(group in led_by(node) for node in others), 10, "a new leader")
+    await update(others[0], vertex, other=True)
+    set_links(world, old, *others, cut=False)
+    await writing
+    assert await read(others[0], vertex) == [1], "what was acknowledged is not there"
 
 
 async def create_again_with_its_nonce(world: World) -> None:
