@@ -391,7 +391,7 @@ class Executor:
         result = result_of(answer, item.partition, timestamp)
         job.result = result
         if item.dedupe:
-            entry = Remembered(item.fingerprint, [result], result.timestamp)
+            entry = Remembered(item.fingerprint, [result], timestamp)
             remember(replica, draft, item.dedupe, entry)
         if item.batch:
             remember_batch(replica, draft, item.batch, item.fingerprint, timestamp)
