@@ -200,7 +200,8 @@ def as_text(found: dict[str, Any]) -> str:
 
 def unpack(name: str, folder: Path) -> Path:
     with tarfile.open(KEPT / f"{name}.tar.gz") as archive:
-        archive.extractall(folder, filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        archive.extractall(folder)
     return folder
 
 
