@@ -1,0 +1,76 @@
+"""The Gregorian calendar, over days since 1970-01-01.
+
+The standard library knows the years 1 to 9999. The calendar repeats every 400 years, weekdays
+included, so any other year is looked up as its like among them.
+"""
+
+from __future__ import annotations
+
+from datetime import date
+from typing import Final
+
+__all__ = [
+    "CYCLE_DAYS",
+    "DAYS_MAX",
+    "DAYS_MIN",
+    "YEAR_MAX",
+    "add_months",
+    "civil",
+    "days_of",
+    "days_of_week_date",
+    "month_length",
+    "week_date",
+]
+
+YEAR_MAX: Final = 999_999_999
+"""And as many before the year 0, as in Neo4j."""
+CYCLE_DAYS: Final = 146_097
+_CYCLE_YEARS: Final = 400
+_EPOCH: Final = date(1970, 1, 1).toordinal()
+
+
+def _like(days: int) -> tuple[date, int]:
+    """The like of a day between 1970 and 2370, and by how many years that is earlier."""
+    cycles, rest = divmod(days, CYCLE_DAYS)
+    return date.fromordinal(_EPOCH + rest), cycles * _CYCLE_YEARS
+
+
+def civil(days: int) -> tuple[int, int, int]:
+    """Year, month and day."""
+    like, years = _like(days)
+    return like.year + years, like.month, like.day
+
+
+def week_date(days: int) -> tuple[int, int, int]:
+    """The year that the week belongs to, the week, and the day in it: Monday is 1 (ISO 8601)."""
+    like, years = _like(days)
+    year, week, weekday = like.isocalendar()
+    return year + years, week, weekday
+
+
+def days_of(year: int, month: int = 1, day: int = 1) -> int:
+    """The inverse of :func:`civil`. Raises ValueError where there is no such day."""
+    cycles, rest = divmod(year - 2000, _CYCLE_YEARS)
+    return date(2000 + rest, month, day).toordinal() - _EPOCH + cycles * CYCLE_DAYS
+
+
+def days_of_week_date(year: int, week: int = 1, weekday: int = 1) -> int:
+    """The inverse of :func:`week_date`. Raises ValueError where there is no such day."""
+    cycles, rest = divmod(year - 2000, _CYCLE_YEARS)
+    like = date.fromisocalendar(2000 + rest, week, weekday)
+    return like.toordinal() - _EPOCH + cycles * CYCLE_DAYS
+
+
+def month_length(year: int, month: int) -> int:
+    return days_of(year + month // 12, month % 12 + 1) - days_of(year, month)
+
+
+def add_months(days: int, months: int) -> int:
+    """The same day of another month, or its last where it is too short."""
+    year, month, day = civil(days)
+    year, month = divmod(year * 12 + month - 1 + months, 12)
+    return days_of(year, month + 1, min(day, month_length(year, month + 1)))
+
+
+DAYS_MIN: Final = days_of(-YEAR_MAX)
+DAYS_MAX: Final = days_of(YEAR_MAX, 12, 31)
