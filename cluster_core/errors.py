@@ -14,7 +14,7 @@
     │   ├── TooLarge              413
     │   ├── HeadersTooLarge       431
     │   ├── HistoryCollected      410  older than what is kept
-    │   ├── HistoryLost           410  seen in a cluster that was recovered since
+    │   ├── HistoryLost           410  seen in a cluster that was recovered or restored since
     │   ├── RefusedBefore              the first answer was an error (between nodes; says which)
     │   └── NameTaken             409  a creation needs another nonce (between nodes)
     ├── RetryError                certainly not executed: the caller may try again
@@ -24,7 +24,8 @@
     │   │   └── ClockCeiling      503  the clock waits for its ceiling to be durable
     │   ├── Overloaded            503  a bound is reached
     │   ├── Conflict              409  lost against another transaction
-    │   └── StorageFull           507
+    │   ├── StorageFull           507
+    │   └── ReadOnly              403  the cluster follows another, or was fenced
     ├── OutcomeUnknown            504  retry with the same Idempotency-Key
     ├── Unreachable               503  nobody answers at an address (between nodes)
     │   └── NoNode                503  somebody does, who is no node
@@ -65,6 +66,7 @@ __all__ = [
     "OutcomeUnknown",
     "Overloaded",
     "PreconditionFailed",
+    "ReadOnly",
     "Refused",
     "RefusedBefore",
     "RequestError",
@@ -233,6 +235,14 @@ class StorageFull(RetryError):
     title = "Storage full"
 
 
+class ReadOnly(RetryError):
+    """``mode``: of the cluster. It is no answer to remember: elsewhere, or later, it succeeds."""
+
+    code = "read_only"
+    status = 403
+    title = "Read-only"
+
+
 class OutcomeUnknown(KotobaError):
     code = "timeout"
     status = 504
@@ -321,6 +331,7 @@ _BY_CODE: dict[str, type[KotobaError]] = {
         Overloaded,
         Conflict,
         StorageFull,
+        ReadOnly,
         OutcomeUnknown,
         Refused,
         KeyMoved,

@@ -198,9 +198,10 @@ def _put_edge_in(part: PutEdgeIn, view: View) -> Outcome:
 
 
 def _earlier(view: View, key: bytes, digest: Digest) -> tuple[Timestamp, bytes] | None:
-    """What is left of an earlier try to create the very same. Raises NameTaken."""
+    """What is left of an earlier try to create the very same. Raises NameTaken. A deletion that
+    was restored has no version below it that would say whose it is."""
     earlier = view.newest(key)
-    if earlier is not None and view.owner(key) != digest:
+    if earlier is not None and view.owner(key) not in (digest, None):
         raise NameTaken("another entity has this id; try another nonce")
     return earlier
 

@@ -77,6 +77,7 @@ from cluster_core.types import (
     META_GROUP,
     GroupId,
     NodeId,
+    Timestamp,
     name_of,
 )
 from cluster_core.wire.messages import Message
@@ -180,6 +181,7 @@ class ClusterNode:
             heard=self.ages.hear,
         )
         meta = MetaGroup(self.router, clock, config)
+        self.mode = meta.mode
         self.api_keys = ApiKeys(
             meta,
             config.keys,
@@ -278,7 +280,8 @@ class ClusterNode:
             config.limits,
             self.indexes,
             has_peers=lambda: len(self.acquaintances.members.present) > 1,
-            require_kept=founding.require_kept,
+            require_kept=self._require_kept,
+            mode=meta.mode,
         )
         self.writes = Writes(
             self.router,
@@ -335,9 +338,7 @@ class ClusterNode:
             self.outgoing,
             founding.replication_factor,
         )
-        self.feed = Feed(
-            self.router, self.closed, engine, clock, config, bus, founding.require_kept
-        )
+        self.feed = Feed(self.router, self.closed, engine, clock, config, bus, self._require_kept)
         self._retention = Retention(self.host, self.closed, engine, clock, config)
         self._sweep = Sweep(self.router, recovery, clock, config)
         self.mending = Mending(self.router, engine, clock, config, count, founding.cluster_id)
@@ -386,6 +387,11 @@ class ClusterNode:
             loop.call_later(
                 self._random.uniform(0.3, 1.0) * FOUNDING_CAMPAIGN_S, self._campaign_for_own
             )
+
+    def _require_kept(self, seen: Timestamp, who: str) -> None:
+        """Raise HistoryLost for a time that a recovery or a restore has passed over."""
+        self.founding.require_kept(seen, who)
+        self.mode().kept(seen, who)
 
     def _open_replica(self, group: GroupId) -> None:
         self._residence.open(group)

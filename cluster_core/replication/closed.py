@@ -43,7 +43,7 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.mesh import Mesh
 from cluster_core.replication.replica import Replica
-from cluster_core.types import GroupId, NodeId, Timestamp
+from cluster_core.types import META_GROUP, GroupId, NodeId, Timestamp
 
 __all__ = ["NOTHING_CLOSED", "ClosedTimestamps", "Point", "Said"]
 
@@ -143,6 +143,8 @@ class ClosedTimestamps:
             evaluation = replica.evaluation
             if evaluation is None:
                 continue
+            if evaluation.mode.name == "restoring" and replica.group != META_GROUP:
+                continue  # a feed would pass over the gap (``mode.py``)
             if replica.sleeps:
                 self.learn(replica.group, Point(resting, replica.applied))
                 continue

@@ -27,6 +27,7 @@ from cluster_core.ports import DATA, Engine
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.locks import LockTable
+from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
 from cluster_core.storage import keys, mvcc
 from cluster_core.types import Digest, GroupId, Name, Timestamp
 
@@ -50,6 +51,8 @@ class Evaluation:
         self.unique_indexes: UniqueIndexes = {}
         self.definitions = _definitions(engine, group)
         """Of property indexes by id, as this group's log has them; those in flight included."""
+        self.mode: Mode = read_mode(engine, group)
+        """As this group's log has it, in flight or applied."""
         self.locks = LockTable()
         self.read_floor = 0
         """What a snapshot has been promised: who reads the present here has applied up to it."""
@@ -144,6 +147,11 @@ class Evaluation:
         """The lowest timestamp at which an undecided intent is prepared, in flight or applied: what
         is committed of them later is not below it."""
         return min((intent.prepared for intent in self._intents.values()), default=None)
+
+    @property
+    def is_writing(self) -> bool:
+        """Whether versions are in flight, or a transaction is undecided."""
+        return bool(self._versions or self._intents)
 
     def is_detaching(self, name: Name) -> bool:
         """Whether the deletion of a vertex in chunks holds the lock of ``name``."""
@@ -319,6 +327,20 @@ class Draft:
         """Forget an index: in the meta group, once it is GONE in every partition."""
         self.delete(keys.index_definition(self._evaluation.group, index))
         self._evaluation._undefine(index)
+
+    def enter(self, mode: Mode) -> None:
+        """The mode from here on: what is evaluated next obeys it. Replicas look for it in the first
+        pair of a command."""
+        assert not self._puts
+        assert mode.turn > self._evaluation.mode.turn
+        self.put(mode_key(self._evaluation.group), encode_mode(mode))
+        self._evaluation.mode = mode
+
+    def load(self, puts: list[bytes]) -> None:
+        """Keys and values in turn that no evaluation reads before they are applied: the overlay
+        does not hear of them."""
+        assert self._evaluation.mode.name != "open"
+        self._puts += puts
 
     def prepare(self, intent: Intent) -> None:
         """Add ``intent``, and hold its locks from now on."""

@@ -254,7 +254,7 @@ class Retention:
     def _advance(self, replica: Replica) -> None:
         """Propose a later horizon, where this node leads and it is worth an entry."""
         evaluation = replica.evaluation
-        if evaluation is None:
+        if evaluation is None or not evaluation.mode.collects:
             return
         wanted = min(self._clock.latest - self._retention, self._closed.of(replica.group).timestamp)
         if wanted <= evaluation.horizon + self._retention // ADVANCES:
@@ -274,7 +274,10 @@ class Retention:
             self._done[replica.group] = done
             return
         collection = Collection(self._engine, replica.group, replica.horizon)
+        mode = replica.mode
         while self._host.replicas.get(replica.group) is replica and replica.failed is None:
+            if replica.mode is not mode or not mode.collects:
+                return  # a deletion may be there before the version that it ends
             if not collection.step():
                 log.debug("group %d: %d pairs collected", replica.group, collection.collected)
                 return

@@ -31,6 +31,7 @@ from cluster_core.replication.evaluation import HISTORY, Draft, Evaluation
 from cluster_core.replication.holds import Holds
 from cluster_core.replication.intents import IntentIndex, decode_intent
 from cluster_core.replication.log_store import LogStore
+from cluster_core.replication.mode import Mode, decode_mode, mode_key, read_mode
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
 from cluster_core.storage.warm import Warm
@@ -91,6 +92,9 @@ class Replica:
     sleeps: bool = False
     """Nothing happens in its group, and beats say and hear all there is (``beats.py``): it has no
     ticks until somebody marks it."""
+
+    mode: Mode
+    """As it is applied; a leader obeys that of its evaluation."""
 
     def __init__(
         self,
@@ -162,6 +166,8 @@ class Replica:
 
     def _read_state(self) -> None:
         """What the state machine was when it was last written."""
+        self._mode_key = mode_key(self.group)
+        self.mode = read_mode(self._engine, self.group)
         value = self._engine.get(DATA, keys.state(self.group, HISTORY))
         self.horizon = 0 if value is None else int.from_bytes(value, "big")
         value = self._engine.get(DATA, self._highest_key)
@@ -272,11 +278,18 @@ class Replica:
             self._mark(self)
             raise NoLeader("the leader of this partition begins anew; ask again")
 
-    def require_room(self) -> None:
+    def require_open(self) -> None:
         """What clients write asks here first; what ends a transaction or keeps a promise does not.
 
-        Raises StorageFull, or NoLeader while the leadership moves to a node with room.
+        Raises what the mode refuses with (``mode.py``), and what :meth:`require_room` does.
         """
+        evaluation = self.evaluation
+        if evaluation is not None and evaluation.mode.name != "open":
+            raise evaluation.mode.refusal()
+        self.require_room()
+
+    def require_room(self) -> None:
+        """Raises StorageFull, or NoLeader while the leadership moves to a node with room."""
         if self.room == "nowhere":
             raise StorageFull("the disks of this partition's nodes are full")
         if self.room == "elsewhere":
@@ -371,6 +384,16 @@ class Replica:
         of the present must see what a snapshot before it saw. Fails with NoLeader."""
         evaluation = self.evaluation
         return self.reached_while_leading(0 if evaluation is None else evaluation.read_floor)
+
+    @property
+    def kept_since(self) -> Timestamp:
+        """Below it nothing is read: it is collected, or from before a restore."""
+        return max(self.horizon, self.mode.begins)
+
+    def require_readable(self) -> None:
+        """Raise Unavailable while a restore has brought only a part of the graph."""
+        if self.mode.name == "restoring":
+            raise self.mode.refusal()
 
     def require_intact(self) -> None:
         """Raise what ended this replica: what it calls applied may not be in the store."""
@@ -475,6 +498,8 @@ class Replica:
             put(DATA, key, value)
             if key[2] == _RECORD:
                 self.records[key] = value
+        if command.puts and command.puts[0] == self._mode_key:
+            self.mode = decode_mode(command.puts[1])
         for key in command.deletes:
             batch.delete(DATA, key)
             if key[2] == _RECORD:

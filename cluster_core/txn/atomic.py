@@ -148,7 +148,7 @@ class AtomicExecutor:
             if item.asks:
                 return _when_confirmed(replica, TransactionResult([], self._clock.now()))
             require_memory(replica, item.dedupe)
-        replica.require_room()
+        replica.require_open()
         if not item.operations:
             return self._remember(item, replica, draft, deadline)
         for want in looks:

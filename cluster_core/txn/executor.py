@@ -18,9 +18,7 @@ from cluster_core.errors import (
     InternalError,
     KeyMoved,
     KotobaError,
-    NoLeader,
-    Overloaded,
-    StorageFull,
+    RetryError,
 )
 from cluster_core.graph.decompose import decompose
 from cluster_core.graph.evaluate import evaluate
@@ -165,7 +163,7 @@ class Executor:
         if type(item.operation) is DeleteNode:
             await self._pass_dead_edges([item])
         replica, evaluation = self._router.leading(group_of(item.partition))
-        replica.require_room()
+        replica.require_open()
         draft = replica.draft()
         job = _Job(item)
         begun = self._begin(job, replica, evaluation, draft)
@@ -241,9 +239,9 @@ class Executor:
         """Evaluate and propose in this turn; the awaitable settles the jobs."""
         try:
             replica, evaluation = self._router.leading(group)
-            replica.require_room()
+            replica.require_open()
             draft = replica.draft()
-        except (NoLeader, Overloaded, StorageFull) as error:
+        except RetryError as error:
             for job in jobs:
                 job.error = error
             return _nothing()

@@ -281,7 +281,7 @@ class Participant:
             raise Conflict("this transaction was given up; try again")
         if item.begin <= begin_floor(evaluation):
             raise Conflict("this transaction began too long ago; try again")
-        replica.require_room()
+        replica.require_open()
         prepared = self._clock.now()
         intent, answers = make_intent(
             evaluation,

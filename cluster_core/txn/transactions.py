@@ -296,6 +296,8 @@ class Transactions:
         key = keys.record(transaction.home, transaction.id)
         if evaluation.plain(key) is not None or transaction.begin <= begin_floor(evaluation):
             raise Conflict("this transaction was given up; try again")
+        if evaluation.mode.name != "open":
+            raise evaluation.mode.refusal()
         request = transaction.request
         if request.dedupe and recall(evaluation, request.dedupe, request.fingerprint) is not None:
             raise Conflict("this request was answered meanwhile")

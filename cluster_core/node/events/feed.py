@@ -36,6 +36,7 @@ from cluster_core.config import ClusterConfig
 from cluster_core.errors import (
     ClockCeiling,
     HistoryCollected,
+    HistoryLost,
     KotobaError,
     NoLeader,
     RetryError,
@@ -195,7 +196,7 @@ class Feed:
                 continue
             try:
                 await self._publish()
-            except HistoryCollected as error:
+            except (HistoryCollected, HistoryLost) as error:
                 self._bus.fail_changes(error)
             except KotobaError as error:
                 log.debug("the feed waits: %s", error.detail)
@@ -235,7 +236,7 @@ class Feed:
     def _begin(self) -> None:
         """Begin at what is closed: whatever is written from now on is above it."""
         now = self._closed_everywhere()
-        if now:
+        if now and now >= self._sources.begins:
             self._bus.resolved = now
             self._bus.publish(Resolved(timestamp=now))
 

@@ -10,7 +10,7 @@ import asyncio
 from typing import Final
 
 from cluster_core.deadlines import within
-from cluster_core.errors import HistoryCollected, KotobaError, NoLeader
+from cluster_core.errors import HistoryCollected, HistoryLost, KotobaError, NoLeader
 from cluster_core.hlc import format_timestamp
 from cluster_core.replication.closed import ClosedTimestamps
 from cluster_core.replication.replica import Replica
@@ -57,11 +57,16 @@ class Sources:
 
     def require_history(self, replica: Replica, after: Timestamp) -> None:
         """After reading: a collection may have been faster."""
-        if after < replica.horizon:
+        if replica.mode.kept(after, "this reader") < replica.kept_since:
             raise HistoryCollected(
-                f"changes are kept since {format_timestamp(replica.horizon)}",
-                kept_since=format_timestamp(replica.horizon),
+                f"changes are kept since {format_timestamp(replica.kept_since)}",
+                kept_since=format_timestamp(replica.kept_since),
             )
+
+    @property
+    def begins(self) -> Timestamp:
+        """When the cluster opened after a restore, as far as any replica here knows."""
+        return max((one.mode.begins for one in self._router.host.replicas.values()), default=0)
 
     async def wait_for(self, group: GroupId, index: int) -> None:
         """Until the replica here has applied ``index``."""
@@ -72,12 +77,12 @@ class Sources:
             raise NoLeader("this replica did not catch up in time; ask again") from None
 
     async def ask(self, node: NodeId, method: str, body: bytes) -> bytes:
-        """What the feed of ``node`` reads. Raises HistoryCollected."""
+        """What the feed of ``node`` reads. Raises HistoryCollected, HistoryLost."""
         try:
             return await self._router.mesh.request(
                 node, method, body, deadline=within(REMOTE_TIMEOUT_S)
             )
-        except HistoryCollected:
+        except (HistoryCollected, HistoryLost):
             raise
         except KotobaError as error:
             raise NoLeader(error.detail) from None

@@ -19,6 +19,7 @@ from cluster_core.deadlines import within
 from cluster_core.errors import NoLeader, OutcomeUnknown
 from cluster_core.hlc import HybridClock
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.types import META_GROUP, NodeId
@@ -42,6 +43,11 @@ class MetaGroup:
         """This node's own, with what it has applied; None while it has none that can be read."""
         replica = self._router.host.replicas.get(META_GROUP)
         return None if replica is None or replica.failed is not None else replica
+
+    def mode(self) -> Mode:
+        """Of the cluster, as far as this node knows; each partition has its own."""
+        replica = self.replica
+        return Mode() if replica is None else replica.mode
 
     async def ask(self, method: str, body: bytes, deadline: float) -> bytes:
         """What the group's leader answers. Raises NoLeader (certainly nothing was decided),

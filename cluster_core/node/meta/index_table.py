@@ -208,6 +208,8 @@ class IndexTable:
     async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
         change = _decode_change(body)
         replica, evaluation = self._meta.leading()
+        if evaluation.mode.name != "open":
+            raise evaluation.mode.refusal()
         before = _declared(evaluation, change)
         if change.drop and before is None:
             await confirm(replica)

@@ -81,7 +81,7 @@ class ClosedReads:
 
     def _kept_since(self) -> Timestamp:
         """Of all partitions that have a replica here."""
-        return max((replica.horizon for replica in self._host.replicas.values()), default=0)
+        return max((replica.kept_since for replica in self._host.replicas.values()), default=0)
 
     def _point(self, timestamp: Timestamp, partitions: Sequence[int]) -> ReadPoint:
         """With the indexes of all, as a strong one: a replica that covers it now may be replaced by
@@ -101,12 +101,12 @@ class ClosedReads:
         """
         group = group_of(partition_of(digest, self._partition_count))
         replica = self._host.replicas.get(group)
-        if replica is None or replica.failed is not None:
+        if replica is None or replica.failed is not None or replica.mode.name == "restoring":
             return None
         timestamp = self._closed.of(group).timestamp
         if not replica.intents:
             timestamp = max(timestamp, replica.applied_timestamp)
-        return timestamp if timestamp >= oldest else None
+        return timestamp if timestamp >= oldest and timestamp >= replica.mode.begins else None
 
     def entity(self, digest: Digest, timestamp: Timestamp) -> tuple[Entity, Timestamp] | None:
         """The entity ``digest`` at a time of :meth:`time_for`, asked in this turn of the loop."""

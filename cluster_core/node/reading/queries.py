@@ -28,6 +28,7 @@ from cluster_core.query.host import ReadAgain, ReadPoint
 from cluster_core.query.plan import Get, History, Query, check_query
 from cluster_core.query.planner import Explanation, explain
 from cluster_core.query.results import QueryResult, ServedConsistency, Statistics, VersionRow
+from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.types import Consistency, Digest, Timestamp, group_of
 
@@ -49,6 +50,7 @@ class Queries:
         *,
         has_peers: Callable[[], bool],
         require_kept: Callable[[Timestamp, str], None],
+        mode: Callable[[], Mode],
     ) -> None:
         self._reads = reads
         self._closed_reads = closed_reads
@@ -59,6 +61,7 @@ class Queries:
         self._indexes = indexes
         self._has_peers = has_peers
         self._require_kept = require_kept
+        self._mode = mode
         self._inflight = 0
 
     async def run(
@@ -113,7 +116,9 @@ class Queries:
         sought: Mapping[Digest, Sought] = NOTHING_SOUGHT,
     ) -> QueryResult:
         pinned = cursor_timestamp(query) if as_of is None else as_of
-        if pinned is not None and as_of is None:
+        if as_of is not None:
+            pinned = self._mode().kept(as_of, "as_of")
+        elif pinned is not None:
             self._require_kept(pinned, "the page before")
         while True:
             snapshot, given = await self._snapshot(freshness, pinned, deadline)

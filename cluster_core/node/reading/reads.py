@@ -214,6 +214,7 @@ class Reads:
                 except ReadAgain:
                     continue
             replica.require_intact()
+            replica.require_readable()
             found = self.warm.record(replica.group, digest)
             if found is not None and replica.intents.detaching:
                 ends = map(id_of, edge_ends(found[1]))
@@ -305,16 +306,17 @@ class Reads:
         replica = self._router.host.replicas.get(group_of(partition))
         if replica is None:
             raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
-        if timestamp < replica.horizon:
+        replica.require_readable()
+        if timestamp < replica.kept_since:
             raise HistoryCollected(
                 f"{format_timestamp(timestamp)} is older than what is kept",
-                kept_since=format_timestamp(replica.horizon),
+                kept_since=format_timestamp(replica.kept_since),
             )
         return replica
 
     def horizon(self, partition: int) -> Timestamp:
         replica = self._router.host.replicas.get(group_of(partition))
-        return 0 if replica is None else replica.horizon
+        return 0 if replica is None else replica.kept_since
 
     def detaching(self, partition: int) -> Set[EntityId]:
         replica = self._router.host.replicas.get(group_of(partition))

@@ -120,7 +120,7 @@ class Delivery:
                 self._router.forget(group)
                 if unsure and not item.dedupe:
                     raise
-                if not self._router.may_try_again(deadline):
+                if "mode" in error.extra or not self._router.may_try_again(deadline):
                     raise (unknown() if unsure else error) from error
             except RetryError as error:
                 raise (unknown() if unsure else error) from error
@@ -307,5 +307,5 @@ def unknown() -> OutcomeUnknown:
 def _is_retriable(item: Item, outcome: Outcome) -> bool:
     """Certainly not executed; or unknown, where a second execution gives the first answer."""
     if isinstance(outcome, (NameTaken, NoLeader, Unavailable)):
-        return True
+        return "mode" not in outcome.extra  # a restore is not over in a moment
     return isinstance(outcome, OutcomeUnknown) and bool(item.dedupe or item.nonce)

@@ -1,0 +1,97 @@
+"""The mode of a group: whether clients may write to it, and read it; and what its past lacks.
+
+=========  =====================  ==================  ===========================================
+mode       clients write          clients read        closed and collected
+=========  =====================  ==================  ===========================================
+open       yes                    yes                 yes
+restoring  503 ``unavailable``    503                 neither: versions are added in the past
+following  403 ``read_only``      yes                 yes
+fenced     403 ``read_only``      yes                 nothing is collected: it may be asked for
+=========  =====================  ==================  ===========================================
+
+Each log has the mode as an entry of its own, the meta group's too, and a leader obeys that of the
+log which it leads, in flight or applied. So no leader can be uninformed: behind that entry nothing
+of a client is written, whoever leads. What was prepared before it is still decided.
+
+The meta group numbers the modes in *turns*, and a group only ever takes a later one: a request that
+was held up cannot bring an earlier mode back.
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+import msgspec
+
+from cluster_core.errors import HistoryLost, KotobaError, ReadOnly, Unavailable
+from cluster_core.hlc import rfc3339
+from cluster_core.ports import DATA, Engine
+from cluster_core.storage import keys
+from cluster_core.types import GroupId, Timestamp
+
+__all__ = ["Gap", "Mode", "ModeName", "decode_mode", "encode_mode", "mode_key", "read_mode"]
+
+ModeName = Literal["open", "restoring", "following", "fenced"]
+
+Gap = tuple[Timestamp, Timestamp]
+"""The graph at the second time is as it was at the first. Whoever has seen a time between the two
+has seen what is not here."""
+
+
+class Mode(msgspec.Struct, array_like=True, frozen=True):
+    """See the module."""
+
+    name: ModeName = "open"
+    turn: int = 0
+    gaps: tuple[Gap, ...] = ()
+    """Oldest first."""
+    begins: Timestamp = 0
+    """When the cluster opened after a restore. Nothing before it is read, whatever the horizon: it
+    was closed, and is not as it was then."""
+
+    def next(self, name: ModeName) -> Mode:
+        return msgspec.structs.replace(self, name=name, turn=self.turn + 1)
+
+    def restored(self, gap: Gap) -> Mode:
+        """The one in which a cluster goes on that was given the graph of another time."""
+        return Mode("open", self.turn + 1, (*self.gaps, gap), gap[1])
+
+    @property
+    def collects(self) -> bool:
+        return self.name in ("open", "following")
+
+    def refusal(self) -> KotobaError:
+        """What a client is told whom it keeps from something."""
+        assert self.name != "open"
+        if self.name == "restoring":
+            why = "the cluster is being restored, and opens when that is done: kotoba restore"
+            return Unavailable(f"{why} --watch shows how far it is", mode=self.name)
+        why = "follows another" if self.name == "following" else "was fenced"
+        return ReadOnly(f"this cluster {why}, and takes no writes", mode=self.name)
+
+    def kept(self, seen: Timestamp, who: str) -> Timestamp:
+        """The time at which to go on for ``who``, who has seen the graph at ``seen``: behind a gap
+        that begins there. Raises HistoryLost."""
+        for since, until in self.gaps:
+            if since < seen < until:
+                raise HistoryLost(
+                    f"the cluster went on from {rfc3339(since)}, and what {who} has seen after "
+                    "that is not in it: begin anew"
+                )
+            if seen == since:
+                seen = until
+        return seen
+
+
+encode_mode: Final = msgspec.msgpack.Encoder().encode
+decode_mode: Final = msgspec.msgpack.Decoder(Mode).decode
+
+
+def mode_key(group: GroupId) -> bytes:
+    return keys.state(group, b"mode")
+
+
+def read_mode(engine: Engine, group: GroupId) -> Mode:
+    """The one that is applied."""
+    value = engine.get(DATA, mode_key(group))
+    return Mode() if value is None else decode_mode(value)
