@@ -35,7 +35,9 @@ from app.client_settings import (
     key_in,
     option_of,
 )
+from cluster_core.archive.targets import canonical
 from cluster_core.config import ClusterConfig, KeyConfig
+from cluster_core.errors import InvalidRequest
 from cluster_core.types import (
     NODE_ID_PATTERN,
     VIRTUAL_NODES_MAX,
@@ -198,6 +200,11 @@ class NodeSettings(BaseSettings):
         False,
         description="Listen beyond this machine whatever is missing: API keys, TLS, "
         "authentication of peers. Whoever reaches the node can then read and write everything.",
+    )
+    backup_targets: Annotated[tuple[str, ...], NoDecode] = Field(
+        (),
+        description="Where backups may be written and read, separated by commas: folders that all "
+        "nodes share, or s3://, gs:// and az:// with a bucket; and all below them. None: nowhere.",
     )
     replication_factor: int = Field(
         _DEFAULTS.replication_factor,
@@ -384,7 +391,7 @@ class NodeSettings(BaseSettings):
             raise ValueError("the cluster secret is given twice, by itself and by a file")
         return {**values, "cluster_secret": _secret_in(Path(path))}
 
-    @field_validator("peers", "allowed_hosts", mode="before")
+    @field_validator("peers", "allowed_hosts", "backup_targets", mode="before")
     @classmethod
     def _split(cls, value: object) -> object:
         if isinstance(value, str):
@@ -397,6 +404,14 @@ class NodeSettings(BaseSettings):
         for peer in value:
             parse_address(peer)
         return value
+
+    @field_validator("backup_targets")
+    @classmethod
+    def _check_targets(cls, value: tuple[str, ...]) -> tuple[str, ...]:
+        try:
+            return tuple(map(canonical, value))
+        except InvalidRequest as error:
+            raise ValueError(f"a {error.detail}") from None
 
     @field_validator("allowed_hosts")
     @classmethod
@@ -547,6 +562,7 @@ class NodeSettings(BaseSettings):
                 admin=b"" if key is None else sha256(key.encode()).digest(),
                 trusted_ms=self.keys_trusted_ms,
             ),
+            backup=replace(_DEFAULTS.backup, targets=self.backup_targets),
         )
 
 

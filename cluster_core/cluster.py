@@ -58,7 +58,7 @@ from cluster_core.node.observe import (
 )
 from cluster_core.placement.distribution import DistributionStats
 from cluster_core.placement.zones import is_within
-from cluster_core.ports import Clock, Engine, Random, Transport
+from cluster_core.ports import Clock, Engine, Random, Target, Transport
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.query.plan import FindEdges, FindNodes, Query
 from cluster_core.query.planner import Explanation
@@ -120,6 +120,7 @@ class KotobaCluster:
         clock: Clock | None = None,
         open_engine: Callable[[], Engine] | None = None,
         random: Random | None = None,
+        open_target: Callable[[str], Target] | None = None,
         surroundings: Callable[[], Surroundings] = Surroundings,
     ) -> None:
         if not re.match(NODE_ID_PATTERN, node_id):
@@ -138,6 +139,7 @@ class KotobaCluster:
             clock=clock,
             open_engine=open_engine,
             random=random,
+            open_target=open_target,
             surroundings=surroundings,
         )
 

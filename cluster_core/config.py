@@ -9,6 +9,7 @@ from cluster_core.errors import InvalidRequest
 from cluster_core.types import VIRTUAL_NODES_MAX
 
 __all__ = [
+    "BackupConfig",
     "ClusterConfig",
     "KeyConfig",
     "LimitConfig",
@@ -183,6 +184,14 @@ class KeyConfig:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class BackupConfig:
+    """Backups, as far as a node decides; the rest is said by who asks for one."""
+
+    targets: tuple[str, ...] = ()
+    """Folders and buckets below which this node may write and read backups."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterConfig:
     """The configuration of one node. ``partition_count`` and ``replication_factor`` found a cluster
     and are remembered by it; a node that joins takes them from the cluster."""
@@ -201,6 +210,7 @@ class ClusterConfig:
     storage: StorageConfig = field(default_factory=StorageConfig)
     limits: LimitConfig = field(default_factory=LimitConfig)
     keys: KeyConfig = field(default_factory=KeyConfig)
+    backup: BackupConfig = field(default_factory=BackupConfig)
 
     def __post_init__(self) -> None:
         problems = [

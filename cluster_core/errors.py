@@ -30,6 +30,8 @@
     ├── Unreachable               503  nobody answers at an address (between nodes)
     │   └── NoNode                503  somebody does, who is no node
     ├── Refused                   409  a node refuses another (between nodes; says why)
+    ├── TargetFailed              502  the folder or bucket of backups is full, gone or shut
+    ├── BackupDamaged             422  what a target has is not what was written
     ├── CannotListen                   the address is taken, or not of this machine (at the start)
     ├── StorageFailed             500  this node's disk failed; final for the process
     └── InternalError             500  a bug of ours, with an id that is in the log
@@ -46,6 +48,7 @@ from typing import Any, ClassVar, Self
 
 __all__ = [
     "AlreadyExists",
+    "BackupDamaged",
     "CannotListen",
     "Conflict",
     "DependencyFailed",
@@ -73,6 +76,7 @@ __all__ = [
     "RetryError",
     "StorageFailed",
     "StorageFull",
+    "TargetFailed",
     "TooLarge",
     "Unavailable",
     "Unreachable",
@@ -298,6 +302,18 @@ class NameTaken(RequestError):
     title = "Name taken"
 
 
+class TargetFailed(KotobaError):
+    code = "target_failed"
+    status = 502
+    title = "The target of backups failed"
+
+
+class BackupDamaged(KotobaError):
+    code = "backup_damaged"
+    status = 422
+    title = "The backup is damaged"
+
+
 class CannotListen(KotobaError):
     """``address``: where this node was told to listen."""
 
@@ -337,6 +353,8 @@ _BY_CODE: dict[str, type[KotobaError]] = {
         KeyMoved,
         RefusedBefore,
         NameTaken,
+        TargetFailed,
+        BackupDamaged,
         InternalError,
     )
 }

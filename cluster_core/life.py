@@ -15,6 +15,7 @@ from hmac import compare_digest
 from pathlib import Path
 from typing import Final
 
+from cluster_core.archive.targets import Targets, open_store
 from cluster_core.config import ClusterConfig
 from cluster_core.errors import (
     InvalidRequest,
@@ -45,7 +46,7 @@ from cluster_core.node.local import NoTransport, SystemClock
 from cluster_core.node.meta.api_keys import ANYBODY, ApiKey, ApiKeys, founding_keys
 from cluster_core.node.node import ClusterNode
 from cluster_core.node.observe import Observed
-from cluster_core.ports import Clock, Engine, Hello, Random, Transport
+from cluster_core.ports import Clock, Engine, Hello, Random, Target, Transport
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.storage import MemoryDisk, MemoryEngine, RocksEngine
 from cluster_core.types import Digest, NodeId, NodeName, Timestamp, name_of
@@ -79,6 +80,7 @@ class Life:
         clock: Clock | None,
         open_engine: Callable[[], Engine] | None,
         random: Random | None,
+        open_target: Callable[[str], Target] | None,
         surroundings: Callable[[], Surroundings],
     ) -> None:
         self.node_id = node_id
@@ -93,6 +95,7 @@ class Life:
         self._open_engine = open_engine or self._store_of(data_dir)
         self._engine: Engine | None = None
         self._random: Random = random or random_module.Random()
+        self._targets = Targets(config.backup.targets, open_target or open_store)
         limits = self.config.limits
         self._bus = EventBus(limits.event_queue_max, limits.event_queue_bytes_max)
         self._identity: Identity | None = None
@@ -284,6 +287,7 @@ class Life:
             transport=self._transport,
             config=self.config,
             random=self._random,
+            targets=self._targets,
             bus=self._bus,
             on_storage_full=self._reopen_when_there_is_room,
             storage_was_full=self._was_full,

@@ -138,6 +138,34 @@ class Engine(Protocol):
     def close(self) -> None: ...
 
 
+class Target(Protocol):
+    """A place for backups: files by names like ``a/b/c``. A file is there wholly or not at all, and
+    durable when the call that wrote it returns. Everything raises
+    :class:`~cluster_core.errors.TargetFailed`."""
+
+    url: str
+
+    async def get(self, name: str, bytes_max: int) -> bytes | None:
+        """None where there is none. Raises BackupDamaged for a larger one."""
+        ...
+
+    async def put(self, name: str, content: bytes) -> None: ...
+
+    async def create(self, name: str, content: bytes) -> bool:
+        """Only where there is no such file; whether it was so."""
+        ...
+
+    async def folders(self, folder: str) -> list[str]:
+        """The names of those right in ``folder``, which is empty for the top; sorted."""
+        ...
+
+    async def files(self, folder: str) -> list[str]:
+        """Likewise."""
+        ...
+
+    async def delete(self, name: str) -> None: ...
+
+
 class Protocols(msgspec.Struct, array_like=True, frozen=True):
     """Those that a program speaks: the oldest, the newest, and all between them
     (``membership/hello.py``)."""

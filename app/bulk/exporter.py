@@ -25,10 +25,10 @@ from typing import Any, BinaryIO, Final, Literal, NamedTuple
 import orjson
 
 from app.bulk.progress import Meter
-from app.car import CarWriter, archived_blocks
 from app.client import CommandFailed
 from app.client.api import Api, one_ahead, together
 from cluster_core.graph.blocks import decode_block, link_of, linked_digest
+from cluster_core.graph.car import CarWriter, archived_blocks
 from cluster_core.graph.cid import cid_text, parse_cid
 from cluster_core.graph.values import Link
 from cluster_core.types import Digest

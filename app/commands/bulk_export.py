@@ -16,10 +16,10 @@ import orjson
 
 from app.bulk.exporter import Exported, Exporter
 from app.bulk.progress import duration_text, metered
-from app.car import BadBlock
 from app.client import CommandFailed, Misused
 from app.client.api import Api
 from app.private_files import write_privately
+from cluster_core.graph.car import BadBlock
 
 __all__ = ["export_files"]
 

@@ -12,11 +12,11 @@ import msgspec
 import orjson
 from fastapi import Response
 
-from app.car import archive
 from app.gateway.pace import Pace
 from app.gateway.problems import Answer, presentable, problem_document
 from app.gateway.schemas.values import written_properties
 from cluster_core.errors import KotobaError
+from cluster_core.graph.car import archive
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.graph.merging import MergeResult

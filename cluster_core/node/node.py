@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from cluster_core.archive.targets import Targets
 from cluster_core.config import ClusterConfig
 from cluster_core.deadlines import Looks
 from cluster_core.errors import (
@@ -111,6 +112,7 @@ class ClusterNode:
         transport: Transport,
         config: ClusterConfig,
         random: Random,
+        targets: Targets,
         bus: EventBus,
         on_storage_full: Callable[[], None],
         on_removed: Callable[[], None],
@@ -126,6 +128,7 @@ class ClusterNode:
         self.engine = engine
         self.clock = clock
         self.config = config
+        self.targets = targets
         self.bus = bus
         founded = partition_table(founding)
         self.tables = dict(founded)

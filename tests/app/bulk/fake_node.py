@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from app.car import archive
+from cluster_core.graph.car import archive
 from cluster_core.graph.cid import cid_text, parse_cid
 
 RETRY_AFTER_S = "0.01"

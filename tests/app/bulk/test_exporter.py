@@ -13,12 +13,12 @@ import pytest
 from app.bulk import exporter as exporter_module
 from app.bulk.exporter import Exported, Exporter
 from app.bulk.progress import Meter
-from app.car import BadBlock, CarWriter
 from app.cli import run
 from app.cli.client import client_app
 from app.client.api import Api
 from app.commands.bulk_export import _written
 from cluster_core.graph.blocks import digest_of, first_edge_block, first_node_block, next_block
+from cluster_core.graph.car import BadBlock, CarWriter
 from cluster_core.graph.cid import cid_bytes, cid_text
 from cluster_core.graph.values import Link
 from tests.app.bulk.fake_node import FakeNode

@@ -9,8 +9,8 @@ import httpx
 import libipld
 import pytest
 
-from app.car import archived_blocks
 from cluster_core.graph.blocks import encode_content
+from cluster_core.graph.car import archived_blocks
 from cluster_core.graph.cid import cid_bytes, cid_text
 from cluster_core.query.plan import Blocks
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase

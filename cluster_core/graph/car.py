@@ -23,9 +23,9 @@ class BadBlock(Exception):
     """Bytes that are not what their CID says, or no archive of such."""
 
 
-def archive(blocks: Sequence[tuple[Digest, bytes]]) -> bytes:
-    """An archive of blocks that need not link each other: each is a root."""
-    header = _header([digest for digest, _ in blocks])
+def archive(blocks: Sequence[tuple[Digest, bytes]], roots: Sequence[Digest] = ()) -> bytes:
+    """An archive of blocks. Without ``roots`` they need not link each other: each is one."""
+    header = _header(roots or [digest for digest, _ in blocks])
     return b"".join([header, *(_section(digest, block) for digest, block in blocks)])
 
 
@@ -37,7 +37,7 @@ def archived_blocks(content: bytes) -> Iterator[tuple[Digest, bytes]]:
         size, at = _read_varint(content, at)
         end, block_at = at + size, at + _CID_BYTES
         if not (content.startswith(PREFIX, at) and block_at <= end <= len(content)):
-            raise BadBlock("the node answers with no archive of its blocks")
+            raise BadBlock("this is no archive of blocks of this database")
         yield content[at + len(PREFIX) : block_at], content[block_at:end]
         at = end
 
@@ -109,4 +109,4 @@ def _read_varint(content: bytes, at: int) -> tuple[int, int]:
         number |= (byte & 0x7F) << shift
         if byte < 0x80:
             return number, at + shift // 7 + 1
-    raise BadBlock("the node answers with an archive that is cut")
+    raise BadBlock("the archive is cut")

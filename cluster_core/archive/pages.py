@@ -1,0 +1,229 @@
+"""Pages: some thousand rows with their blocks, as one CAR archive, compressed with zstd.
+
+The root is the first block, and its CID is the name of the page::
+
+    {"kind": "kotoba-page", "format": 1,
+     "keys": [[partition, name, idempotency entry]],
+     "rows": [[entity, version or null, written, created,
+               [label, source, target] of a deleted edge or null, replaced or null]]}
+
+The blocks of the versions follow, in the order of the rows. So the name vouches for every byte.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from hashlib import sha256
+from typing import Annotated, Final, Literal
+
+import msgspec
+from cbor2 import CBORTag, dumps
+from libipld import decode_dag_cbor
+from msgspec import Meta
+
+from cluster_core.archive.rows import Ends, Row, is_label
+from cluster_core.errors import BackupDamaged
+from cluster_core.graph.blocks import LINK_TAG, NONCE_BYTES, digest_of
+from cluster_core.graph.car import BadBlock, archive, archived_blocks
+from cluster_core.graph.cid import PREFIX, cid_text
+from cluster_core.txn.memory import decode_remembered
+from cluster_core.types import Digest, Partition, Timestamp
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+__all__ = [
+    "FORMAT",
+    "PACKED_BYTES_MAX",
+    "PAGE_BYTES_MAX",
+    "PAGE_ROWS_MAX",
+    "Page",
+    "PageDraft",
+    "RequestKey",
+    "decode_page",
+    "encode_page",
+]
+
+FORMAT: Final = 1
+"""Of pages and manifests."""
+
+PAGE_ROWS_MAX: Final = 5_000
+"""Rows and keys together."""
+
+PAGE_BYTES_MAX: Final = 16 << 20
+"""Unpacked."""
+
+PACKED_BYTES_MAX: Final = PAGE_BYTES_MAX + (PAGE_BYTES_MAX >> 7)
+"""What cannot be compressed grows a little."""
+
+ROOT_BYTES_MAX: Final = 2 << 20
+"""Decoded, a root that is made to harm takes sixty times its size."""
+
+_ROW_BYTES: Final = 240
+"""Of a row in the root, at most, but for a label."""
+_SECTION_BYTES: Final = 40
+_LEVEL: Final = 1
+"""Digests and nonces are half of a page, and no level does anything about them."""
+
+
+class RequestKey(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """What ``partition`` remembers of a request with an Idempotency-Key (``txn/memory.py``): under
+    ``name``, an encoded ``Remembered`` that is decided."""
+
+    partition: Partition
+    name: Annotated[bytes, Meta(min_length=NONCE_BYTES, max_length=NONCE_BYTES + 4)]
+    entry: bytes
+
+    @property
+    def written(self) -> Timestamp:
+        timestamp: Timestamp = decode_remembered(self.entry).timestamp
+        return timestamp
+
+
+class Page(msgspec.Struct, frozen=True):
+    """The rows of one entity are in the order of their times, from page to page too."""
+
+    rows: list[Row] = []
+    keys: list[RequestKey] = []
+
+    def __len__(self) -> int:
+        return len(self.rows) + len(self.keys)
+
+
+class PageDraft:
+    """A page that is being filled."""
+
+    def __init__(self, rows_max: int = PAGE_ROWS_MAX) -> None:
+        self.page = Page()
+        self._rows_max = rows_max
+        self._root_bytes = 0
+        self._block_bytes = 0
+
+    @property
+    def is_full(self) -> bool:
+        """While it is not, there is room for some more of the largest rows."""
+        return (
+            len(self.page) >= self._rows_max
+            or self._root_bytes >= ROOT_BYTES_MAX * 3 // 4
+            or self._block_bytes >= PAGE_BYTES_MAX // 4
+        )
+
+    def add(self, row: Row) -> None:
+        self.page.rows.append(row)
+        self._root_bytes += _ROW_BYTES + (len(row.ends.label.encode()) if row.ends else 0)
+        self._block_bytes += _SECTION_BYTES + len(row.block)
+
+    def add_key(self, key: RequestKey) -> None:
+        self.page.keys.append(key)
+        self._root_bytes += _SECTION_BYTES + len(key.entry)
+
+
+# Writing.
+
+
+def encode_page(page: Page) -> tuple[Digest, bytes]:
+    """Its name, and its bytes. The same page always has the same name."""
+    assert len(page) <= PAGE_ROWS_MAX
+    root = dumps(
+        {
+            "keys": [[key.partition, key.name, key.entry] for key in page.keys],
+            "kind": "kotoba-page",
+            "rows": [_listed(row) for row in page.rows],
+            "format": FORMAT,
+        }
+    )
+    name = digest_of(root)
+    blocks = [(row.version, row.block) for row in page.rows if row.version is not None]
+    unpacked = archive([(name, root), *blocks], roots=[name])
+    assert len(root) <= ROOT_BYTES_MAX
+    assert len(unpacked) <= PAGE_BYTES_MAX
+    return name, zstd.compress(unpacked, _LEVEL)
+
+
+def _listed(row: Row) -> list[object]:
+    version = None if row.version is None else _link(row.version)
+    ends = row.ends and [row.ends.label, _link(row.ends.source), _link(row.ends.target)]
+    return [_link(row.entity), version, row.written, row.created, ends, row.replaced]
+
+
+def _link(digest: Digest) -> CBORTag:
+    return CBORTag(LINK_TAG, b"\0" + PREFIX + digest)
+
+
+# Reading.
+
+_Cid = Annotated[bytes, Meta(min_length=36, max_length=36)]
+_Hash = Annotated[bytes, Meta(min_length=32, max_length=32)]
+_Time = Annotated[int, Meta(ge=1, lt=1 << 62)]
+_Listed = tuple[_Cid, _Cid | None, _Time, _Time, tuple[str, _Cid, _Cid] | None, _Hash | None]
+
+
+class _Root(msgspec.Struct, frozen=True):
+    kind: Literal["kotoba-page"]
+    format: Literal[1]
+    keys: Annotated[list[RequestKey], Meta(max_length=PAGE_ROWS_MAX)]
+    rows: Annotated[list[_Listed], Meta(max_length=PAGE_ROWS_MAX)]
+
+
+def decode_page(packed: bytes, name: Digest | None = None) -> Page:
+    """The page in ``packed``, which must be the one with ``name``. Every block has its hash; what
+    is in one, :func:`~cluster_core.archive.rows.content_of` tells. Raises BackupDamaged."""
+    try:
+        return _decoded(_unpacked(packed), name)
+    except (BadBlock, ValueError, RecursionError, zstd.ZstdError, msgspec.MsgspecError) as error:
+        which = "a page" if name is None else f"page {cid_text(name)}"
+        raise BackupDamaged(f"{which} is damaged: {str(error)[:200]}") from None
+
+
+def _unpacked(packed: bytes) -> bytes:
+    unpacker = zstd.ZstdDecompressor(options={zstd.DecompressionParameter.window_log_max: 24})
+    unpacked = unpacker.decompress(packed, PAGE_BYTES_MAX + 1)
+    if len(unpacked) > PAGE_BYTES_MAX:
+        raise ValueError(f"it has more than {PAGE_BYTES_MAX} bytes")
+    if not unpacker.eof or unpacker.unused_data:
+        raise ValueError("it does not end where it should")
+    return unpacked
+
+
+def _decoded(unpacked: bytes, name: Digest | None) -> Page:
+    blocks = archived_blocks(unpacked)
+    digest, encoded = next(blocks, (b"", b""))
+    if sha256(encoded).digest() != digest or name not in (None, digest):
+        raise ValueError("its root has another hash")
+    if not unpacked.startswith(archive([], roots=[digest])):
+        raise ValueError("its header names another root")
+    if len(encoded) > ROOT_BYTES_MAX:
+        raise ValueError(f"its root has more than {ROOT_BYTES_MAX} bytes")
+    root = msgspec.convert(decode_dag_cbor(encoded), _Root, builtin_types=(bytes,))
+    rows = [_row(listed, blocks) for listed in root.rows]
+    if next(blocks, None) is not None:
+        raise ValueError("it has blocks that no row names")
+    if any(decode_remembered(key.entry).transaction for key in root.keys):
+        raise ValueError("it has an answer that is not decided")
+    return Page(rows, root.keys)
+
+
+def _row(listed: _Listed, blocks: Iterator[tuple[Digest, bytes]]) -> Row:
+    cid, version_cid, written, created, edge, replaced = listed
+    entity = _digest(cid)
+    if version_cid is None:
+        ends = edge and Ends(edge[0], _digest(edge[1]), _digest(edge[2]))
+        if replaced is None or created >= written or (ends and not is_label(ends.label)):
+            raise ValueError(f"the deletion of {cid_text(entity)} cannot be")
+        return Row(entity, None, written, created, b"", ends, replaced)
+    version = _digest(version_cid)
+    digest, block = next(blocks, (b"", b""))
+    if digest != version or sha256(block).digest() != version:
+        raise ValueError(f"the block of {cid_text(version)} has another hash")
+    if edge is not None or created > written or (version == entity and created != written):
+        raise ValueError(f"version {cid_text(version)} cannot be")
+    return Row(entity, version, written, created, block, None, replaced)
+
+
+def _digest(cid: bytes) -> Digest:
+    if not cid.startswith(PREFIX):
+        raise ValueError("it has a link that is none of ours")
+    return cid[len(PREFIX) :]

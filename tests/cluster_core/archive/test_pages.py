@@ -1,0 +1,108 @@
+"""Rows and pages: what is written is read, and nothing else is."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+import pytest
+from cbor2 import CBORTag, dumps
+
+from cluster_core.archive import pages
+from cluster_core.archive.pages import Page, PageDraft, RequestKey, decode_page, encode_page
+from cluster_core.archive.rows import Ends, Row, added, content_of, record_of, row_of, sum_of
+from cluster_core.errors import BackupDamaged
+from cluster_core.graph.blocks import digest_of, first_node_block
+from cluster_core.graph.car import archive
+from cluster_core.txn.memory import Remembered, encode_remembered
+from cluster_core.types import id_of
+from tests.cluster_core.archive.examples import created, deleted, edge, updated, vertex
+
+zstd: Any = vars(pages)["zstd"]
+
+ADA, BOB = vertex("Ada", 1), vertex("Bob", 2)
+KNOWS = edge(ADA, BOB, 3)
+KEY = RequestKey(1, bytes(16), encode_remembered(Remembered(b"print", [], 4)))
+PAGE = Page([ADA, BOB, KNOWS, updated(ADA, 4), deleted(KNOWS, 5), deleted(BOB, 6)], [KEY])
+
+
+def test_a_page_is_read_as_it_was_written() -> None:
+    name, packed = encode_page(PAGE)
+    assert decode_page(packed, name) == PAGE
+    assert PAGE.rows[4].ends == Ends("KNOWS", ADA.entity, BOB.entity)
+
+
+def test_the_format_stays_what_it_is() -> None:
+    """Backups outlive programs. What changes this needs a new FORMAT, and a reader of the old."""
+    assert encode_page(PAGE)[0].hex()[:16] == "970fe2b5df1bdd16"
+    assert f"{sum_of(PAGE.rows):064x}"[:16] == "5cd9774749475f9c"
+
+
+def test_a_row_comes_back_from_its_record() -> None:
+    for row in (ADA, KNOWS):
+        assert row_of(id_of(row.entity), row.written, record_of(row, content_of(row).kind)) == row
+
+
+def test_changes_carry_a_sum_forward() -> None:
+    assert added(sum_of(PAGE.rows[:3]), sum_of(PAGE.rows[3:])) == sum_of(
+        [Row(ADA.entity, PAGE.rows[3].version, 4, 1)]
+    )
+
+
+def test_no_flipped_bit_and_no_cut_goes_unnoticed() -> None:
+    name, packed = encode_page(PAGE)
+    unpacked = zstd.decompress(packed)
+    for at in range(len(unpacked)):
+        flipped = unpacked[:at] + bytes([unpacked[at] ^ 1 << at % 8]) + unpacked[at + 1 :]
+        for damaged in (flipped, unpacked[:at]):
+            with pytest.raises(BackupDamaged):
+                decode_page(zstd.compress(damaged), name)
+    for at in range(len(packed)):
+        with suppress(BackupDamaged):  # some bits of a frame mean nothing
+            flipped = packed[:at] + bytes([packed[at] ^ 1 << at % 8]) + packed[at + 1 :]
+            assert decode_page(flipped, name) == PAGE
+
+
+def test_a_bomb_is_not_unpacked() -> None:
+    with pytest.raises(BackupDamaged, match="more than 16777216 bytes"):
+        decode_page(zstd.compress(bytes(17 << 20)))
+
+
+@pytest.mark.parametrize(
+    "root",
+    [
+        b"\x81" * 100_000 + b"\0",
+        b"\x9b\0\0\x0f\xff\xff\xff\xff\xff",
+        dumps([[]] * (3 << 10) + [bytes(2 << 20)]),
+        dumps({"keys": [[0, bytes(16), b"\xc1"]], "kind": "kotoba-page", "rows": [], "format": 1}),
+        dumps({"keys": [], "kind": "kotoba-page", "rows": [], "format": 2}),
+    ],
+    ids=["deep", "long", "large", "no entry", "later format"],
+)
+def test_a_hostile_root_is_refused(root: bytes) -> None:
+    with pytest.raises(BackupDamaged):
+        decode_page(zstd.compress(archive([(digest_of(root), root)])))
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        b"",
+        dumps({"kind": "node"}),
+        first_node_block(["a\0b"], {}, bytes(16)),
+        first_node_block([], {"nested": [[1]]}, bytes(16)),  # type: ignore[list-item]
+        first_node_block([], {}, bytes(16))[:-1] + dumps({"a": CBORTag(35, "(a*)*")}),
+        first_node_block([], {}, bytes(16))[:-1] + dumps({"a": CBORTag(42, b"\0no")}),
+        updated(ADA, 4).block,
+    ],
+)
+def test_a_block_that_the_database_would_not_write_is_refused(block: bytes) -> None:
+    with pytest.raises(BackupDamaged, match="none of a node or an edge"):
+        content_of(created(block, 1))
+
+
+def test_a_draft_is_full_long_before_a_page_is_too_large() -> None:
+    draft, large = PageDraft(), vertex("a" * (1 << 20), 1)
+    while not draft.is_full:
+        draft.add(large)
+    assert len(decode_page(encode_page(draft.page)[1])) == 4
