@@ -158,6 +158,10 @@ class Path:
     def __hash__(self) -> int:
         return hash((self.nodes[0], *self.relationships))
 
+    def __len__(self) -> int:
+        """Nodes and relationships together."""
+        return len(self.nodes) + len(self.relationships)
+
     def __repr__(self) -> str:
         return f"Path({self.nodes}, {self.relationships})"
 

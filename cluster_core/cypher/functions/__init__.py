@@ -1,9 +1,21 @@
-"""The functions of the language, by their names in lower case (``duration.between``)."""
+"""The functions of the language, by their names in lower case (``duration.between``).
+
+A new one is a line in the table of its subject, and its name in ``docs/cypher.md``.
+"""
 
 from __future__ import annotations
 
 from typing import Final
 
+from cluster_core.cypher.functions import (
+    aggregates,
+    conversions,
+    elements,
+    lists,
+    numbers,
+    strings,
+    times,
+)
 from cluster_core.cypher.functions.signatures import (
     Accumulator,
     Aggregate,
@@ -14,5 +26,9 @@ from cluster_core.cypher.functions.signatures import (
 
 __all__ = ["AGGREGATES", "FUNCTIONS", "Accumulator", "Aggregate", "Function", "Signature", "World"]
 
-FUNCTIONS: Final[dict[str, Function]] = {}
-AGGREGATES: Final[dict[str, Aggregate]] = {}
+FUNCTIONS: Final[dict[str, Function]] = {
+    function.name.lower(): function
+    for subject in (conversions, elements, lists, numbers, strings, times)
+    for function in subject.TABLE
+}
+AGGREGATES: Final[dict[str, Aggregate]] = {each.name.lower(): each for each in aggregates.TABLE}

@@ -9,8 +9,9 @@ from typing import Protocol
 
 from cluster_core.cypher.comparing import equivalence_key
 from cluster_core.cypher.errors import CypherError, type_error
-from cluster_core.cypher.values import KINDS, Datum, Kind, kind_of
+from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
 from cluster_core.ports import Random
+from cluster_core.types import Digest
 
 __all__ = ["Accumulator", "Aggregate", "Function", "Signature", "World"]
 
@@ -23,6 +24,8 @@ class World:
     now_ms: int
     """Since the Unix epoch; one for the whole statement."""
     random: Random
+    digest_of: Callable[[Element], Digest]
+    """Only the store can tell that of a new one."""
 
 
 @dataclass(frozen=True)

@@ -1,5 +1,6 @@
 """Dates, times and durations: the six temporal types of openCypher (CIP2015-08-06)."""
 
+from cluster_core.graph.temporal.parsing import from_stored_text, from_text
 from cluster_core.graph.temporal.types import (
     TEMPORAL_TYPES,
     Date,
@@ -11,6 +12,7 @@ from cluster_core.graph.temporal.types import (
     Temporal,
     Time,
 )
+from cluster_core.graph.temporal.zones import placed, zoned
 
 __all__ = [
     "TEMPORAL_TYPES",
@@ -22,4 +24,8 @@ __all__ = [
     "LocalTime",
     "Temporal",
     "Time",
+    "from_stored_text",
+    "from_text",
+    "placed",
+    "zoned",
 ]

@@ -6,6 +6,7 @@ included, so any other year is looked up as its like among them.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import date
 from typing import Final
 
@@ -17,6 +18,8 @@ __all__ = [
     "add_months",
     "civil",
     "days_of",
+    "days_of_ordinal_date",
+    "days_of_quarter_date",
     "days_of_week_date",
     "month_length",
     "week_date",
@@ -50,15 +53,34 @@ def week_date(days: int) -> tuple[int, int, int]:
 
 def days_of(year: int, month: int = 1, day: int = 1) -> int:
     """The inverse of :func:`civil`. Raises ValueError where there is no such day."""
-    cycles, rest = divmod(year - 2000, _CYCLE_YEARS)
-    return date(2000 + rest, month, day).toordinal() - _EPOCH + cycles * CYCLE_DAYS
+    return _days(date, year, month, day, "month")
 
 
 def days_of_week_date(year: int, week: int = 1, weekday: int = 1) -> int:
     """The inverse of :func:`week_date`. Raises ValueError where there is no such day."""
+    return _days(date.fromisocalendar, year, week, weekday, "week")
+
+
+def _days(make: Callable[[int, int, int], date], year: int, part: int, day: int, unit: str) -> int:
     cycles, rest = divmod(year - 2000, _CYCLE_YEARS)
-    like = date.fromisocalendar(2000 + rest, week, weekday)
-    return like.toordinal() - _EPOCH + cycles * CYCLE_DAYS
+    try:
+        return make(2000 + rest, part, day).toordinal() - _EPOCH + cycles * CYCLE_DAYS
+    except (ValueError, OverflowError):
+        raise ValueError(f"the year {year} has no day {day} of {unit} {part}") from None
+
+
+def days_of_quarter_date(year: int, quarter: int, day: int = 1) -> int:
+    if 1 <= quarter <= 4:
+        first = days_of(year, quarter * 3 - 2)
+        if 1 <= day <= add_months(first, 3) - first:
+            return first + day - 1
+    raise ValueError(f"the year {year} has no day {day} of quarter {quarter}")
+
+
+def days_of_ordinal_date(year: int, day: int) -> int:
+    if not 1 <= day <= days_of(year + 1) - days_of(year):
+        raise ValueError(f"the year {year} has no day {day}")
+    return days_of(year) + day - 1
 
 
 def month_length(year: int, month: int) -> int:

@@ -1,0 +1,173 @@
+"""``+ - * / % ^``, and the text of a value, which ``+`` joins to a string.
+
+Integers have 64 bits and overflow with an error; their ``/`` truncates and ``%`` has the sign of the
+dividend. Floats are those of IEEE 754, which has an answer where Python raises.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import Any, Final
+
+from cluster_core.cypher.errors import CypherError, arithmetic_error, type_error
+from cluster_core.cypher.sizes import bounded, require_room
+from cluster_core.cypher.temporal.spans import negated, scaled, shifted
+from cluster_core.cypher.values import Datum, kind_of
+from cluster_core.graph.temporal import Duration, Temporal
+from cluster_core.graph.values import INT_MAX, INT_MIN
+
+__all__ = [
+    "add",
+    "divide",
+    "integer",
+    "modulo",
+    "multiply",
+    "negate",
+    "plus",
+    "power",
+    "subtract",
+    "text_of",
+]
+
+_NUMBERS: Final = frozenset((int, float))
+_WRITTEN: Final = (str, int, float, Temporal)
+
+
+def integer(value: int) -> int:
+    """``value``, if 64 bits hold it."""
+    if INT_MIN <= value <= INT_MAX:
+        return value
+    raise arithmetic_error("the result is beyond the 64 bits of an integer")
+
+
+def add(left: Datum, right: Datum) -> Datum:
+    if type(left) in _NUMBERS and type(right) in _NUMBERS:
+        total = left + right
+        return integer(total) if type(total) is int else total
+    if left is None or right is None:
+        return None
+    if type(left) is list or type(right) is list:
+        return bounded(_as_list(left) + _as_list(right))
+    if (
+        str in (type(left), type(right))
+        and isinstance(left, _WRITTEN)
+        and isinstance(right, _WRITTEN)
+    ):
+        left, right = text_of(left), text_of(right)
+        require_room(len(left) + len(right))
+        return left + right
+    if type(right) is Duration and isinstance(left, Temporal):
+        return _temporal(shifted, left, right)
+    if type(left) is Duration and isinstance(right, Temporal):
+        return _temporal(shifted, right, left)
+    return _no_result("+", left, right)
+
+
+def _as_list(value: Datum) -> list[Datum]:
+    return value if type(value) is list else [value]
+
+
+def subtract(left: Datum, right: Datum) -> Datum:
+    if type(left) in _NUMBERS and type(right) in _NUMBERS:
+        rest = left - right
+        return integer(rest) if type(rest) is int else rest
+    if type(right) is Duration and isinstance(left, Temporal):
+        return _temporal(shifted, left, negate(right))
+    return _no_result("-", left, right)
+
+
+def multiply(left: Datum, right: Datum) -> Datum:
+    if type(left) in _NUMBERS and type(right) in _NUMBERS:
+        product = left * right
+        return integer(product) if type(product) is int else product
+    if type(left) is Duration and type(right) in _NUMBERS:
+        return _temporal(scaled, left, right)
+    if type(right) is Duration and type(left) in _NUMBERS:
+        return _temporal(scaled, right, left)
+    return _no_result("*", left, right)
+
+
+def divide(left: Datum, right: Datum) -> Datum:
+    if type(left) is int and type(right) is int:
+        if not right:
+            raise _by_zero()
+        whole = abs(left) // abs(right)
+        return integer(whole if (left < 0) == (right < 0) else -whole)
+    if type(left) in _NUMBERS and type(right) in _NUMBERS:
+        return left / right if right else left * math.copysign(math.inf, right)
+    if type(left) is Duration and type(right) in _NUMBERS:
+        if not right:
+            raise _by_zero()
+        return _temporal(scaled, left, 1, right)
+    return _no_result("/", left, right)
+
+
+def modulo(left: Datum, right: Datum) -> Datum:
+    if type(left) is int and type(right) is int:
+        if not right:
+            raise _by_zero()
+        return left % abs(right) if left >= 0 else -(-left % abs(right))
+    if type(left) in _NUMBERS and type(right) in _NUMBERS:
+        return math.fmod(left, right) if right and not math.isinf(left) else math.nan
+    return _no_result("%", left, right)
+
+
+def power(left: Datum, right: Datum) -> Datum:
+    if type(left) not in _NUMBERS or type(right) not in _NUMBERS:
+        return _no_result("^", left, right)
+    try:
+        return math.pow(left, right)
+    except (OverflowError, ValueError):
+        if left < 0 and right % 1:
+            return math.nan
+        return math.copysign(math.inf, left) if right % 2 == 1 else math.inf
+
+
+def negate(value: Datum) -> Datum:
+    if type(value) is int:
+        return integer(-value)
+    if type(value) is Duration:
+        return _temporal(negated, value)
+    return -value if type(value) is float else _no_result("-", value)
+
+
+def plus(value: Datum) -> Datum:
+    return value if type(value) in _NUMBERS or type(value) is Duration else _no_result("+", value)
+
+
+def _temporal(calculate: Callable[..., Datum], *operands: Any) -> Datum:
+    try:
+        return calculate(*operands)
+    except ValueError as error:
+        raise arithmetic_error(str(error), "NumberOutOfRange") from None
+
+
+def _by_zero() -> CypherError:
+    return arithmetic_error("division by zero", "DivisionByZero")
+
+
+def _no_result(symbol: str, *operands: Datum) -> Datum:
+    """Null where an operand is; else they are of the wrong types."""
+    if any(operand is None for operand in operands):
+        return None
+    kinds = " and ".join(str(kind_of(operand)) for operand in operands)
+    raise type_error(f"{symbol} is not for {kinds}")
+
+
+def text_of(value: Datum) -> str:
+    """Of a string, a boolean, a number, a link or a temporal value."""
+    if type(value) is bool:
+        return "true" if value else "false"
+    return _float_text(value) if type(value) is float else str(value)
+
+
+def _float_text(value: float) -> str:
+    """As Neo4j writes it: ``0.001`` and ``1234567.0``, but ``1.0E-4`` and ``1.2345678E7``."""
+    if not math.isfinite(value):
+        return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
+    if not value or 1e-3 <= abs(value) < 1e7:
+        return repr(value)
+    digits = repr(abs(value)).partition("e")[0].replace(".", "").strip("0")
+    exponent = int(f"{value:.{len(digits) - 1}e}".partition("e")[2])
+    return f"{'-' * (value < 0)}{digits[0]}.{digits[1:] or 0}E{exponent}"

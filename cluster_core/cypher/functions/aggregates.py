@@ -1,0 +1,186 @@
+"""Functions of many rows. All pass over null."""
+
+from __future__ import annotations
+
+import math
+import operator
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from cluster_core.cypher.arithmetic import add, divide, integer
+from cluster_core.cypher.comparing import sort_key
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.functions.signatures import Aggregate
+from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight
+from cluster_core.cypher.values import Datum, Kind, kind_of
+from cluster_core.graph.temporal import Duration
+
+__all__ = ["TABLE"]
+
+
+def _number(value: Datum) -> float:
+    if type(value) is not int and type(value) is not float:
+        raise type_error(f"only numbers can be aggregated so, not {kind_of(value)}")
+    return value
+
+
+class _Count:
+    __slots__ = ("_count",)
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    def add(self, value: Datum, /, *_: Datum) -> None:
+        if value is not None:
+            self._count += 1
+
+    def result(self) -> int:
+        return self._count
+
+
+class _Sum:
+    """Of numbers or of durations. Only the end has to fit into 64 bits: rows come in any order."""
+
+    __slots__ = ("_count", "_total")
+
+    def __init__(self) -> None:
+        self._count = 0
+        self._total: Datum = 0
+
+    def add(self, value: Datum, /, *_: Datum) -> None:
+        if value is None:
+            return
+        if type(value) is Duration or type(self._total) is Duration:
+            if type(value) is not Duration:
+                raise type_error(f"durations cannot be summed with {kind_of(value)}")
+            self._total = add(self._total, value) if self._count else value
+        else:
+            self._total += _number(value)
+        self._count += 1
+
+    def result(self) -> Datum:
+        return integer(self._total) if type(self._total) is int else self._total
+
+
+class _Mean(_Sum):
+    __slots__ = ()
+
+    def result(self) -> Datum:
+        if type(self._total) is Duration:
+            return divide(self._total, self._count)
+        return self._total / self._count if self._count else None
+
+
+class _Extreme:
+    __slots__ = ("_beats", "_key", "_value")
+
+    def __init__(self, beats: Callable[[Any, Any], bool]) -> None:
+        self._beats = beats
+        self._key: tuple[Any, ...] = ()
+        self._value: Datum = None
+
+    def add(self, value: Datum, /, *_: Datum) -> None:
+        if value is not None:
+            key = sort_key(value)
+            if self._value is None or self._beats(key, self._key):
+                self._key, self._value = key, value
+
+    def result(self) -> Datum:
+        return self._value
+
+
+class _Collect:
+    __slots__ = ("_items", "_nests", "_weight")
+
+    def __init__(self) -> None:
+        self._items: list[Datum] = []
+        self._weight = ITEM_BYTES
+        self._nests = False
+
+    def add(self, value: Datum, /, *_: Datum) -> None:
+        if value is not None:
+            self._weight += weight(value)
+            require_room(self._weight)
+            self._items.append(value)
+            self._nests |= type(value) is list or type(value) is dict
+
+    def result(self) -> list[Datum]:
+        return bounded(self._items) if self._nests else self._items  # it is deeper than its items
+
+
+class _Deviation:
+    """By Welford's method, which loses nothing to large means."""
+
+    __slots__ = ("_count", "_lost_degrees", "_mean", "_squares")
+
+    def __init__(self, lost_degrees: int) -> None:
+        self._lost_degrees = lost_degrees
+        self._count, self._mean, self._squares = 0, 0.0, 0.0
+
+    def add(self, value: Datum, /, *_: Datum) -> None:
+        if value is not None:
+            distance = _number(value) - self._mean
+            self._count += 1
+            self._mean += distance / self._count
+            self._squares += distance * (value - self._mean)
+
+    def result(self) -> float:
+        if self._count < 2:
+            return 0.0
+        return math.sqrt(abs(self._squares) / (self._count - self._lost_degrees))
+
+
+class _Percentile:
+    __slots__ = ("_numbers", "_pick", "_share")
+
+    def __init__(self, pick: Callable[[list[float], float], float]) -> None:
+        self._pick = pick
+        self._numbers: list[float] = []
+        self._share = 0.0
+
+    def add(self, value: Datum, /, *others: Datum) -> None:
+        if value is None:
+            return
+        if others[0] is None or not 0 <= _number(others[0]) <= 1:
+            raise argument_error("a percentile goes from 0.0 to 1.0", "NumberOutOfRange")
+        self._share = others[0]
+        self._numbers.append(_number(value))
+        require_room(ITEM_BYTES * len(self._numbers))
+
+    def result(self) -> float | None:
+        ordered = sorted(each for each in self._numbers if not math.isnan(each))
+        ordered += [math.nan] * (len(self._numbers) - len(ordered))
+        return self._pick(ordered, self._share) if ordered else None
+
+
+def _nearest(ordered: list[float], share: float) -> float:
+    return ordered[max(math.ceil(share * len(ordered)) - 1, 0)]
+
+
+def _interpolated(ordered: list[float], share: float) -> float:
+    place, rest = divmod(share * (len(ordered) - 1), 1)
+    below = float(ordered[int(place)])
+    return below + rest * (ordered[int(place) + 1] - below) if rest else below
+
+
+_SUMMED: Final = Kind.NUMBER | Kind.DURATION
+_N: Final = Kind.NUMBER
+
+TABLE: Final = (
+    Aggregate("count", (Kind.ANY,), Kind.INTEGER, accumulator=_Count),
+    Aggregate("sum", (_SUMMED,), _SUMMED, accumulator=_Sum),
+    Aggregate("avg", (_SUMMED,), Kind.FLOAT | Kind.DURATION, accumulator=_Mean),
+    Aggregate("min", (Kind.ANY,), Kind.ANY, accumulator=partial(_Extreme, operator.lt)),
+    Aggregate("max", (Kind.ANY,), Kind.ANY, accumulator=partial(_Extreme, operator.gt)),
+    Aggregate("collect", (Kind.ANY,), Kind.LIST, accumulator=_Collect, holds_values=True),
+    Aggregate("stDev", (_N,), Kind.FLOAT, accumulator=partial(_Deviation, 1)),
+    Aggregate("stDevP", (_N,), Kind.FLOAT, accumulator=partial(_Deviation, 0)),
+    *(
+        Aggregate(name, (_N, _N), gives, accumulator=partial(_Percentile, pick), holds_values=True)
+        for name, gives, pick in (
+            ("percentileDisc", _N, _nearest),
+            ("percentileCont", Kind.FLOAT, _interpolated),
+        )
+    ),
+)

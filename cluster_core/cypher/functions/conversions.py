@@ -1,0 +1,75 @@
+"""From one type to another. A string that spells no such value gives null.
+
+Each comes three times: ``toInteger`` refuses a type that it is not for, ``toIntegerOrNull`` gives
+null for it, and ``toIntegerList`` does that for each item.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from cluster_core.cypher.arithmetic import integer, text_of
+from cluster_core.cypher.errors import CypherError, arithmetic_error
+from cluster_core.cypher.functions.signatures import Function
+from cluster_core.cypher.sizes import bounded
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["TABLE"]
+
+_INTEGER: Final = re.compile(r"[+-]?[0-9]{1,100}")
+_FLOAT: Final = re.compile(
+    r"[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?|Infinity)|NaN"
+)
+
+
+def _to_boolean(value: str | int) -> bool | None:
+    if isinstance(value, str):
+        return {"true": True, "false": False}.get(value.strip().lower())
+    return bool(value)
+
+
+def _to_float(value: str | float) -> float | None:
+    if isinstance(value, str):
+        return float(value.strip()) if _FLOAT.fullmatch(value.strip()) else None
+    return float(value)
+
+
+def _to_integer(value: str | float) -> int | None:
+    if isinstance(value, str) and _INTEGER.fullmatch(value.strip()):
+        return integer(int(value.strip()))
+    number = _to_float(value) if isinstance(value, str) else value
+    if number is None or math.isnan(number):
+        return None
+    if math.isinf(number):
+        raise arithmetic_error("no integer is infinite")
+    return integer(int(number))
+
+
+def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> Iterator[Function]:
+    strict = Function(name, (takes,), gives, body=body)
+
+    def or_null(value: Datum) -> Datum:
+        try:
+            return strict.call(value)
+        except CypherError:
+            return None
+
+    def each(items: list[Datum]) -> list[Datum]:
+        return bounded(list(map(or_null, items)))
+
+    yield strict
+    yield Function(f"{name}OrNull", (Kind.ANY,), gives, body=or_null)
+    yield Function(f"{name}List", (Kind.LIST,), Kind.LIST, body=each)
+
+
+_PLAIN: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN
+
+TABLE: Final = (
+    *_three("toBoolean", Kind.STRING | Kind.BOOLEAN | Kind.INTEGER, Kind.BOOLEAN, _to_boolean),
+    *_three("toInteger", _PLAIN, Kind.INTEGER, _to_integer),
+    *_three("toFloat", Kind.STRING | Kind.NUMBER, Kind.FLOAT, _to_float),
+    *_three("toString", _PLAIN | Kind.TEMPORAL | Kind.LINK, Kind.STRING, text_of),
+)

@@ -1,0 +1,46 @@
+"""Functions of nodes, relationships, paths and maps."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.cypher.functions.signatures import Function, World
+from cluster_core.cypher.values import Datum, Element, Kind
+from cluster_core.graph.cid import cid_text
+
+__all__ = ["TABLE"]
+
+
+def _properties(value: Element | dict[str, Datum]) -> dict[str, Datum]:
+    return value.current_properties() if isinstance(value, Element) else value
+
+
+def _cid(world: World, element: Element) -> str:
+    return cid_text(world.digest_of(element))
+
+
+_KEYED: Final = Kind.ELEMENT | Kind.MAP
+
+TABLE: Final = (
+    *(
+        Function(
+            name, (Kind.ELEMENT,), Kind.STRING, body=_cid, needs_world=True, reads_records=True
+        )
+        for name in ("elementId", "id")
+    ),
+    Function(
+        "labels",
+        (Kind.NODE,),
+        Kind.LIST,
+        body=lambda node: list(node.current_labels()),
+        reads_records=True,
+    ),
+    Function("properties", (_KEYED,), Kind.MAP, body=_properties, reads_records=True),
+    Function("keys", (_KEYED,), Kind.LIST, body=lambda it: [*_properties(it)], reads_records=True),
+    Function("type", (Kind.RELATIONSHIP,), Kind.STRING, body=lambda it: it.type),
+    Function("startNode", (Kind.RELATIONSHIP,), Kind.NODE, body=lambda it: it.source),
+    Function("endNode", (Kind.RELATIONSHIP,), Kind.NODE, body=lambda it: it.target),
+    Function("nodes", (Kind.PATH,), Kind.LIST, body=lambda path: path.nodes),
+    Function("relationships", (Kind.PATH,), Kind.LIST, body=lambda path: path.relationships),
+    Function("length", (Kind.PATH,), Kind.INTEGER, body=lambda path: len(path.relationships)),
+)

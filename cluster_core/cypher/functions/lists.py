@@ -1,0 +1,60 @@
+"""Functions of lists, and of what may be null."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.cypher.comparing import equal
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions.signatures import Function
+from cluster_core.cypher.sizes import ITEM_BYTES, require_room
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["TABLE", "integers"]
+
+
+def integers(first: Datum, last: Datum, step: Datum = 1) -> range | None:
+    """What ``range()`` lists, ``last`` included, without making the list."""
+    if first is None or last is None or step is None:
+        return None
+    if not type(first) is type(last) is type(step) is int:
+        raise argument_error("range() takes integers", "InvalidArgumentType")
+    if not step:
+        raise argument_error("the step of range() cannot be 0", "NumberOutOfRange")
+    return range(first, last + (1 if step > 0 else -1), step)
+
+
+def _range(first: Datum, last: Datum, step: Datum = 1) -> list[int]:
+    numbers = integers(first, last, step)
+    assert numbers is not None
+    require_room(ITEM_BYTES * ((last - first) // step + 2))
+    return list(numbers)
+
+
+def _coalesce(*values: Datum) -> Datum:
+    for value in values:
+        if value is not None:
+            return value
+    return None
+
+
+_SEQUENCE: Final = Kind.LIST | Kind.STRING
+
+TABLE: Final = (
+    Function("size", (_SEQUENCE | Kind.BYTES,), Kind.INTEGER, body=len),
+    Function("isEmpty", (_SEQUENCE | Kind.MAP,), Kind.BOOLEAN, body=lambda it: not it),
+    Function("reverse", (_SEQUENCE,), _SEQUENCE, body=lambda it: it[::-1]),
+    Function("head", (Kind.LIST,), Kind.ANY, body=lambda items: items[0] if items else None),
+    Function("last", (Kind.LIST,), Kind.ANY, body=lambda items: items[-1] if items else None),
+    Function("tail", (Kind.LIST,), Kind.LIST, body=lambda items: items[1:]),
+    # The TCK wants arguments of other types refused at run time, and as an ArgumentError.
+    Function("range", (Kind.ANY,) * 3, Kind.LIST, optional=1, body=_range),
+    Function("coalesce", (Kind.ANY,), Kind.ANY, variadic=True, body=_coalesce, takes_null=True),
+    Function(
+        "nullIf",
+        (Kind.ANY, Kind.ANY),
+        Kind.ANY,
+        body=lambda value, other: None if equal(value, other) else value,
+        takes_null=True,
+    ),
+)

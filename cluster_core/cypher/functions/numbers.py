@@ -1,0 +1,101 @@
+"""Functions of numbers. Where mathematics has no answer they give NaN or an infinity."""
+
+from __future__ import annotations
+
+import decimal
+import math
+from collections.abc import Callable
+from operator import mul
+from typing import Final
+
+from cluster_core.cypher.arithmetic import divide, integer
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions.signatures import Function
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["TABLE"]
+
+_MODES: Final = ("UP", "DOWN", "CEILING", "FLOOR", "HALF_UP", "HALF_DOWN", "HALF_EVEN")
+_PLACES_MAX: Final = 400
+"""No float has a digit so far from the point."""
+
+
+def _real(name: str, calculate: Callable[[float], float]) -> Function:
+    def total(number: float) -> float:
+        try:
+            return float(calculate(number))
+        except ValueError:
+            return math.nan if number else -math.inf  # at 0 only logarithms fail
+        except OverflowError:
+            return math.copysign(math.inf, number)
+
+    return Function(name, (Kind.NUMBER,), Kind.FLOAT, body=total)
+
+
+def _round(number: float, places: int = 0, mode: str | None = None) -> float:
+    """The number as it is written is rounded, so 1.005 to 1.01. Ties go away from zero; to whole
+    numbers they go up, as in Neo4j."""
+    if mode is None:
+        mode = "HALF_DOWN" if number < 0 and not places else "HALF_UP"
+    if mode not in _MODES:
+        raise argument_error(f"round() knows the modes {', '.join(_MODES)}")
+    if places < 0:
+        raise argument_error("the precision of round() cannot be negative", "NumberOutOfRange")
+    if not math.isfinite(number) or places > _PLACES_MAX:
+        return float(number)
+    context = decimal.Context(prec=2 * _PLACES_MAX, rounding=f"ROUND_{mode}")
+    rounded = context.quantize(decimal.Decimal(repr(number)), decimal.Decimal(f"1e-{places}"))
+    return float(rounded) + 0.0
+
+
+def _similarity(name: str, of: Callable[[list[float], list[float]], float]) -> Function:
+    """From 0 to 1, which is that of a vector with itself."""
+
+    def similarity(one: list[Datum], other: list[Datum]) -> float:
+        if not one or len(one) != len(other) or not {int, float}.issuperset(map(type, one + other)):
+            raise argument_error("vectors are lists of numbers, both of the same length")
+        return of(one, other)
+
+    return Function(f"vector.similarity.{name}", (Kind.LIST,) * 2, Kind.FLOAT, body=similarity)
+
+
+def _cosine(one: list[float], other: list[float]) -> float:
+    lengths = math.hypot(*one) * math.hypot(*other)
+    if not 0 < lengths < math.inf:
+        raise argument_error("a vector without a finite length above 0 has no direction")
+    return min(max((1 + sum(map(mul, one, other)) / lengths) / 2, 0.0), 1.0)
+
+
+def _euclidean(one: list[float], other: list[float]) -> float:
+    distance = math.dist(one, other)
+    return 1 / (1 + distance * distance)
+
+
+_N: Final = Kind.NUMBER
+
+TABLE: Final = (
+    Function("abs", (_N,), _N, body=lambda it: integer(abs(it)) if type(it) is int else abs(it)),
+    Function("sign", (_N,), Kind.INTEGER, body=lambda it: (it > 0) - (it < 0)),
+    Function("isNaN", (_N,), Kind.BOOLEAN, body=math.isnan),
+    Function("round", (_N, Kind.INTEGER, Kind.STRING), Kind.FLOAT, optional=2, body=_round),
+    *(
+        _real(name, getattr(math, name))
+        for name in ("ceil", "floor", "sqrt", "exp", "log", "log10", "degrees", "radians")
+    ),
+    *(_real(name, getattr(math, name)) for name in ("sin", "cos", "tan", "asin", "acos", "atan")),
+    _real("cot", lambda angle: divide(1.0, math.tan(angle))),
+    _real("haversin", lambda angle: (1 - math.cos(angle)) / 2),
+    Function("atan2", (_N, _N), Kind.FLOAT, body=math.atan2),
+    Function("e", (), Kind.FLOAT, body=lambda: math.e),
+    Function("pi", (), Kind.FLOAT, body=lambda: math.pi),
+    Function(
+        "rand",
+        (),
+        Kind.FLOAT,
+        body=lambda world: world.random.random(),
+        needs_world=True,
+        random=True,
+    ),
+    _similarity("cosine", _cosine),
+    _similarity("euclidean", _euclidean),
+)

@@ -1,0 +1,95 @@
+"""Functions of strings. A character is a code point."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+from uuid import UUID
+
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.functions.signatures import Function, World
+from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room
+from cluster_core.cypher.values import Datum, Kind
+from cluster_core.errors import TooLarge
+
+__all__ = ["TABLE"]
+
+FEW_MAX: Final = 64
+"""Delimiters of ``split()`` and characters of ``trim()``: each is held against all of the text."""
+
+
+def _natural(number: int) -> int:
+    if number < 0:
+        raise argument_error("a place or a length cannot be negative", "NumberOutOfRange")
+    return number
+
+
+def _few(items: Datum, what: str) -> Datum:
+    if len(items) > FEW_MAX:
+        raise TooLarge(f"at most {FEW_MAX} {what} can be given", limit=FEW_MAX)
+    return items
+
+
+def _substring(text: str, begin: int, length: int | None = None) -> str:
+    return text[_natural(begin) : None if length is None else begin + _natural(length)]
+
+
+def _right(text: str, length: int) -> str:
+    return text[max(len(text) - _natural(length), 0) :]
+
+
+def _replace(text: str, old: str, new: str) -> str:
+    require_room(len(text) + text.count(old) * (len(new) - len(old)))
+    return text.replace(old, new)
+
+
+def _split(text: str, by: str | list[Datum]) -> list[str]:
+    delimiters = [by] if isinstance(by, str) else _few(by, "delimiters")
+    if not all(type(each) is str for each in delimiters):
+        raise type_error("split() takes strings as delimiters", "InvalidArgumentValue")
+    if not delimiters:
+        return [text]
+    first, *others = delimiters
+    if "" in delimiters:
+        require_room(len(text) * (ITEM_BYTES + 1))
+        return [each for each in text if each not in delimiters]
+    for other in others:
+        text = _replace(text, other, first)
+    require_room(len(text) + text.count(first) * ITEM_BYTES)
+    return text.split(first)
+
+
+def _trimming(strip: Callable[[str, str | None], str]) -> Callable[..., str]:
+    return lambda text, of=None: strip(text, of and _few(of, "characters"))
+
+
+def _random_uuid(world: World) -> str:
+    return str(UUID(bytes=world.random.randbytes(16), version=4))
+
+
+_S: Final = Kind.STRING
+
+TABLE: Final = (
+    *(
+        Function(name, (_S,), _S, body=lambda it: bounded(it.lower()))
+        for name in ("toLower", "lower")
+    ),
+    *(
+        Function(name, (_S,), _S, body=lambda it: bounded(it.upper()))
+        for name in ("toUpper", "upper")
+    ),
+    *(
+        Function(name, (_S,), Kind.INTEGER, body=len)
+        for name in ("char_length", "character_length")
+    ),
+    Function("trim", (_S,), _S, body=str.strip),
+    Function("btrim", (_S, _S), _S, optional=1, body=_trimming(str.strip)),
+    Function("ltrim", (_S, _S), _S, optional=1, body=_trimming(str.lstrip)),
+    Function("rtrim", (_S, _S), _S, optional=1, body=_trimming(str.rstrip)),
+    Function("left", (_S, Kind.INTEGER), _S, body=lambda text, length: text[: _natural(length)]),
+    Function("right", (_S, Kind.INTEGER), _S, body=_right),
+    Function("substring", (_S, Kind.INTEGER, Kind.INTEGER), _S, optional=1, body=_substring),
+    Function("replace", (_S, _S, _S), _S, body=_replace),
+    Function("split", (_S, _S | Kind.LIST), Kind.LIST, body=_split),
+    Function("randomUUID", (), _S, body=_random_uuid, needs_world=True, random=True),
+)

@@ -1,0 +1,96 @@
+"""Functions that make temporal values. *Now* is one moment for the whole statement."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.functions.signatures import Function, World
+from cluster_core.cypher.temporal import building, spans
+from cluster_core.cypher.values import KINDS, Datum, Kind
+from cluster_core.graph.temporal import TEMPORAL_TYPES, Duration, Instant, from_text, zoned
+from cluster_core.graph.temporal.types import SECOND_NS
+from cluster_core.graph.temporal.zones import zone_from_text
+
+__all__ = ["TABLE"]
+
+_MILLISECOND_NS: Final = 10**6
+
+
+def _function(
+    name: str,
+    takes: tuple[Kind, ...],
+    gives: Kind,
+    make: Callable[..., Datum],
+    *,
+    optional: int = 0,
+    needs_world: bool = False,
+) -> Function:
+    def body(*arguments: Datum) -> Datum:
+        try:
+            return make(*arguments)
+        except ValueError as error:
+            raise argument_error(f"{name}(): {error}") from None
+
+    return Function(name, takes, gives, optional, body=body, needs_world=needs_world)
+
+
+def _of_instants(name: str) -> Iterator[Function]:
+    def make(world: World, source: Datum = None) -> Datum:
+        now_ns = world.now_ms * _MILLISECOND_NS
+        if source is None:
+            return building.now(name, now_ns)
+        if type(source) is str:
+            return from_text(name, source)
+        return (building.from_map if type(source) is dict else building.converted)(
+            name, source, now_ns
+        )
+
+    def now(world: World, zone: str = "Z") -> Instant:
+        return building.now(name, world.now_ms * _MILLISECOND_NS, zone_from_text(zone))
+
+    def truncate(world: World, unit: str, value: Datum = None, fields: Datum = None) -> Instant:
+        now_ns = world.now_ms * _MILLISECOND_NS
+        return building.truncated(name, unit, value or zoned(now_ns, 0), fields or {}, now_ns)
+
+    gives = KINDS[TEMPORAL_TYPES[name]]
+    sources = Kind.STRING | Kind.MAP | Kind.INSTANT
+    yield _function(name, (sources,), gives, make, optional=1, needs_world=True)
+    for clock in ("transaction", "statement", "realtime"):
+        yield _function(f"{name}.{clock}", (Kind.STRING,), gives, now, optional=1, needs_world=True)
+    takes = (Kind.STRING, Kind.INSTANT, Kind.MAP)
+    yield _function(f"{name}.truncate", takes, gives, truncate, optional=2, needs_world=True)
+
+
+def _duration(source: Datum) -> Datum:
+    if type(source) is Duration:
+        return source
+    return (
+        from_text("duration", source) if type(source) is str else building.duration_from_map(source)
+    )
+
+
+_TWO: Final = (Kind.INSTANT, Kind.INSTANT)
+
+TABLE: Final = (
+    *(each for name in TEMPORAL_TYPES if name != "duration" for each in _of_instants(name)),
+    _function(
+        "datetime.fromEpoch",
+        (Kind.INTEGER, Kind.INTEGER),
+        Kind.DATETIME,
+        lambda seconds, nanos: zoned(seconds * SECOND_NS + nanos, 0),
+    ),
+    _function(
+        "datetime.fromEpochMillis",
+        (Kind.INTEGER,),
+        Kind.DATETIME,
+        lambda millis: zoned(millis * _MILLISECOND_NS, 0),
+    ),
+    _function("duration", (Kind.STRING | Kind.MAP | Kind.DURATION,), Kind.DURATION, _duration),
+    _function("duration.between", _TWO, Kind.DURATION, spans.between),
+    _function("duration.inMonths", _TWO, Kind.DURATION, spans.in_months),
+    _function("duration.inDays", _TWO, Kind.DURATION, spans.in_days),
+    _function("duration.inSeconds", _TWO, Kind.DURATION, spans.in_seconds),
+    Function("timestamp", (), Kind.INTEGER, body=lambda world: world.now_ms, needs_world=True),
+)

@@ -1,0 +1,165 @@
+"""What the operators of expressions do with values. Null is *unknown*, and mostly gives null.
+
+Comparisons are in :mod:`cluster_core.cypher.comparing`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from cluster_core.cypher.arithmetic import (
+    add,
+    divide,
+    integer,
+    modulo,
+    multiply,
+    negate,
+    plus,
+    power,
+    subtract,
+)
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.regular import matches
+from cluster_core.cypher.temporal.components import component
+from cluster_core.cypher.values import Datum, Element, Node, Relationship, kind_of
+from cluster_core.graph.temporal import Temporal
+from cluster_core.graph.values import Value, problem_of
+
+__all__ = [
+    "add",
+    "and_",
+    "contains",
+    "divide",
+    "ends_with",
+    "has_labels",
+    "item_of",
+    "matches",
+    "modulo",
+    "multiply",
+    "negate",
+    "not_",
+    "or_",
+    "plus",
+    "power",
+    "property_of",
+    "slice_of",
+    "starts_with",
+    "stored",
+    "subtract",
+    "truth",
+    "xor",
+]
+
+
+# Logic
+
+
+def truth(value: Datum) -> bool | None:
+    """``value``, where a condition is wanted."""
+    if value is None or type(value) is bool:
+        return value
+    raise type_error(f"a condition is true, false or null, not {kind_of(value)}")
+
+
+def not_(value: Datum) -> bool | None:
+    return None if truth(value) is None else not value
+
+
+def and_(left: Datum, right: Datum) -> bool | None:
+    truths = truth(left), truth(right)
+    return False if False in truths else None if None in truths else True
+
+
+def or_(left: Datum, right: Datum) -> bool | None:
+    truths = truth(left), truth(right)
+    return True if True in truths else None if None in truths else False
+
+
+def xor(left: Datum, right: Datum) -> bool | None:
+    return None if None in (truth(left), truth(right)) else left is not right
+
+
+# Strings
+
+
+def starts_with(text: Datum, part: Datum) -> bool | None:
+    return text.startswith(part) if type(text) is str and type(part) is str else None
+
+
+def ends_with(text: Datum, part: Datum) -> bool | None:
+    return text.endswith(part) if type(text) is str and type(part) is str else None
+
+
+def contains(text: Datum, part: Datum) -> bool | None:
+    return part in text if type(text) is str and type(part) is str else None
+
+
+# Looking into values
+
+
+def property_of(value: Datum, key: str) -> Datum:
+    """``value.key``"""
+    if isinstance(value, Element):
+        return value.current_properties().get(key)
+    if type(value) is dict:
+        return value.get(key)
+    if value is None:
+        return None
+    if not isinstance(value, Temporal):
+        raise type_error(f"{kind_of(value)} has no properties")
+    try:
+        found = component(value, key)
+    except ValueError as error:
+        raise argument_error(str(error)) from None
+    return integer(found) if isinstance(found, int) else found
+
+
+def item_of(value: Datum, index: Datum) -> Datum:
+    """``value[index]``: from the end where it is negative, null where there is none."""
+    if value is None or index is None:
+        return None
+    if type(value) is list:
+        if type(index) is not int:
+            raise type_error(f"a list is indexed by an integer, not by {kind_of(index)}")
+        return value[index] if -len(value) <= index < len(value) else None
+    if not isinstance(value, dict | Element | Temporal):
+        raise type_error(f"{kind_of(value)} has no items")
+    if type(index) is not str:
+        sentence = f"a key is a string, not {kind_of(index)}"
+        raise type_error(sentence, "MapElementAccessByNonString")
+    return property_of(value, index)
+
+
+def slice_of(value: Datum, begin: Datum, end: Datum) -> Datum:
+    """``value[begin..end]``, without the item at ``end``."""
+    if value is None or begin is None or end is None:
+        return None
+    if type(value) is not list:
+        raise type_error(f"a list can be sliced, not {kind_of(value)}")
+    if type(begin) is not int or type(end) is not int:
+        raise type_error("a slice goes from an integer to an integer")
+    return value[begin:end]
+
+
+def has_labels(value: Datum, labels: Iterable[str]) -> bool | None:
+    """``value:A:B``. The label of a relationship is its type."""
+    if type(value) is Node:
+        own = value.current_labels()
+    elif type(value) is Relationship:
+        own = (value.type,)
+    elif value is None:
+        return None
+    else:
+        raise type_error(f"{kind_of(value)} has no labels")
+    return all(label in own for label in labels)
+
+
+def stored(value: Datum) -> Value:
+    """``value``, if a property can hold it."""
+    if problem_of(value) is None:
+        return value  # type: ignore[no-any-return]
+    items = value if type(value) is list else [value]
+    unfit = next(item for item in items if type(item) is list or problem_of(item))
+    what = str(unfit) if type(unfit) is float else str(kind_of(unfit))
+    sentence = f"a property cannot hold {what}{' in a list' if unfit is not value else ''}"
+    raise type_error(sentence, "InvalidPropertyType")

@@ -1,0 +1,1 @@
+"""What Cypher does with temporal values. Whatever cannot be done raises ValueError here."""

@@ -1,0 +1,94 @@
+"""Time zones: from an instant to what clocks show there, and back.
+
+The rules come from the package ``tzdata`` and never from the system, so that nodes of one version
+agree. What cannot be done raises ValueError.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime, timedelta, tzinfo
+from functools import cache
+from typing import Final, TypeAlias
+
+from cluster_core.graph.temporal.days import CYCLE_DAYS, days_of
+from cluster_core.graph.temporal.types import DAY_NS, DAY_S, OFFSET_S_MAX, SECOND_NS, DateTime
+
+__all__ = ["Zone", "placed", "zone_from_text", "zoned"]
+
+Zone: TypeAlias = int | str
+"""Seconds ahead of UTC, or a name of the IANA database."""
+
+_OFFSET: Final = re.compile(r"([+-])(\d\d)(?::?([0-5]\d)(?::?([0-5]\d))?)?", re.ASCII)
+_FIRST_S: Final = days_of(1000) * DAY_S
+_LAST_S: Final = days_of(9000) * DAY_S
+
+
+def zone_from_text(text: str) -> Zone:
+    """``Z``, ``+01:00``, ``-0130`` or ``Europe/Stockholm``."""
+    if text == "Z":
+        return 0
+    match = _OFFSET.fullmatch(text)
+    if match is None:
+        _rules(text)
+        return text
+    hours, minutes, seconds = (int(part or 0) for part in match.groups()[1:])
+    offset_s = hours * 3600 + minutes * 60 + seconds
+    if offset_s > OFFSET_S_MAX:
+        raise ValueError("an offset is at most 18 hours")
+    return -offset_s if match[1] == "-" else offset_s
+
+
+def zoned(epoch_ns: int, zone: Zone) -> DateTime:
+    """An instant, as the clocks of ``zone`` show it."""
+    if isinstance(zone, int):
+        return DateTime(*divmod(epoch_ns + zone * SECOND_NS, DAY_NS), zone)
+    offset_s = _offset_s(_like(epoch_ns).astimezone(_rules(zone)))
+    return DateTime(*divmod(epoch_ns + offset_s * SECOND_NS, DAY_NS), offset_s, zone)
+
+
+def placed(days: int, nanos: int, zone: Zone, preferred_offset_s: int | None = None) -> DateTime:
+    """The instant at which the clocks of ``zone`` show this. Of a time that they show twice it is
+    the first, unless the second has the preferred offset; one that they skip is later by the gap.
+    """
+    if isinstance(zone, int):
+        return DateTime(days, nanos, zone)
+    local_ns = days * DAY_NS + nanos
+    if preferred_offset_s is not None:
+        kept = zoned(local_ns - preferred_offset_s * SECOND_NS, zone)
+        if kept.offset_s == preferred_offset_s:
+            return kept
+    offset_s = _offset_s(_like(local_ns).replace(tzinfo=_rules(zone)))
+    return zoned(local_ns - offset_s * SECOND_NS, zone)
+
+
+def _like(epoch_ns: int) -> datetime:
+    """A time that the standard library knows, and at which all zones are as at this one."""
+    seconds = max(epoch_ns // SECOND_NS, _FIRST_S)
+    if seconds > _LAST_S:
+        seconds = _LAST_S + (seconds - _LAST_S) % (CYCLE_DAYS * DAY_S)
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds)
+
+
+def _offset_s(moment: datetime) -> int:
+    offset = moment.utcoffset()
+    assert offset is not None
+    return int(offset.total_seconds())
+
+
+@cache
+def _rules(name: str) -> tzinfo:
+    from importlib.resources import files  # 10 ms with zoneinfo, which most starts do not need
+    from zoneinfo import ZoneInfo
+
+    if name not in _names():
+        raise ValueError(f"{name[:80]!r} is no time zone: write '+01:00' or 'Europe/Stockholm'")
+    with files("tzdata").joinpath(f"zoneinfo/{name}").open("rb") as file:
+        return ZoneInfo.from_file(file, name)
+
+
+@cache
+def _names() -> frozenset[str]:
+    from importlib.resources import files
+
+    return frozenset(files("tzdata").joinpath("zones").read_text().split())
