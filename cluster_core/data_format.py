@@ -25,11 +25,11 @@ from cluster_core.wire import UNREADABLE
 
 __all__ = ["FORMAT_VERSION", "OLDEST_READ", "begin_folder", "check_folder", "has_data"]
 
-FORMAT_VERSION: Final = 3
+FORMAT_VERSION: Final = 4
 """Counts the changes after which older data cannot be read, or older programs would misread it.
 
 2: keys name entities by 8 bytes. 3: unique indexes, which an older program takes for plain ones
-without entries.
+without entries. 4: temporal values, which it takes for maps.
 """
 
 OLDEST_READ: Final = 2

@@ -9,6 +9,7 @@ A header names each column ``name:type``, as users of graph databases know it::
 ``name``              a property, a string (in NDJSON: of the type that the JSON has)
 ``name:int``          also ``float bool string bytes link``; ``bytes`` are base64, a ``link`` is a
                       CID. ``long integer short byte``, ``double`` and ``boolean`` are known too
+``name:date``         also ``time localtime datetime localdatetime duration``, as in ISO 8601
 ``name:int[]``        a list
 ``:ID``               what edges call this node; ``name:ID`` is a property as well
 ``:LABEL``            labels, several of them separated as lists are
@@ -28,10 +29,12 @@ from base64 import b64decode, b64encode
 from binascii import Error as Base64Error
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Literal
 
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import parse_any_cid
+from cluster_core.graph.temporal import TEMPORAL_TYPES, from_text
 from cluster_core.graph.values import INT_MAX, INT_MIN
 
 __all__ = ["BadColumn", "BadValue", "Column", "Role", "parse_column", "value_of"]
@@ -108,7 +111,7 @@ def _unknown(text: str, rest: str) -> BadColumn:
     kinds = ", ".join(_CONVERSIONS)
     return BadColumn(
         f"{text!r}: {rest!r} is no type; known are {kinds}, each also with [], and :ID, :LABEL, "
-        ":START_ID, :END_ID, :TYPE, :IGNORE (dates are strings here)"
+        ":START_ID, :END_ID, :TYPE, :IGNORE"
     )
 
 
@@ -158,6 +161,13 @@ def _link(text: str) -> dict[str, str]:
     return {"/": text}
 
 
+def _temporal(kind: str, text: str) -> dict[str, Any]:
+    try:
+        return {"/": {kind: str(from_text(kind, text))}}
+    except ValueError as error:
+        raise BadValue(str(error)) from None
+
+
 _CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
     "int": _int,
     "float": _float,
@@ -165,8 +175,9 @@ _CONVERSIONS: Final[dict[str, Callable[[str], Any]]] = {
     "string": _string,
     "bytes": _bytes,
     "link": _link,
+    **{kind: partial(_temporal, kind) for kind in TEMPORAL_TYPES},
 }
-_TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link"})
+_TRIMMED: Final = frozenset({"int", "float", "bool", "bytes", "link", *TEMPORAL_TYPES})
 
 
 def value_of(column: Column, field: Any, list_delimiter: str) -> Any:

@@ -11,6 +11,8 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from kotoba_client.temporal import KINDS
+
 __all__ = ["print_events_line", "print_result", "print_status", "size"]
 
 _STATE_STYLE: Final = {"active": "green", "suspected": "yellow", "failed": "red"}
@@ -210,6 +212,9 @@ def _text_of(value: Any) -> str:
         return ", ".join(_entity_name(item) for item in value)
     if isinstance(value, dict) and isinstance(value.get("/"), str):
         return str(value["/"])
+    if isinstance(value, dict) and isinstance(typed := value.get("/"), dict):
+        for name in typed.keys() & KINDS:
+            return str(typed[name])
     return orjson.dumps(value).decode()
 
 
@@ -217,6 +222,8 @@ def _entity_name(item: Any) -> str:
     """An entity inside a list (of a path) by what tells it apart for a reader."""
     if not isinstance(item, dict):
         return item if isinstance(item, str) else orjson.dumps(item).decode()
+    if "/" in item:
+        return _text_of(item)
     properties = item.get("properties", {})
     return str(properties.get("name") or item.get("label") or item.get("cid") or item)
 

@@ -75,7 +75,8 @@ Errors are problem documents (RFC 9457) with a `code`; 307 and 503 mean: certain
 Unknown fields and parameters are errors, and types are strict.
 
 Values: null, bool, int (64 bits), float (finite), string, lists of these, bytes as
-`{"/": {"bytes": "<base64, no padding>"}}` and links as `{"/": "<cid>"}`.
+`{"/": {"bytes": "<base64, no padding>"}}`, links as `{"/": "<cid>"}`, and dates, times and
+durations as `{"/": {"date": "1984-10-11"}}`.
 
 `WS /v1/events` sends events as JSON text (`EventMessage`): what happens in the cluster, and every
 change of the graph. Its own document, in AsyncAPI, is at `/asyncapi.json`.

@@ -1,7 +1,7 @@
 """``+ - * / % ^``, and the text of a value, which ``+`` joins to a string.
 
-Integers have 64 bits and overflow with an error; their ``/`` truncates and ``%`` has the sign of the
-dividend. Floats are those of IEEE 754, which has an answer where Python raises.
+Integers have 64 bits and overflow with an error; their ``/`` truncates and ``%`` has the sign of
+the dividend. Floats are those of IEEE 754, which has an answer where Python raises.
 """
 
 from __future__ import annotations

@@ -13,7 +13,8 @@ every node makes the same CID of the same request.
 cbor2 writes and reads them, in 3 to 5 µs each. Its numbers, texts and lists are those of DAG-CBOR,
 but for -0.0, which is 0.0 there: equal numbers have equal bytes. What is left to us besides is the
 order of names, and links, which are a type of their own: bytes of a user that happen to parse as a
-CID stay bytes, and nobody can forge a link.
+CID stay bytes, and nobody can forge a link. A temporal value is a map of its type to its text,
+``{"date": "1984-10-11"}``: no other value is a map.
 
 First blocks are made for every creation. They are joined from pieces, and properties that are only
 texts, integers and booleans are written by libipld: the same bytes in 1.5 µs.
@@ -21,6 +22,7 @@ texts, integers and booleans are written by libipld: the same bytes in 1.5 µs.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Container, Iterable
 from hashlib import sha256
 from struct import Struct
@@ -30,6 +32,7 @@ from cbor2 import CBORTag, dumps, loads
 from libipld import encode_dag_cbor
 
 from cluster_core.graph.cid import PREFIX
+from cluster_core.graph.temporal import TEMPORAL_TYPES, Temporal, from_stored_text
 from cluster_core.graph.values import Link, Value
 from cluster_core.types import Digest
 
@@ -37,6 +40,7 @@ __all__ = [
     "NODE_NONCE",
     "NONCE_BYTES",
     "decode_block",
+    "decode_properties",
     "digest_of",
     "encode_content",
     "encode_label",
@@ -191,10 +195,12 @@ def _ordered(content: Any) -> Any:
         return content
     if type(content) is float:
         return content + 0.0  # which makes 0.0 of -0.0, and nothing else of anything else
-    return CBORTag(LINK_TAG, b"\0" + content.cid) if type(content) is Link else content
+    if type(content) is Link:
+        return CBORTag(LINK_TAG, b"\0" + content.cid)
+    return {content.name: str(content)} if isinstance(content, Temporal) else content
 
 
-_NESTED: Final = frozenset((dict, list, Link))
+_NESTED: Final = frozenset((dict, list, Link, *TEMPORAL_TYPES.values()))
 _CHANGED: Final = _NESTED | {float}
 
 
@@ -205,7 +211,35 @@ def _byte_length(name: str) -> int:
 def decode_block(block: bytes) -> dict[str, Any]:
     """The content of a block that this module wrote; links are :class:`Link`."""
     content: Any = loads(block, tag_hook=_read_link)
+    if _ONE_KEY in block and _may_be_temporal(block):
+        _read_temporals(content.get("properties", {}))
     return content  # type: ignore[no-any-return]  # every block is a map with text keys
+
+
+def decode_properties(encoded: bytes) -> dict[str, Value]:
+    """The inverse of :func:`encode_properties`."""
+    properties: dict[str, Any] = loads(encoded, tag_hook=_read_link)
+    if _ONE_KEY in encoded and _may_be_temporal(encoded):
+        _read_temporals(properties)
+    return properties
+
+
+_ONE_KEY: Final = 0xA1
+_may_be_temporal: Final = re.compile(rb"\xa1[\x64-\x6d](?:date|time|local|duration)").search
+"""A look at the bytes is some tenths of a microsecond; one at all items of all lists is not."""
+
+
+def _read_temporals(properties: dict[str, Any]) -> None:
+    for name, value in properties.items():
+        if type(value) is dict:
+            properties[name] = _temporal(value)
+        elif type(value) is list:
+            properties[name] = [_temporal(item) if type(item) is dict else item for item in value]
+
+
+def _temporal(written: dict[str, str]) -> Temporal:
+    name, text = next(iter(written.items()))
+    return from_stored_text(name, text)
 
 
 def _read_link(tag: CBORTag, _: bool) -> Link:

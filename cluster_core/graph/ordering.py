@@ -1,8 +1,9 @@
 """One total order over all values, as bytes: ``a`` comes before ``b`` when its key is smaller.
 
-null < bool < number < string < bytes < link < list. A key is prefix-free (none begins another), so
-keys of several values may be joined, and the complement of a key sorts the other way around. Equal
-keys mean equal values in the sense of ``eq``: 1 and 1.0 are one number, 1 and true are not.
+null < bool < number < string < bytes < link < list < datetime < localdatetime < date < time <
+localtime < duration. A key is prefix-free (none begins another), so keys of several values may be
+joined, and the complement of a key sorts the other way around. Equal keys mean equal values in the
+sense of ``eq``: 1 and 1.0 are one number, 1 and true are not.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import Final
 
+from cluster_core.graph.temporal import Temporal
 from cluster_core.graph.values import Link, Value
 
 __all__ = ["family_range", "order_key"]
@@ -28,6 +30,14 @@ _STRING: Final = b"\5"
 _BYTES: Final = b"\6"
 _LINK: Final = b"\7"
 _LIST: Final = b"\x08"
+_TEMPORAL: Final = {
+    "datetime": b"\x09",
+    "localdatetime": b"\x0a",
+    "date": b"\x0b",
+    "time": b"\x0c",
+    "localtime": b"\x0d",
+    "duration": b"\x0e",
+}
 
 
 def order_key(value: Value) -> bytes:
@@ -44,7 +54,19 @@ def order_key(value: Value) -> bytes:
         return _LINK + _terminated(value.cid)
     if isinstance(value, bytes):
         return _BYTES + _terminated(value)
+    if isinstance(value, Temporal):
+        return _TEMPORAL[value.name] + b"".join(map(_temporal_part, value.order()))
     return _LIST + b"".join(map(order_key, value)) + _END
+
+
+def _temporal_part(part: int | str) -> bytes:
+    """A whole number of any size begins with its length, counted down from 128 where it is
+    negative."""
+    if isinstance(part, str):
+        return _terminated(part.encode())
+    size = (part.bit_length() + 7) // 8
+    digits = (part % (1 << 8 * size)).to_bytes(size)
+    return bytes((128 - size if part < 0 else 128 + size,)) + digits
 
 
 def _number(value: float) -> bytes:

@@ -30,6 +30,7 @@ from cluster_core.graph.blocks import (
     NODE_NONCE,
     NONCE_BYTES,
     decode_block,
+    decode_properties,
     digest_of,
     first_edge_block,
     first_node_block,
@@ -296,8 +297,9 @@ def record_labels(record: bytes) -> tuple[str, ...]:
 
 
 def record_properties(record: bytes) -> dict[str, Value]:
-    content = decode_block(record[_BLOCK:] if record[0] & _WHOLE else _rest(record)[1])
-    properties: dict[str, Value] = content["properties"] if record[0] & _WHOLE else content
+    if not record[0] & _WHOLE:
+        return decode_properties(_rest(record)[1])
+    properties: dict[str, Value] = decode_block(record[_BLOCK:])["properties"]
     return properties
 
 

@@ -1,13 +1,14 @@
 """Values: what a property may hold, how it is written as JSON, and how it travels.
 
-A value is null, a bool, a 64-bit signed int, a finite float, a string, bytes, a link, or a list of
-these; lists do not nest. JSON spells bytes and links as DAG-JSON does::
+A value is null, a bool, a 64-bit signed int, a finite float, a string, bytes, a link, a temporal
+value, or a list of these; lists do not nest. JSON spells bytes and links as DAG-JSON does, and
+temporal values in the same manner::
 
-    {"/": {"bytes": "<base64, no padding>"}}      {"/": "<cid>"}
+    {"/": {"bytes": "<base64, no padding>"}}      {"/": "<cid>"}      {"/": {"date": "1984-10-11"}}
 
-Between nodes values travel as msgpack, links as an extension type, so a link is never taken for
-bytes. Equality of Python takes ``1``, ``1.0`` and ``True`` for the same: whoever compares contents
-compares their blocks.
+Between nodes values travel as msgpack, links and temporal values as extension types, so they are
+never taken for bytes. Equality of Python takes ``1``, ``1.0`` and ``True`` for the same: whoever
+compares contents compares their blocks.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ import msgspec
 
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import any_cid_text, is_cid, parse_any_cid
+from cluster_core.graph.temporal import TEMPORAL_TYPES, Temporal, from_stored_text, from_text
 
 __all__ = [
     "INT_MAX",
@@ -48,6 +50,8 @@ INT_MAX: Final = (1 << 63) - 1
 
 _LINK_CODE: Final = 42
 """msgpack extension type of a link; the number is the CBOR tag that links have in blocks."""
+_TEMPORAL_CODE: Final = 43
+"""Of a temporal value: the name of its type, a space, and its text."""
 
 T = TypeVar("T")
 
@@ -88,7 +92,7 @@ class Problem(TypedDict):
 
 
 if TYPE_CHECKING:
-    Scalar: TypeAlias = bool | int | float | str | bytes | Link | None
+    Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | None
     Value: TypeAlias = Scalar | list[Scalar]
 else:
     # msgspec refuses a union of str and bytes, which msgpack itself tells apart very well.
@@ -198,6 +202,7 @@ _CHECKS: Final[dict[type, Callable[[Any], str | None]]] = {
     float: _problem_of_float,
     str: problem_of_text,
     Link: _problem_of_link,
+    **dict.fromkeys(TEMPORAL_TYPES.values(), _no_problem),
 }
 
 
@@ -248,16 +253,28 @@ def properties_from_json(document: object, where: str = "properties") -> dict[st
     return properties
 
 
-def _from_object(document: dict[str, Any], where: str) -> bytes | Link:
+def _from_object(document: dict[str, Any], where: str) -> bytes | Link | Temporal:
     inner = document.get("/")
     if len(document) == 1 and isinstance(inner, str):
         return Link(parse_any_cid(inner, where))
     if len(document) == 1 and isinstance(inner, dict) and len(inner) == 1:
-        text = inner.get("bytes")
-        if isinstance(text, str):
+        ((name, text),) = inner.items()
+        if name == "bytes" and isinstance(text, str):
             return _bytes_from_text(text, where)
-    why = 'an object must be {"/": {"bytes": "<base64>"}} or {"/": "<cid>"}'
+        if name in TEMPORAL_TYPES and isinstance(text, str):
+            return _temporal_from_text(name, text, where)
+    why = (
+        'an object must be {"/": {"bytes": "<base64>"}}, {"/": "<cid>"}, '
+        'or a temporal value like {"/": {"date": "1984-10-11"}}'
+    )
     raise invalid([{"where": where, "why": why}])
+
+
+def _temporal_from_text(name: str, text: str, where: str) -> Temporal:
+    try:
+        return from_text(name, text)
+    except ValueError as error:
+        raise invalid([{"where": where, "why": f"no temporal value: {error}"}]) from None
 
 
 def _bytes_from_text(text: str, where: str) -> bytes:
@@ -277,11 +294,14 @@ def value_to_json(value: Value) -> Any:
         return {"/": {"bytes": _base64(value)}}  # type: ignore[arg-type]
     if kind is Link:
         return {"/": str(value)}
-    if kind is list:
-        kinds = set(map(type, value))  # type: ignore[arg-type]
-        if bytes in kinds or Link in kinds:
-            return [value_to_json(item) for item in value]  # type: ignore[union-attr]
+    if isinstance(value, Temporal):
+        return {"/": {value.name: str(value)}}
+    if isinstance(value, list) and not _SPELLED.isdisjoint(map(type, value)):
+        return [value_to_json(item) for item in value]
     return value
+
+
+_SPELLED: Final = frozenset((bytes, Link, *TEMPORAL_TYPES.values()))
 
 
 def properties_to_json(properties: dict[str, Value]) -> dict[str, Any]:
@@ -296,19 +316,27 @@ def _base64(raw: bytes) -> str:
 # Between nodes
 
 
-def _encode_link(value: Any) -> msgspec.msgpack.Ext:
+def _encode_extension(value: Any) -> msgspec.msgpack.Ext:
     if type(value) is Link:
         return msgspec.msgpack.Ext(_LINK_CODE, value.cid)
+    if isinstance(value, Temporal):
+        return msgspec.msgpack.Ext(_TEMPORAL_CODE, f"{value.name} {value}".encode())
     raise NotImplementedError(f"{type(value).__name__} does not travel between nodes")
 
 
-def _decode_link(code: int, data: memoryview) -> Link:
+def _decode_extension(code: int, data: memoryview) -> Link | Temporal:
     if code == _LINK_CODE:
         return Link(bytes(data))
+    if code == _TEMPORAL_CODE:
+        try:
+            name, _, text = str(data, "ascii").partition(" ")
+            return from_stored_text(name, text)
+        except ValueError as error:
+            raise msgspec.ValidationError(str(error)) from None
     raise msgspec.ValidationError(f"unknown extension type {code}")
 
 
-encode_message: Final = msgspec.msgpack.Encoder(enc_hook=_encode_link).encode
+encode_message: Final = msgspec.msgpack.Encoder(enc_hook=_encode_extension).encode
 """Any Struct that holds values, as msgpack."""
 
 
@@ -318,4 +346,4 @@ def message_decoder(kind: type[T]) -> Callable[[bytes], T]: ...
 def message_decoder(kind: Any) -> Callable[[bytes], Any]: ...
 def message_decoder(kind: Any) -> Callable[[bytes], Any]:
     """A function that reads a ``kind`` (a Struct or a union of them) that holds values."""
-    return msgspec.msgpack.Decoder(kind, ext_hook=_decode_link).decode
+    return msgspec.msgpack.Decoder(kind, ext_hook=_decode_extension).decode

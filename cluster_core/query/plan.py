@@ -1,7 +1,7 @@
 """The query language, as values, and the check that a query is one that we can bound.
 
 Conditions on properties (``where``) read like this; a *family* is one of null, bool, number (int
-and float are one), string, bytes, link, list:
+and float are one), string, bytes, link, list, and each of the six temporal types:
 
 - A property that is missing counts as null (a stored property is never null itself).
 - ``eq`` and ``in`` compare inside a family; values of different families are never equal.
@@ -12,7 +12,7 @@ and float are one), string, bytes, link, list:
 - ``exists`` takes true (also the default) or false.
 
 ``order_by`` uses one total order over all families: null < bool < number < string < bytes < link <
-list. Ties are broken by digest, so every order is complete.
+list < temporal values. Ties are broken by digest, so every order is complete.
 """
 
 from __future__ import annotations

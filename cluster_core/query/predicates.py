@@ -129,10 +129,10 @@ def _ordered(name: str, order: Callable[[Any, Any], bool], value: Value) -> Pred
 
 
 def _family(value: Value) -> type | None:
-    for family in (bool, Link, bytes, list, str, int | float):
+    for family in (bool, int | float):
         if isinstance(value, family):
             return family  # type: ignore[return-value]
-    return None
+    return None if value is None else type(value)
 
 
 def _starts_with(name: str, value: Value) -> Predicate:

@@ -37,6 +37,7 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
+from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import Link, Value
 from cluster_core.hlc import first_of_ms
 from cluster_core.query.by_key import KeyedQuery
@@ -53,6 +54,14 @@ BEGAN_MS: Final = 1_800_000_000_000
 CONFIG: Final = ClusterConfig(partition_count=2)
 ADMIN_KEY: Final = sha256(b"an API key").digest()
 SEAT: Final = NodeKey("Seat", {"row": "B", "number": 7})
+TIMES: Final = {
+    "date": "1815-12-10",
+    "localtime": "12:31:14.645876123",
+    "time": "12:31-01:00",
+    "localdatetime": "1833-06-05T20:00",
+    "datetime": "1984-10-11T12:31+01:00[Europe/London]",
+    "duration": "P36Y11M17DT-0.5S",
+}
 NOT_OF_THE_STORE: Final = ("LOG", "LOCK", "OPTIONS", "RESERVE")
 """How their names begin. RocksDB makes them anew."""
 
@@ -104,6 +113,7 @@ async def write_all(node: KotobaCluster) -> None:
         "famous": True,
         "seal": b"\0\xff",
         "nothing": [None],
+        "times": [from_text(name, text) for name, text in TIMES.items()],
     }
     links: dict[str, Value] = {"block": Link(b"\x01\x71\x12\x20" + ada)}
     await node.execute_operation(UpdateNode(ada, values | links, ("Countess", "Person")))

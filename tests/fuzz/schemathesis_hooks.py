@@ -56,6 +56,7 @@ BEYOND_SCHEMAS: Final = (
     "belongs to another point in time",
     # Texts that no pattern describes.
     "is no CID",
+    "no temporal value: ",
     'must be "<milliseconds>.',  # years before 1970, leap seconds
     # What schemathesis takes for valid, and is not.
     "must be one version in quotes",  # it puts letters and digits into headers, whatever they want

@@ -201,7 +201,28 @@ class Link(AnswerModel):
     cid: Annotated[str, Field(alias="/")]
 
 
-Scalar = TypeAliasType("Scalar", bool | int | float | str | Bytes | Link | None)
+class TemporalText(AnswerModel):
+    """Exactly one of these, as in ISO 8601."""
+
+    model_config = ConfigDict(json_schema_extra={"minProperties": 1, "maxProperties": 1})
+
+    date: Annotated[Omissible[str], Field(examples=["1984-10-11"])] = None
+    time: Annotated[Omissible[str], Field(examples=["12:31:14+01:00"])] = None
+    localtime: Annotated[Omissible[str], Field(examples=["12:31:14.645876123"])] = None
+    datetime: Annotated[
+        Omissible[str], Field(examples=["1984-10-11T12:31:14+01:00[Europe/Stockholm]"])
+    ] = None
+    localdatetime: Annotated[Omissible[str], Field(examples=["1984-10-11T12:31:14"])] = None
+    duration: Annotated[Omissible[str], Field(examples=["P1Y2M3DT4H5M6.7S"])] = None
+
+
+class Temporal(AnswerModel):
+    """A date, a time, both, or a duration."""
+
+    content: Annotated[TemporalText, Field(alias="/")]
+
+
+Scalar = TypeAliasType("Scalar", bool | int | float | str | Bytes | Link | Temporal | None)
 
 
 class _SchemaOf:
@@ -223,7 +244,8 @@ JsonValue = TypeAliasType(
         _SchemaOf(Scalar | list[Scalar]),
         Field(
             description="null, bool, 64-bit int, finite float, string, bytes "
-            '`{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, or a list of these.',
+            '`{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value '
+            '`{"/": {"date": "1984-10-11"}}`, or a list of these.',
             examples=["Alice"],
         ),
     ],

@@ -74,6 +74,7 @@ from kotoba_client.operations import (
 )
 from kotoba_client.pages import Page
 from kotoba_client.routing import Request
+from kotoba_client.temporal import Temporal
 from kotoba_client.values import Link, Value
 
 __all__ = [
@@ -132,6 +133,7 @@ __all__ = [
     "Rows",
     "Statistics",
     "StorageFull",
+    "Temporal",
     "Timeout",
     "TooLarge",
     "Traversal",

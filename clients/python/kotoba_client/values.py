@@ -1,7 +1,7 @@
 """Values of properties, between Python and the JSON of the API.
 
-A value is None, a bool, an int of 64 bits, a finite float, a str, bytes, a :class:`Link`, or a list
-of these. JSON has neither bytes nor links: there they are objects with the key ``/``.
+A value is None, a bool, an int of 64 bits, a finite float, a str, bytes, a :class:`Link`, a
+:class:`Temporal`, or a list of these. What JSON does not have is an object with the key ``/``.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from kotoba_client.temporal import KINDS, Native, Temporal
+
 __all__ = ["Link", "Scalar", "Value", "properties_from_json", "to_json", "value_from_json"]
 
 
@@ -25,11 +27,11 @@ class Link(msgspec.Struct, frozen=True):
     cid: str = msgspec.field(name="/")
 
 
-Scalar: TypeAlias = bool | int | float | str | bytes | Link | None
+Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | Native | None
 Value: TypeAlias = Scalar | Sequence[Scalar]
 
 _LEFT_ALONE: Final = (
-    *(bytes, bytearray, decimal.Decimal, uuid.UUID),
+    *(Temporal, bytes, bytearray, decimal.Decimal, uuid.UUID),
     *(datetime.datetime, datetime.date, datetime.time, datetime.timedelta),
 )
 """What msgspec would make strings of, which would come back as strings."""
@@ -42,7 +44,7 @@ def to_json(document: Any) -> bytes:
     """
     plain = msgspec.to_builtins(document, builtin_types=_LEFT_ALONE, enc_hook=_plain)
     text = json.dumps(
-        plain, default=_bytes, allow_nan=False, ensure_ascii=False, separators=(",", ":")
+        plain, default=_spelled, allow_nan=False, ensure_ascii=False, separators=(",", ":")
     )
     return text.encode()
 
@@ -63,6 +65,8 @@ def value_from_json(value: Any) -> Any:
             return Link(cid)
         case {"/": {"bytes": str(text)}}:
             return b64decode(text + "=" * (-len(text) % 4))
+        case {"/": dict(inner)} if len(inner) == 1 and next(iter(inner)) in KINDS:
+            return Temporal(*next(iter(inner.items())))
     return value
 
 
@@ -75,10 +79,13 @@ def _plain(value: object) -> object:
     raise _impossible(value)
 
 
-def _bytes(value: object) -> object:
+def _spelled(value: object) -> object:
     """What json does not know by itself."""
     if isinstance(value, bytes | bytearray):
         return {"/": {"bytes": b64encode(value).rstrip(b"=").decode()}}
+    if isinstance(value, Temporal | Native):
+        temporal = value if isinstance(value, Temporal) else Temporal.of(value)
+        return {"/": {temporal.kind: temporal.text}}
     raise _impossible(value)
 
 

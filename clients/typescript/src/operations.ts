@@ -19,7 +19,7 @@ import type {
 
 /**
  * A value of a property. Integers that no `number` holds exactly are a `bigint`, bytes a
- * `Uint8Array`, and `{"/": "<cid>"}` is a link to any CID.
+ * `Uint8Array`, `{"/": "<cid>"}` is a link to any CID, and `{"/": {date: "1984-10-11"}}` a date.
  */
 export type Value = JsonValue;
 

@@ -1651,7 +1651,7 @@ export interface components {
             issues: components["schemas"]["Issue"][];
         };
         /**
-         * @description null, bool, 64-bit int, finite float, string, bytes `{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, or a list of these.
+         * @description null, bool, 64-bit int, finite float, string, bytes `{"/": {"bytes": "<base64>"}}`, link `{"/": "<cid>"}`, temporal value `{"/": {"date": "1984-10-11"}}`, or a list of these.
          * @example Alice
          */
         JsonValue: components["schemas"]["Scalar"] | components["schemas"]["Scalar"][];
@@ -2647,7 +2647,7 @@ export interface components {
             };
         };
         Row: components["schemas"]["Node"] | components["schemas"]["Edge"] | components["schemas"]["Counted"] | components["schemas"]["TraversedNode"] | components["schemas"]["TraversedEdge"] | components["schemas"]["PathRow"] | components["schemas"]["Graph"];
-        Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | null;
+        Scalar: boolean | (number | bigint) | number | string | components["schemas"]["Bytes"] | components["schemas"]["Link"] | components["schemas"]["Temporal"] | null;
         /**
          * ScrapeTargets
          * @description A group of targets, as Prometheus wants them.
@@ -2745,6 +2745,49 @@ export interface components {
              * Format: int64
              */
             disk_free_bytes: number;
+        };
+        /**
+         * Temporal
+         * @description A date, a time, both, or a duration.
+         */
+        Temporal: {
+            "/": components["schemas"]["TemporalText"];
+        };
+        /**
+         * TemporalText
+         * @description Exactly one of these, as in ISO 8601.
+         */
+        TemporalText: {
+            /**
+             * Date
+             * @example 1984-10-11
+             */
+            date?: string;
+            /**
+             * Time
+             * @example 12:31:14+01:00
+             */
+            time?: string;
+            /**
+             * Localtime
+             * @example 12:31:14.645876123
+             */
+            localtime?: string;
+            /**
+             * Datetime
+             * @example 1984-10-11T12:31:14+01:00[Europe/Stockholm]
+             */
+            datetime?: string;
+            /**
+             * Localdatetime
+             * @example 1984-10-11T12:31:14
+             */
+            localdatetime?: string;
+            /**
+             * Duration
+             * @example P1Y2M3DT4H5M6.7S
+             */
+            duration?: string;
         };
         /**
          * TransactionAnswer
@@ -3156,6 +3199,8 @@ export type ScrapeTargets = components['schemas']['ScrapeTargets'];
 export type ShortestPath = components['schemas']['ShortestPath'];
 export type Statistics = components['schemas']['Statistics'];
 export type Storage = components['schemas']['Storage'];
+export type Temporal = components['schemas']['Temporal'];
+export type TemporalText = components['schemas']['TemporalText'];
 export type TransactionAnswer = components['schemas']['TransactionAnswer'];
 export type TransactionRequest = components['schemas']['TransactionRequest'];
 export type Traverse = components['schemas']['Traverse'];

@@ -63,7 +63,8 @@ def _cosine(one: list[float], other: list[float]) -> float:
     lengths = math.hypot(*one) * math.hypot(*other)
     if not 0 < lengths < math.inf:
         raise argument_error("a vector without a finite length above 0 has no direction")
-    return min(max((1 + sum(map(mul, one, other)) / lengths) / 2, 0.0), 1.0)
+    product: float = sum(map(mul, one, other))
+    return min(max((1 + product / lengths) / 2, 0.0), 1.0)
 
 
 def _euclidean(one: list[float], other: list[float]) -> float:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from cluster_core.graph.temporal import DateTime, Duration, Instant, Temporal
 from cluster_core.graph.temporal.days import civil, days_of, week_date
@@ -61,7 +61,7 @@ def component(value: Temporal, name: str) -> int | str:
     raise ValueError(f"a {value.name} has no {name[:80]!r}")
 
 
-_OF_INSTANT: Final[dict[str, tuple[str, Callable[[int], Any]]]] = {
+_OF_INSTANT: Final[dict[str, tuple[str, Callable[[int], int | str]]]] = {
     "year": ("days", lambda days: civil(days)[0]),
     "quarter": ("days", lambda days: (civil(days)[1] + 2) // 3),
     "month": ("days", lambda days: civil(days)[1]),

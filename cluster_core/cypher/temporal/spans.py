@@ -88,7 +88,7 @@ def in_seconds(first: Instant, second: Instant) -> Duration:
 
 
 def _comparable(first: Instant, second: Instant) -> tuple[DateTime, DateTime]:
-    """Both in the zone of the first. Each takes the day and the zone that it lacks from the other."""
+    """Both in the zone of the first. A day or a zone that one lacks is the other's."""
     one, other = parts_of(first), parts_of(second)
     start, end = _completed(one, other), _completed(other, one)
     return start, zoned(end.epoch_ns, start.zone or start.offset_s)

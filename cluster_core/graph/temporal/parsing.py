@@ -69,6 +69,8 @@ def from_text(name: str, text: str) -> Temporal:
 
 def from_stored_text(name: str, text: str) -> Temporal:
     """The inverse of ``str()``, whatever has become of the rules of zones since."""
+    if name not in _FORMS:
+        raise ValueError(f"{name[:80]!r} is no temporal type")
     text, _, zone = text.partition("[")
     value = from_text(name, text)
     if zone and isinstance(value, DateTime):

@@ -35,7 +35,7 @@ def test_a_header_says_what_a_column_is(text: str, column: Column) -> None:
     ("text", "said"),
     [
         ("", "no name"),
-        ("born:date", "'date' is no type"),
+        ("home:point", "'point' is no type"),
         (":int", "no name"),
         (":LABEL(x)", "have a space"),
         ("x:ID[]", "is no type"),

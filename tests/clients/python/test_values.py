@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import json
-from datetime import date
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from zoneinfo import ZoneInfo
 
 import pytest
 
-from kotoba_client import Condition, CreateEdge, CreateNode, Link, Node, UpdateNode, prop
-from kotoba_client.values import Value, properties_from_json, to_json
+from cluster_core.graph import values as database
+from kotoba_client import Condition, CreateEdge, CreateNode, Link, Node, Temporal, UpdateNode, prop
+from kotoba_client.values import Value, properties_from_json, to_json, value_from_json
 
 VALUES: dict[str, Value] = {
     "none": None,
     "bytes": b"\x00\xff",
+    "date": Temporal("date", "1984-10-11"),
     "link": Link("bafy"),
     "list": [1, 2.5, "ü", None, b"", Link("bafk")],
     "/": "a name like any other",
@@ -27,7 +31,7 @@ def test_bytes_and_links_are_written_as_dag_json() -> None:
     assert to_json([b"\x00\xff", Link("bafy")]) == b'[{"/":{"bytes":"AP8"}},{"/":"bafy"}]'
 
 
-@pytest.mark.parametrize("value", [float("nan"), float("inf"), date(2026, 1, 1), object()])
+@pytest.mark.parametrize("value", [float("nan"), float("inf"), Decimal(1), object()])
 def test_what_no_property_can_hold_is_refused_before_it_is_sent(value: object) -> None:
     with pytest.raises((ValueError, TypeError)):
         to_json({"value": value})
@@ -79,3 +83,25 @@ def test_models_are_made_as_they_are_read() -> None:
         updated_at="1.00000",
     )
     assert node.properties == {"photo": b"abc"}
+
+
+@pytest.mark.parametrize(
+    "native",
+    [
+        date(1984, 10, 11),
+        time(12, 31),
+        time(12, 31, 14, 645876, UTC),
+        datetime(1984, 10, 11, 12),
+        datetime(2017, 10, 29, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Stockholm")),
+        timedelta(days=3, hours=25, microseconds=5),
+        timedelta(seconds=-0.5),
+    ],
+)
+def test_pythons_own_times_come_back_from_the_database_as_they_were(native: object) -> None:
+    stored = database.value_from_json(json.loads(to_json(native)))
+    assert str(value_from_json(database.value_to_json(stored)).to_native()) == str(native)
+
+
+def test_months_are_no_timedelta() -> None:
+    with pytest.raises(ValueError, match="no timedelta"):
+        Temporal("duration", "P1M").to_native()

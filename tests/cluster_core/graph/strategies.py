@@ -13,6 +13,17 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
+from cluster_core.graph.temporal import (
+    Date,
+    Duration,
+    Instant,
+    LocalDateTime,
+    LocalTime,
+    Time,
+    placed,
+)
+from cluster_core.graph.temporal.days import DAYS_MAX, DAYS_MIN
+from cluster_core.graph.temporal.types import DAY_NS, OFFSET_S_MAX
 from cluster_core.graph.values import INT_MAX, INT_MIN, Link, Scalar, Value
 
 digests = st.binary(min_size=32, max_size=32)
@@ -22,6 +33,22 @@ links = st.one_of(
     digests.map(lambda digest: Link(b"\x12\x20" + digest)),
     st.binary(max_size=20).map(lambda data: Link(bytes((1, 0x55, 0, len(data))) + data)),
 )
+
+_days = st.integers(-800, 40_000) | st.integers(DAYS_MIN + 1, DAYS_MAX - 1)
+_nanos = st.integers(0, DAY_NS - 1) | st.integers(0, 23).map(lambda hour: hour * DAY_NS // 24)
+_offsets = st.integers(-OFFSET_S_MAX, OFFSET_S_MAX) | st.sampled_from([0, 3600])
+_zones = st.sampled_from(["Europe/Stockholm", "America/Sao_Paulo", "Australia/Lord_Howe"])
+_amounts = st.integers(-(1 << 40), 1 << 40)
+
+instants: st.SearchStrategy[Instant] = st.one_of(
+    st.builds(Date, _days),
+    st.builds(LocalTime, _nanos),
+    st.builds(Time, _nanos, _offsets),
+    st.builds(LocalDateTime, _days, _nanos),
+    st.builds(placed, _days, _nanos, _offsets | _zones),
+)
+durations = st.builds(Duration, _amounts, _amounts, _amounts, _amounts)
+temporals = instants | durations
 
 texts = st.text(st.characters(codec="utf-8"), max_size=20)
 names = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=1, max_size=10)
@@ -35,6 +62,7 @@ scalars: st.SearchStrategy[Scalar] = st.one_of(
     st.binary(max_size=40),
     links.map(bytes),  # bytes that parse as a CID, and must stay bytes
     links,
+    temporals,
 )
 
 values: st.SearchStrategy[Value] = st.one_of(scalars, st.lists(scalars, max_size=5))

@@ -26,6 +26,19 @@ export function lineOf(value: unknown): string {
     .join(", ")}}`;
 }
 
+const TEMPORAL = ["date", "time", "localtime", "datetime", "localdatetime", "duration"];
+
+/** Of a date, a time or a duration, or a list of them; else undefined. */
+export function temporalText(value: unknown): string | undefined {
+  if (Array.isArray(value)) {
+    const texts = value.map(temporalText);
+    return texts.length && !texts.includes(undefined) ? `[${texts.join(", ")}]` : undefined;
+  }
+  if (!isOpen(value) || !("/" in value) || !isOpen(value["/"])) return undefined;
+  const [kind = "", text] = fieldsOf(value["/"])[0] ?? [];
+  return TEMPORAL.includes(kind) ? String(text) : undefined;
+}
+
 function isOpen(value: unknown): value is object {
   return typeof value === "object" && value !== null && !(value instanceof Uint8Array);
 }

@@ -1,0 +1,75 @@
+"""Dates, times and durations, between the database's and those of the standard library."""
+
+from __future__ import annotations
+
+import re
+from datetime import date, datetime, time, timedelta
+from typing import Final, Literal, TypeAlias, get_args
+
+__all__ = ["KINDS", "Native", "Temporal"]
+
+Kind: TypeAlias = Literal["date", "time", "localtime", "datetime", "localdatetime", "duration"]
+KINDS: Final = get_args(Kind)
+
+Native: TypeAlias = date | time | datetime | timedelta
+
+_DURATION: Final = r"P(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:(-?[\d.]+)S)?)?"
+
+
+class Temporal:
+    """A temporal value as the database has it: ``Temporal("date", "1984-10-11")``.
+
+    Answers have these, for Python's own types know neither nanoseconds nor months. Both can be
+    sent. A plain class, since msgspec would take a Struct or a dataclass apart.
+    """
+
+    __slots__ = ("kind", "text")
+
+    def __init__(self, kind: Kind, text: str) -> None:
+        self.kind: Final = kind
+        self.text: Final = text
+
+    @classmethod
+    def of(cls, value: Native) -> Temporal:
+        """A naive time is a local one."""
+        if isinstance(value, timedelta):
+            sign, size = "-" * (value.days < 0), abs(value)
+            return cls("duration", f"{sign}P{size.days}DT{size.seconds}.{size.microseconds:06}S")
+        if isinstance(value, time):
+            return cls("localtime" if value.utcoffset() is None else "time", value.isoformat())
+        if not isinstance(value, datetime):
+            return cls("date", value.isoformat())
+        if value.utcoffset() is None:
+            return cls("localdatetime", value.isoformat())
+        zone = getattr(value.tzinfo, "key", None)
+        return cls("datetime", f"{value.isoformat()}[{zone}]" if zone else value.isoformat())
+
+    def to_native(self) -> Native:
+        """Without nanoseconds. Raises ValueError for months, and for years beyond 1 to 9999."""
+        if self.kind == "duration":
+            match = re.fullmatch(_DURATION, self.text)
+            if match is None:
+                raise ValueError(f"no timedelta is {self.text}")
+            days, hours, minutes, seconds = map(float, match.groups("0"))
+            return timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
+        if self.kind == "date":
+            return date.fromisoformat(self.text)
+        if self.kind in ("time", "localtime"):
+            return time.fromisoformat(self.text)
+        from zoneinfo import ZoneInfo  # not for every start of a command
+
+        text, _, zone = self.text.partition("[")
+        value = datetime.fromisoformat(text)
+        return value.astimezone(ZoneInfo(zone[:-1])) if zone else value
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Temporal) and (self.kind, self.text) == (other.kind, other.text)
+
+    def __hash__(self) -> int:
+        return hash((self.kind, self.text))
+
+    def __repr__(self) -> str:
+        return f"Temporal({self.kind!r}, {self.text!r})"
+
+    def __str__(self) -> str:
+        return self.text
