@@ -1,6 +1,6 @@
 """The functions of the language, by their names in lower case (``duration.between``).
 
-A new one is a line in the table of its subject, and its name in ``docs/cypher.md``.
+A new one is a line in the table of its subject, and its name in ``docs/cypher-values.md``.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Final
 from uuid import UUID
@@ -44,19 +45,18 @@ def _replace(text: str, old: str, new: str) -> str:
 
 
 def _split(text: str, by: str | list[Datum]) -> list[str]:
-    delimiters = [by] if isinstance(by, str) else _few(by, "delimiters")
-    if not all(type(each) is str for each in delimiters):
-        raise type_error("split() takes strings as delimiters", "InvalidArgumentValue")
-    if not delimiters:
-        return [text]
-    first, *others = delimiters
-    if "" in delimiters:
-        require_room(len(text) * (ITEM_BYTES + 1))
-        return [each for each in text if each not in delimiters]
-    for other in others:
-        text = _replace(text, other, first)
-    require_room(len(text) + text.count(first) * ITEM_BYTES)
-    return text.split(first)
+    if isinstance(by, list):
+        return _split_by_any(text, _few(by, "delimiters"))
+    require_room(len(text) + text.count(by) * ITEM_BYTES)
+    return text.split(by) if by else list(text)
+
+
+def _split_by_any(text: str, delimiters: list[Datum]) -> list[str]:
+    if not all(type(each) is str and 0 < len(each) <= FEW_MAX for each in delimiters):
+        sentence = f"delimiters in a list are strings of 1 to {FEW_MAX} characters"
+        raise type_error(sentence, "InvalidArgumentValue")
+    require_room(len(text) * max(sum(map(len, delimiters)), ITEM_BYTES))  # bounds the work too
+    return re.split("|".join(map(re.escape, delimiters)), text) if delimiters else [text]
 
 
 def _trimming(strip: Callable[[str, str | None], str]) -> Callable[..., str]:
