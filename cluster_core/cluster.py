@@ -16,10 +16,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 from cluster_core.config import ClusterConfig
 from cluster_core.deadlines import in_ms
@@ -56,6 +56,7 @@ from cluster_core.node.observe import (
     readiness_of,
     status_of,
 )
+from cluster_core.node.reading.closed_reads import Freshness
 from cluster_core.placement.distribution import DistributionStats
 from cluster_core.placement.zones import is_within
 from cluster_core.ports import Clock, Engine, Random, Target, Transport
@@ -86,6 +87,10 @@ from cluster_core.types import (
     group_of,
     partition_of,
 )
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction
+    from cluster_core.cypher.values import Datum
 
 __all__ = ["KotobaCluster"]
 
@@ -316,6 +321,54 @@ class KotobaCluster:
     ) -> Explanation:
         """How :meth:`execute_query` would find what ``query`` asks for."""
         return await self.node.queries.explain(query, as_of, self._deadline(None))
+
+    # Cypher.
+
+    async def cypher_access(self, statement: str) -> Access:
+        """What ``statement`` may do, before anything runs. Raises what is wrong with its text."""
+        return (await self.node.statements.prepare(statement, None)).program.access
+
+    async def execute_cypher(
+        self,
+        statement: str,
+        parameters: Mapping[str, Datum] | None = None,
+        *,
+        consistency: Consistency | None = None,
+        as_of: Timestamp | None = None,
+        session: Timestamp | None = None,
+        max_staleness_ms: int | None = None,
+        idempotency_key: str | None = None,
+        principal: str = "",
+        timeout_ms: int | None = None,
+    ) -> CypherResult:
+        """Run a statement. One that reads sees one snapshot, chosen as by :meth:`execute_query`.
+
+        One that writes is one strictly serializable transaction, and runs again where it loses
+        against another: Conflict says that it did so until its time was over.
+        """
+        deadline, statements = self._deadline(timeout_ms), self.node.statements
+        prepared = await statements.prepare(statement, parameters)
+        freshness = Freshness(consistency or "strong", session, max_staleness_ms)
+        return await statements.run(
+            prepared, freshness, as_of, idempotency_key, principal, deadline
+        )
+
+    def begin_cypher(
+        self,
+        *,
+        read_only: bool = False,
+        consistency: Consistency = "strong",
+        session: Timestamp | None = None,
+        timeout_ms: int | None = None,
+    ) -> CypherTransaction:
+        """A transaction of several statements; ``consistency`` counts where it is ``read_only``.
+
+        ``timeout_ms`` is for all of it. Without that it may last as long as a request at most, and
+        each statement as long as a request does by default.
+        """
+        self._deadline(timeout_ms)  # raises for one that is too long
+        freshness = Freshness(consistency, session)
+        return self.node.statements.begin(freshness, read_only=read_only, timeout_ms=timeout_ms)
 
     # Indexes.
 

@@ -138,6 +138,12 @@ class LimitConfig:
     """Keys in one log entry of such a chunk."""
     transaction_detach_edges_max: int = 10_000
     """As an operation among others: the edges are part of what the transaction writes at once."""
+    statement_changes_max: int = 10_000
+    """Nodes and relationships that a transaction of Cypher creates, changes or deletes."""
+    statement_detach_edges_max: int = 20_000
+    """Relationships that go with its nodes, beside these: its home lists them all in one turn."""
+    open_transactions_max: int = 1_024
+    """Of several statements, at this node; beyond it overloaded."""
     inflight_requests_max: int = 4_096
     """Writes of this node that wait for their outcome; beyond it 503 overloaded."""
     inflight_reads_max: int = 256

@@ -15,6 +15,7 @@
     │   ├── HeadersTooLarge       431
     │   ├── HistoryCollected      410  older than what is kept
     │   ├── HistoryLost           410  seen in a cluster that was recovered or restored since
+    │   ├── Outdated                   a statement has to run again (between nodes)
     │   ├── RefusedBefore              the first answer was an error (between nodes; says which)
     │   └── NameTaken             409  a creation needs another nonce (between nodes)
     ├── RetryError                certainly not executed: the caller may try again
@@ -67,6 +68,7 @@ __all__ = [
     "NotFound",
     "NotLeader",
     "OutcomeUnknown",
+    "Outdated",
     "Overloaded",
     "PreconditionFailed",
     "ReadOnly",
@@ -279,6 +281,14 @@ class KeyMoved(RequestError):
     status = 409
 
 
+class Outdated(RequestError):
+    """Between nodes: what a statement has read may no longer be so, and nothing of it was written.
+    ``wide``: it has to say what it read more roughly."""
+
+    code = "outdated"
+    status = 409
+
+
 class RefusedBefore(RequestError):
     """Between nodes: a request under an Idempotency-Key has got its answer, the error with the
     fields ``refusal``. Whoever got that error as news might look again, and succeed."""
@@ -351,6 +361,7 @@ _BY_CODE: dict[str, type[KotobaError]] = {
         OutcomeUnknown,
         Refused,
         KeyMoved,
+        Outdated,
         RefusedBefore,
         NameTaken,
         TargetFailed,

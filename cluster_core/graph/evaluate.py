@@ -73,6 +73,7 @@ from cluster_core.graph.parts import (
     View,
     locks_of,
 )
+from cluster_core.graph.premises import Premises
 from cluster_core.graph.records import (
     EDGE,
     VERTEX,
@@ -125,7 +126,7 @@ def evaluate(part: Part, view: View, limits: LimitConfig = _DEFAULT_LIMITS) -> O
             return _drop_edge(part, view)
         case DropEdgeIn():
             return _drop_edge_in(part, view)
-        case HoldEdges():
+        case HoldEdges() | Premises():
             return Outcome(writes=[])
         case ChangeKey() | KeepKey() | KeepVertex():
             return evaluate_ownership(part, view)
@@ -329,7 +330,8 @@ def _changed(
 ) -> Outcome:
     """``before`` is of the version that ``content`` replaces."""
     digest, record = part.digest, live.record
-    if live.timestamp == NOT_YET and live.version == digest and "prev" not in content:
+    is_new = live.timestamp == NOT_YET and live.version == digest and "prev" not in content
+    if is_new and not part.amends:
         why = "is created by this transaction; say its ref to change it"
         raise invalid([{"where": "cid", "why": why}])
     block = next_block(content, digest, live.version)

@@ -81,6 +81,8 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True):
     """When it came into this state. READY: reads from here on may use it."""
     unique: tuple[str, ...] = ()
     """Of a unique index, all of its properties, sorted; ``property`` is the first."""
+    name: str = ""
+    """What Cypher calls it, where it was given a name."""
 
 
 encode_definition: Final = msgspec.msgpack.Encoder().encode

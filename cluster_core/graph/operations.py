@@ -62,7 +62,6 @@ __all__ = [
     "check_refs",
     "create",
     "decode_result",
-    "decode_transaction_result",
     "encode_result",
     "entity_nonce",
     "fingerprint",
@@ -190,7 +189,6 @@ class Referring(Protocol):
 
 encode_result: Final = msgspec.msgpack.Encoder().encode
 decode_result: Final = msgspec.msgpack.Decoder(OperationResult).decode
-decode_transaction_result: Final = msgspec.msgpack.Decoder(TransactionResult).decode
 
 
 # Checking

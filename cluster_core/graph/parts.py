@@ -30,6 +30,7 @@ from typing import Final, Literal, Protocol, get_args
 import msgspec
 
 from cluster_core.graph.indexes import IndexDefinition, Indexes
+from cluster_core.graph.premises import Premises
 from cluster_core.graph.records import edge_ends
 from cluster_core.graph.unique import UniqueIndexes, UniqueKey, lock_of
 from cluster_core.graph.values import Value
@@ -75,6 +76,8 @@ LARGE_DETACH: Final = b"\0"
 """Held EXCLUSIVE by every deletion in chunks: two at a time could have an edge in common. No entity
 has an id of this length."""
 
+_HOLDING: Final = b"\1"
+"""Held SHARED by all who hold premises: who finds these in the way waits for its release."""
 
 ALIKE_MAX: Final = 1_000
 """Edges of one label between two vertices that may be compared with one that is merged."""
@@ -146,7 +149,8 @@ class PutVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
 
 
 class ChangeVertex(msgspec.Struct, array_like=True, frozen=True, tag=2):
-    """Merge ``properties`` (null removes), replace the labels when given."""
+    """Merge ``properties`` (null removes), replace the labels when given. ``amends``, here and
+    below: the transaction itself creates it, and its first version will never have been seen."""
 
     digest: Digest
     properties: dict[str, Value]
@@ -154,6 +158,7 @@ class ChangeVertex(msgspec.Struct, array_like=True, frozen=True, tag=2):
     if_version: Digest | None = None
     moves: tuple[UniqueKey, ...] = ()
     added: tuple[str, ...] = ()
+    amends: bool = False
 
 
 class DropVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
@@ -204,6 +209,7 @@ class ChangeEdge(msgspec.Struct, array_like=True, frozen=True, tag=6):
     properties: dict[str, Value]
     if_version: Digest | None = None
     having: dict[str, Value] = {}
+    amends: bool = False
 
 
 class DropEdge(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=7):
@@ -274,6 +280,7 @@ Part = (
     | ChangeKey
     | KeepKey
     | KeepVertex
+    | Premises
 )
 
 
@@ -289,8 +296,8 @@ def locks_of(part: Part) -> list[Lock]:
         return [(part.digest[:ID_BYTES], _EXCLUSIVE), (part.target[:ID_BYTES], _SHARED)]
     if isinstance(part, ChangeKey):
         return [(lock_of(part.key), _EXCLUSIVE)]
-    if isinstance(part, KeepKey):
-        return [(lock_of(part.key), _SHARED)]
+    if isinstance(part, (KeepKey, Premises)):
+        return [(lock_of(part.key) if isinstance(part, KeepKey) else _HOLDING, _SHARED)]
     entity = id_of(part.digest)
     match part:
         case DropVertex(chunked=True) | HoldEdges():

@@ -41,6 +41,7 @@ from cluster_core.graph.parts import (
     NOT_YET,
     Answer,
     Change,
+    ChangeEdge,
     ChangeKey,
     ChangeVertex,
     DropEdge,
@@ -184,13 +185,15 @@ def _merged(creation: Operation, update: Operation) -> Operation | None:
 class PlacedOperation(msgspec.Struct, array_like=True, frozen=True):
     """An operation and the partition that it belongs to. ``index`` is its place in the request.
 
-    ``found`` are unique keys that led to vertices of it, with these."""
+    ``found`` are unique keys that led to vertices of it, with these. ``amends``: an update of what
+    an operation before it creates, whose CID was told and must stay."""
 
     index: int
     partition: Partition
     operation: Operation
     nonce: bytes = b""
     found: tuple[tuple[UniqueKey, Digest], ...] = ()
+    amends: bool = False
 
 
 class Wanted(msgspec.Struct, array_like=True, frozen=True):
@@ -365,6 +368,8 @@ def decompose_several(
         except KotobaError as error:
             error.extra["index"] = one.index
             raise
+        if one.amends and isinstance(change := placed[0][1], ChangeVertex | ChangeEdge):
+            placed[0] = (one.partition, msgspec.structs.replace(change, amends=True))
         for key, owner in one.found:
             home = partition_of_key(key, partition_count)
             parts.append((one.index, home, KeepKey(key, owner)))
@@ -570,7 +575,9 @@ def _joined(earlier: Change, later: Change) -> Change:
     """What two changes of an entity are to those who see neither alone."""
     before = earlier.before
     labels = before if later.version is None else later.labels
-    return msgspec.structs.replace(later, labels=labels, before=before)
+    is_new = later.version is not None and earlier.op in ("create_node", "create_edge")
+    op = earlier.op if is_new else later.op
+    return msgspec.structs.replace(later, op=op, labels=labels, before=before)
 
 
 def _writes_too_much(limits: LimitConfig) -> TooLarge:

@@ -6,7 +6,8 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Final
 
 from cluster_core.archive.targets import Targets
 from cluster_core.config import ClusterConfig
@@ -82,6 +83,9 @@ from cluster_core.types import (
     name_of,
 )
 from cluster_core.wire.messages import Message
+
+if TYPE_CHECKING:
+    from cluster_core.node.statements.statements import Statements
 
 __all__ = ["ClusterNode"]
 
@@ -353,6 +357,27 @@ class ClusterNode:
         self._events = 0
         self.leader_changes = 0
         """Of all groups that have a replica here."""
+
+    @cached_property
+    def statements(self) -> Statements:
+        """Made, and loaded, for the first statement: a node starts without."""
+        from cluster_core.node.statements.census import Sampler
+        from cluster_core.node.statements.rooms import Rooms
+        from cluster_core.node.statements.statements import Statements
+
+        sampler = Sampler(self.host, self.engine, self.founding.partition_count)
+        rooms = Rooms(
+            self.reads,
+            self.queries,
+            self.writes,
+            self.indexes,
+            self.router,
+            sampler,
+            self.clock,
+            self._random,
+            self.config.limits,
+        )
+        return Statements(rooms)
 
     # Start and stop.
 

@@ -81,6 +81,7 @@ class Hop(msgspec.Struct, frozen=True, kw_only=True):
     where: bytes = b""
     """Of ``encode_where``: a condition on the edge."""
     weight: str | None = None
+    labelled: bool = False
 
 
 class Entries(msgspec.Struct, frozen=True):
@@ -397,6 +398,7 @@ class Gather:
             after,
             hop.where,
             hop.weight,
+            hop.labelled,
         )
         result = await self.ask(node, task, ExpandResult, scanned_max=scanned_max)
         if result.ins.edges and (hop.where or hop.weight is not None):

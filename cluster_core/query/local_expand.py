@@ -66,10 +66,12 @@ class _Column:
         self.counts: list[int] = []
         self.fars: list[bytes] = []
         self.edges: list[bytes] = []
+        self.labels: list[str] = []
 
     def adjacency(self, vertices: int) -> Adjacency:
         counts = self.counts + [0] * (vertices - len(self.counts))
-        return Adjacency(counts, _split(b"".join(self.fars)), _split(b"".join(self.edges)), [])
+        fars, edges = _split(b"".join(self.fars)), _split(b"".join(self.edges))
+        return Adjacency(counts, fars, edges, [], self.labels)
 
 
 class _Piece:
@@ -134,6 +136,8 @@ class _Piece:
             if count:
                 column.fars.append(fars)
                 column.edges.append(edges)
+                if self._task.labelled:
+                    column.labels += [label[:-1].decode()] * count
                 work.scanned += count
                 self._room -= count
                 self._after = head + fars[-ID_BYTES:] + edges[-ID_BYTES:]
@@ -165,6 +169,8 @@ class _Piece:
         if taken:
             column.fars += [key[-24:-16] for key in taken]
             column.edges += [key[-16:-8] for key in taken]
+            if self._task.labelled:
+                column.labels += [key[keys.ADJACENCY_PREFIX : -25].decode() for key in taken]
             self._room -= len(taken)
             self._after = column.table + taken[-1][keys.ADJACENCY_PREFIX : -8]
         return len(taken) == len(found)

@@ -16,7 +16,15 @@ from cluster_core.graph.values import Value
 from cluster_core.query.plan import AllOf, AnyOf, Comparison, Negation, Where
 from cluster_core.storage import keys
 
-__all__ = ["EVERY_VALUE", "RANGES_MAX", "Bounds", "Range", "bounds_of", "is_single_value"]
+__all__ = [
+    "EVERY_VALUE",
+    "RANGES_MAX",
+    "Bounds",
+    "Range",
+    "bounds_of",
+    "covering",
+    "is_single_value",
+]
 
 Range = tuple[bytes, bytes]
 
@@ -45,8 +53,14 @@ def bounds_of(where: Where | None, name: str) -> Bounds:
     """What ``where`` says of the property ``name``."""
     found = _TRUE if where is None else _bounds(where, name)
     if found.ranges is not None and len(found.ranges) > RANGES_MAX:
-        return Bounds(((found.ranges[0][0], found.ranges[-1][1]),), False)
+        return Bounds(covering(list(found.ranges)), False)
     return found
+
+
+def covering(ranges: list[Range]) -> tuple[Range, ...]:
+    """No more than ``RANGES_MAX``, in order, that hold all of these."""
+    merged = _union(ranges)
+    return ((merged[0][0], merged[-1][1]),) if len(merged) > RANGES_MAX else merged
 
 
 def _bounds(where: Where, name: str) -> Bounds:

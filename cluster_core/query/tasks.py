@@ -204,6 +204,8 @@ class ExpandTask(msgspec.Struct, array_like=True, frozen=True, tag=5):
     known already."""
     where: bytes = b""
     weight: str | None = None
+    labelled: bool = False
+    """Tell the labels of the entries; not together with ``where`` or ``weight``."""
 
     def __post_init__(self) -> None:
         _require_pairs(self.partitions, self.vertices)
@@ -297,6 +299,7 @@ class Adjacency(msgspec.Struct, array_like=True):
     fars: list[EntityId]
     edges: list[EntityId]
     weights: list[Value]
+    labels: list[str] = []
 
 
 class ExpandResult(msgspec.Struct, array_like=True, tag=5):

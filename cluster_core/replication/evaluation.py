@@ -8,7 +8,7 @@ overlay starts empty with the term and is thrown away with it.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 import msgspec
@@ -21,6 +21,7 @@ from cluster_core.graph.indexes import (
     maintained,
 )
 from cluster_core.graph.parts import LARGE_DETACH
+from cluster_core.graph.premises import Footprint
 from cluster_core.graph.records import record_entity
 from cluster_core.graph.unique import UniqueIndexes, unique_indexes
 from cluster_core.ports import DATA, Engine
@@ -54,6 +55,8 @@ class Evaluation:
         self.mode: Mode = read_mode(engine, group)
         """As this group's log has it, in flight or applied."""
         self.locks = LockTable()
+        self.held: dict[bytes, tuple[Intent, Footprint]] = {}
+        """The undecided intents that have premises, by their transactions."""
         self.read_floor = 0
         """What a snapshot has been promised: who reads the present here has applied up to it."""
         self.awaited = False
@@ -86,6 +89,29 @@ class Evaluation:
         if found is not None and not found[1] and found[0] <= self.horizon:
             return None
         return found
+
+    def record(self, user_key: bytes) -> bytes:
+        """The value of :meth:`newest`; empty where there is none."""
+        found = self.newest(user_key)
+        return b"" if found is None else found[1]
+
+    def stored(self, begin: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """The pairs that are applied, without those in flight."""
+        return self._engine.scan(DATA, begin, end)
+
+    def stored_at(self, user_key: bytes, timestamp: Timestamp) -> bytes:
+        """What ``user_key`` was at ``timestamp``, by what is applied; empty where it was not."""
+        found = mvcc.read_at(self._engine, user_key, timestamp)
+        return b"" if found is None else found[1]
+
+    def in_flight(self, since: Timestamp) -> list[tuple[bytes, bytes]]:
+        """The newest versions that are not applied yet, those above ``since``."""
+        return [(key, ahead[1]) for key, ahead in self._versions.items() if ahead[0] > since]
+
+    def hides_version(self, timestamp: Timestamp) -> bool:
+        """Whether a version at or below ``timestamp`` may be in flight: a follower can have applied
+        it, and a reader seen it there."""
+        return any(draft.versions and draft.oldest <= timestamp for draft in self._flight)
 
     def owner(self, user_key: bytes) -> Digest | None:
         """Whose the ENTITY key ``user_key`` is, or was: a tombstone belongs to the version before
@@ -141,6 +167,10 @@ class Evaluation:
     def intent(self, transaction: bytes) -> Intent | None:
         """The undecided intent of ``transaction`` in this partition."""
         return self._intents.get(transaction)
+
+    def intents(self) -> Iterable[Intent]:
+        """All that are undecided."""
+        return self._intents.values()
 
     @property
     def lowest_prepared(self) -> Timestamp | None:
@@ -233,9 +263,12 @@ class Evaluation:
     def _take(self, intent: Intent) -> None:
         self._intents[intent.transaction] = intent
         self.locks.acquire(intent.locks, (intent.begin, intent.transaction))
+        if intent.premises is not None:
+            self.held[intent.transaction] = (intent, Footprint(intent.premises))
 
     def _drop(self, intent: Intent) -> None:
         self._intents.pop(intent.transaction, None)
+        self.held.pop(intent.transaction, None)
         self.locks.release(intent.locks, intent.transaction)
 
 
@@ -255,6 +288,7 @@ class Draft:
         "_puts",
         "_resolved",
         "index",
+        "oldest",
         "plain",
         "timestamp",
         "versions",
@@ -263,6 +297,8 @@ class Draft:
     def __init__(self, evaluation: Evaluation, index: int) -> None:
         self.index = index
         self.timestamp: Timestamp = 0
+        self.oldest: Timestamp = keys.TIMESTAMP_MAX
+        """Of its versions."""
         self.versions: list[bytes] = []
         self.plain: list[bytes] = []
         self._evaluation = evaluation
@@ -290,6 +326,8 @@ class Draft:
     def _foresee(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
         self._evaluation._add_version(user_key, timestamp, value, self.index)
         self.versions.append(user_key)
+        if timestamp < self.oldest:  # noqa: PLR1730 (no call for each write)
+            self.oldest = timestamp
 
     def put(self, key: bytes, value: bytes) -> None:
         """A value without versions."""

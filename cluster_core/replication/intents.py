@@ -13,6 +13,7 @@ from collections.abc import Collection
 import msgspec
 
 from cluster_core.graph.parts import LockKind
+from cluster_core.graph.premises import Premises
 from cluster_core.replication.waiters import Waiters
 from cluster_core.types import EntityId, GroupId, Name, Timestamp, id_of
 
@@ -33,6 +34,12 @@ class Intent(msgspec.Struct, array_like=True, gc=False):
     detach: EntityId = b""
     """A vertex of which all edges go when the transaction commits, in entries of their own
     (``txn/detach.py``): the intent stays until they are gone."""
+    premises: Premises | None = None
+    """What nobody may touch until the decision (``txn/premises.py``)."""
+
+    @property
+    def only_reads(self) -> bool:
+        return self.premises is not None and not self.writes
 
     @property
     def only_holds(self) -> bool:
@@ -118,12 +125,13 @@ class IntentIndex:
         self, timestamp: Timestamp, names: Collection[Name] | None, *, past_holds: bool = False
     ) -> Intent | None:
         """Some intent prepared at or below ``timestamp`` on one of ``names`` (None: on any, but
-        with ``past_holds`` those that only hold edges)."""
+        with ``past_holds`` those that only hold edges, and never one that only reads)."""
         if not self._intents:
             return None
         if names is None:
             for intent, _ in self._intents.values():
-                if intent.prepared <= timestamp and not (past_holds and intent.only_holds):
+                is_passed = intent.only_reads or (past_holds and intent.only_holds)
+                if intent.prepared <= timestamp and not is_passed:
                     return intent
             return None
         self._list_all()

@@ -15,7 +15,7 @@ from cluster_core.graph.parts import LockKind
 from cluster_core.replication.waiters import Waiters, unheeded
 from cluster_core.types import EntityId
 
-__all__ = ["LockTable"]
+__all__ = ["LockTable", "Priority"]
 
 Lock = tuple[EntityId, LockKind]
 Priority = tuple[int, bytes]

@@ -35,7 +35,13 @@ from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
 from cluster_core.txn.items import TransactionItem, result_of
 from cluster_core.txn.memory import Remembered, recall, remember, require_memory
-from cluster_core.txn.participant import LocksHeld, Participant
+from cluster_core.txn.participant import LocksHeld, Participant, give_way
+from cluster_core.txn.premises import (
+    holder_against,
+    premises_among,
+    require_untouched,
+    writer_against,
+)
 from cluster_core.txn.transactions import Transactions
 from cluster_core.types import GroupId, NodeId, Timestamp, group_of
 
@@ -154,10 +160,16 @@ class AtomicExecutor:
         for want in looks:
             if want.group == replica.group:
                 shown[want.group] = self._participant.show(want)
-        parts = decompose_several(item.operations, shown, self._partition_count, self._limits)
+        parts: Parts = [(0, partition, premises) for partition, premises in item.premises]
+        parts += decompose_several(item.operations, shown, self._partition_count, self._limits)
         if any(partition != item.partition for _, partition, _ in parts):
             request = Request(
-                item.partition, item.places(), item.dedupe, item.fingerprint, indexed=True
+                item.partition,
+                item.places(),
+                item.dedupe,
+                item.fingerprint,
+                indexed=True,
+                answer=item.answer or b"",
             )
             return self._transactions.begin(request, parts, begin or self._clock.now())
         return self._write(item, parts, replica, evaluation, draft, deadline)
@@ -168,7 +180,7 @@ class AtomicExecutor:
         """This request was executed before, or is about to be."""
         if entry.transaction and self._transactions.undecided(evaluation, entry.transaction):
             return self._transactions.resume(item.partition, entry)
-        return _when_confirmed(replica, TransactionResult(entry.results, entry.timestamp))
+        return _when_confirmed(replica, entry.result())
 
     def _remember(
         self, item: TransactionItem, replica: Replica, draft: Draft, deadline: float
@@ -176,7 +188,9 @@ class AtomicExecutor:
         """What was asked, and with which error it ended, where it has."""
         now = self._clock.now()
         draft.advance(now)
-        entry = Remembered(item.fingerprint, [], now, refusal=item.refusal)
+        entry = Remembered(
+            item.fingerprint, [], now, refusal=item.refusal, answer=item.answer or b""
+        )
         remember(replica, draft, item.dedupe, entry)
         return _when_applied(replica.propose(draft, deadline), TransactionResult([], now))
 
@@ -191,6 +205,9 @@ class AtomicExecutor:
     ) -> Awaitable[TransactionResult]:
         """Everything is in one partition: one entry of its log, and nothing to be decided."""
         own = [part for _, _, part in parts]
+        if (premises := premises_among(own)) is not None:
+            require_untouched(evaluation, premises)
+            give_way(writer_against(evaluation, premises))
         if evaluation.locks:
             locks = locks_of_several(own) + guards_of(own, evaluation)
             conflict = evaluation.locks.conflict(locks, b"")
@@ -198,6 +215,8 @@ class AtomicExecutor:
                 raise LocksHeld(conflict[0])
         indexes = [index for index, _, _ in parts]
         evaluated = evaluate_several(own, evaluation, self._limits, indexes)
+        if evaluation.held:
+            give_way(holder_against(evaluation, evaluated.writes))
         timestamp = self._clock.now()
         answers = dict(evaluated.answers)
         results = [
@@ -208,7 +227,7 @@ class AtomicExecutor:
             return _when_confirmed(replica, result)
         _fill(draft, evaluated, timestamp)
         if item.dedupe:
-            entry = Remembered(item.fingerprint, results, timestamp)
+            entry = Remembered(item.fingerprint, results, timestamp, answer=item.answer or b"")
             remember(replica, draft, item.dedupe, entry)
         return _when_applied(replica.propose(draft, deadline), result)
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from cluster_core.errors import Conflict, KotobaError, NoLeader, RequestError
+from cluster_core.errors import Conflict, KotobaError, NoLeader, Outdated, RequestError
 from cluster_core.graph.operations import TransactionResult
 from cluster_core.graph.parts import Answer, Part
 from cluster_core.txn.items import result_of
@@ -33,6 +33,8 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     """The key of the dedupe entry that the operations of a batch share."""
     bundle: bool = False
     """New edges that know nothing of each other (``bundles.py``)."""
+    answer: bytes = b""
+    """Of a statement, to be remembered."""
 
 
 class _Share:
@@ -153,6 +155,6 @@ class Transaction:
 
 
 def _index_of(error: KotobaError) -> int:
-    """Of the operation that failed."""
+    """Of the operation that failed. Premises come before all: what is outdated fails for that."""
     index: int = error.extra.get("index", 0)
-    return index
+    return -1 if isinstance(error, Outdated) else index

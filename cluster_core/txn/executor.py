@@ -51,7 +51,8 @@ from cluster_core.txn.memory import (
     remember_batch,
     require_memory,
 )
-from cluster_core.txn.participant import LocksHeld
+from cluster_core.txn.participant import LocksHeld, give_way
+from cluster_core.txn.premises import holder_against
 from cluster_core.txn.transactions import Transactions
 from cluster_core.types import EntityId, GroupId, Timestamp, group_of, id_of
 
@@ -345,6 +346,8 @@ class Executor:
             return _Begun.TRANSACTION
         _require_unlocked(evaluation, own)
         outcomes = [evaluate(part, evaluation, self._config.limits) for part in own]
+        if evaluation.held:
+            _require_unheld(evaluation, outcomes)
         return self._write(job, replica, draft, outcomes)
 
     def _create(self, job: _Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
@@ -355,6 +358,8 @@ class Executor:
         part = PutVertex(item.digest, labels, item.block)
         _require_unlocked(evaluation, [part])
         outcome = evaluate(part, evaluation, self._config.limits)
+        if evaluation.held:
+            _require_unheld(evaluation, [outcome])
         return self._write(job, replica, draft, [outcome])
 
     def _repeated(self, job: _Job, evaluation: Evaluation) -> _Begun | None:
@@ -434,6 +439,10 @@ def _is_keyless_creation(operation: Operation, evaluation: Evaluation) -> bool:
     return isinstance(operation, CreateNode) and evaluation.unique_indexes.keys().isdisjoint(
         operation.labels
     )
+
+
+def _require_unheld(evaluation: Evaluation, outcomes: list[Outcome]) -> None:
+    give_way(holder_against(evaluation, [write for one in outcomes for write in one.writes]))
 
 
 def _require_unlocked(evaluation: Evaluation, parts: list[Part]) -> None:

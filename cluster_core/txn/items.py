@@ -7,16 +7,19 @@ from typing import Any
 
 import msgspec
 
-from cluster_core.graph.operations import Operation, OperationResult
+from cluster_core.graph.operations import Operation, OperationResult, TransactionResult
 from cluster_core.graph.parts import Answer, Outcome
+from cluster_core.graph.premises import Premises
 from cluster_core.graph.several import PlacedOperation
 from cluster_core.graph.unique import UniqueKey
 from cluster_core.types import Digest, Partition, Timestamp
 
 __all__ = [
     "Item",
+    "Recalled",
     "TransactionItem",
     "answer_of",
+    "decode_outcome",
     "result_of",
 ]
 
@@ -56,7 +59,10 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
 
     Without operations it is to be remembered as it is, unless there is an earlier answer: with the
     fields of an error as refused, else as a request whose operations go their own ways. Or it only
-    ``asks`` for that answer."""
+    ``asks`` for that answer.
+
+    A statement has ``premises``, and an ``answer`` of its own in the place of results; that is
+    empty unless it is to be remembered."""
 
     partition: Partition
     operations: list[PlacedOperation]
@@ -65,6 +71,8 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     workers: list[int] = []
     refusal: dict[str, Any] = {}
     asks: bool = False
+    premises: list[tuple[Partition, Premises]] = []
+    answer: bytes | None = None
 
     def __post_init__(self) -> None:
         if not self.operations and not self.dedupe:
@@ -72,8 +80,25 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
 
     def places(self) -> list[tuple[int, Partition]]:
         """Of each result the index of its operation, and the partition of the entity."""
+        if self.answer is not None:
+            return []
         partitions = {one.index: one.partition for one in self.operations}
         return [(worker, partitions[worker]) for worker in self.workers or partitions]
+
+
+class Recalled(TransactionResult, frozen=True):
+    """What a statement under an Idempotency-Key has answered before, in the place of results."""
+
+    answer: bytes = b""
+
+
+_decode_recalled = msgspec.msgpack.Decoder(Recalled).decode
+
+
+def decode_outcome(body: bytes) -> TransactionResult:
+    """What the home of a :class:`TransactionItem` answers."""
+    found = _decode_recalled(body)
+    return found if found.answer else TransactionResult(found.results, found.timestamp)
 
 
 def answer_of(outcomes: Sequence[Outcome]) -> Answer:

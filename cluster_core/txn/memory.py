@@ -27,10 +27,11 @@ import msgspec
 
 from cluster_core.errors import IdempotencyKeyReused, Overloaded, RefusedBefore
 from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.operations import OWNER_BYTES, OperationResult
+from cluster_core.graph.operations import OWNER_BYTES, OperationResult, TransactionResult
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
+from cluster_core.txn.items import Recalled
 from cluster_core.types import GroupId, Timestamp
 
 __all__ = [
@@ -50,13 +51,19 @@ __all__ = [
 class Remembered(msgspec.Struct, array_like=True, frozen=True):
     """The first answer to a request: the results of its operations, and when they were written.
     ``transaction`` is set when that may be undecided yet; ``refusal`` has the fields of an error
-    that was the answer."""
+    that was the answer, ``answer`` what a statement answered."""
 
     fingerprint: bytes
     results: list[OperationResult]
     timestamp: Timestamp
     transaction: bytes = b""
     refusal: dict[str, Any] = {}
+    answer: bytes = b""
+
+    def result(self) -> TransactionResult:
+        if self.answer:
+            return Recalled([], self.timestamp, self.answer)
+        return TransactionResult(self.results, self.timestamp)
 
 
 encode_remembered: Final = msgspec.msgpack.Encoder().encode

@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NoReturn
 
 import msgspec
 
@@ -39,9 +39,16 @@ from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.hlc import HybridClock
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.intents import Intent
+from cluster_core.replication.locks import Priority
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
+from cluster_core.txn.premises import (
+    holder_against,
+    premises_among,
+    require_untouched,
+    writer_against,
+)
 from cluster_core.txn.records import (
     CheckRequest,
     Decision,
@@ -59,6 +66,7 @@ __all__ = [
     "PartsRefused",
     "begin_floor",
     "find_leaders",
+    "give_way",
     "make_intent",
 ]
 
@@ -131,21 +139,27 @@ def make_intent(
     nothing is locked as well, until the transaction is decided. Raises what the evaluation raises;
     LocksHeld when this transaction is older than the one in its way, Conflict when it is younger
     (wait-die: so nobody waits in a circle). Of a ``bundle`` it raises PartsRefused instead."""
+    premises, priority = premises_among(parts), (begin, transaction)
+    detach = b"" if bundle else _detached(parts)
+    if premises is not None:
+        require_untouched(evaluation, premises)
+        give_way(writer_against(evaluation, premises), priority)
     locks = locks_of_several(parts) + guards_of(parts, evaluation)
     conflict = evaluation.locks.conflict(locks, transaction)
     if bundle:
         evaluated, failed = evaluate_apart(parts, evaluation, limits)
         if conflict is not None:
             failed += _locked(evaluation, parts, transaction)
+        if evaluation.held and holder_against(evaluation, evaluated.writes) is not None:
+            failed += _held_against(evaluation, parts, limits)
         if failed:
             raise PartsRefused([operations[position] for position in failed])
     elif conflict is not None:
-        entity, holder = conflict
-        if (begin, transaction) < holder:
-            raise LocksHeld(entity)
-        raise Conflict("another transaction holds what this one needs; try again")
+        _wait_or_die(*conflict, priority)
     else:
         evaluated = evaluate_several(parts, evaluation, limits, operations)
+        if evaluation.held:
+            give_way(holder_against(evaluation, evaluated.writes, detach), priority)
     intent = Intent(
         transaction=transaction,
         begin=begin,
@@ -155,9 +169,32 @@ def make_intent(
         writes=evaluated.writes,
         pointers=evaluated.pointers,
         changes=[(id_of(change.entity), encode_change(change)) for change in evaluated.changes],
-        detach=b"" if bundle else _detached(parts),
+        detach=detach,
+        premises=premises,
     )
     return intent, evaluated.answers
+
+
+def give_way(other: Intent | None, priority: Priority = (0, b"")) -> None:
+    """Let ``other`` be decided first, if there is one. Who is no transaction holds nothing, and may
+    always wait."""
+    if other is not None:
+        _wait_or_die(other.locks[0][0], (other.begin, other.transaction), priority)
+
+
+def _wait_or_die(entity: EntityId, holder: Priority, own: Priority) -> NoReturn:
+    if own < holder:
+        raise LocksHeld(entity)
+    raise Conflict("another transaction holds what this one needs; try again")
+
+
+def _held_against(evaluation: Evaluation, parts: Sequence[Part], limits: LimitConfig) -> list[int]:
+    """The positions of the parts of a bundle that would touch the premises of others."""
+    return [
+        position
+        for position, part in enumerate(parts)
+        if holder_against(evaluation, evaluate_apart([part], evaluation, limits)[0].writes)
+    ]
 
 
 def _locked(evaluation: Evaluation, parts: Sequence[Part], transaction: bytes) -> list[int]:
@@ -176,6 +213,15 @@ def _detached(parts: Sequence[Part]) -> EntityId:
             case DropVertex(digest, chunked=True) | HoldEdges(digest):
                 return id_of(digest)
     return b""
+
+
+def _work_of(parts: Sequence[Part]) -> int:
+    """In parts; what a sieve takes is not known before."""
+    premises = premises_among(parts)
+    if premises is None:
+        return len(parts)
+    sifting = PARTS_PER_TURN // 4 if premises.sieves else 0
+    return len(parts) + len(premises.entries) + len(premises.lists) + sifting
 
 
 @dataclass
@@ -223,7 +269,7 @@ class Participant:
                 if unpaused >= PARTS_PER_TURN:
                     unpaused = 0
                     await asyncio.sleep(0)
-                unpaused += sum(len(items[position].parts) for position in positions)
+                unpaused += sum(_work_of(items[position].parts) for position in positions)
                 await self._prepare_group(group, positions, items, round_, deadline)
             todo = await self._locks_released(round_, deadline)
         answers = [answer for answer in round_.answers if answer is not None]

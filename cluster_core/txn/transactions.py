@@ -32,7 +32,6 @@ from cluster_core.errors import (
     Overloaded,
     error_from_fields,
 )
-from cluster_core.graph.operations import TransactionResult
 from cluster_core.graph.parts import Answer, Part
 from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.hlc import HybridClock
@@ -114,7 +113,7 @@ class Transactions:
         """An earlier attempt of the same request, not known to be decided."""
         resumed = Transaction(Request(home, []), entry.transaction, 0)
         resumed.resumed = True
-        resumed.result = TransactionResult(entry.results, entry.timestamp)
+        resumed.result = entry.result()
         return resumed
 
     def undecided(self, evaluation: Evaluation, transaction: bytes) -> bool:
@@ -313,7 +312,9 @@ class Transactions:
         draft.put(key, transaction.record(RecordState.STAGING))
         if request.dedupe:
             results = transaction.result.results
-            entry = Remembered(request.fingerprint, results, commit, transaction.id)
+            entry = Remembered(
+                request.fingerprint, results, commit, transaction.id, answer=request.answer
+            )
             remember(replica, draft, request.dedupe, entry)
         if request.batch:
             remember_batch(replica, draft, request.batch, request.fingerprint, commit)

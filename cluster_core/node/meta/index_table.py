@@ -63,6 +63,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
     property: str
     drop: bool = False
     unique: tuple[str, ...] = ()
+    name: str = ""
 
 
 class _Changed(msgspec.Struct, array_like=True, frozen=True):
@@ -134,14 +135,22 @@ class IndexTable:
     # What clients ask.
 
     async def declare(
-        self, label: str, names: Collection[str], deadline: float, *, unique: bool = False
+        self,
+        label: str,
+        names: Collection[str],
+        deadline: float,
+        *,
+        unique: bool = False,
+        name: str = "",
     ) -> tuple[IndexStatus, bool]:
-        """Declare an index; True when it was not declared before. It is built from now on.
+        """Declare an index; True when neither it nor one of this ``name`` was declared before. It
+        is built from now on.
 
         Raises InvalidRequest for names that no entity can have, TooLarge past INDEXES_MAX.
         """
         _check_names(label, names, self._config.limits)
-        changed = await self._change(_named(label, names, unique), deadline)
+        change = msgspec.structs.replace(_named(label, names, unique), name=name)
+        changed = await self._change(change, deadline)
         (status,) = await self._statuses([changed.definition])
         return status, changed.changed
 
@@ -156,10 +165,13 @@ class IndexTable:
 
     async def statuses(self, deadline: float) -> list[IndexStatus]:
         """All indexes that are declared now, by label and property."""
+        return [status for _, status in await self.declared(deadline)]
+
+    async def declared(self, deadline: float) -> list[tuple[IndexDefinition, IndexStatus]]:
+        """As :meth:`statuses`, each with its definition."""
         answer = await self._meta.ask("index.table", b"", deadline)
-        return await self._statuses(
-            sorted(_decode_table(answer), key=lambda one: (one.label, one.property, one.id))
-        )
+        found = sorted(_decode_table(answer), key=lambda one: (one.label, one.property, one.id))
+        return list(zip(found, await self._statuses(found), strict=True))
 
     async def require_no_twins(self, index: IndexDefinition) -> None:
         """Raise InvalidRequest with some vertices that have the same values there."""
@@ -232,6 +244,7 @@ class IndexTable:
                 IndexState.BUILDING,
                 draft.timestamp,
                 change.unique,
+                change.name,
             )
         else:
             definition = _moved(before, IndexState.DROPPING, draft.timestamp)
@@ -411,10 +424,11 @@ def _check_names(label: str, names: Collection[str], limits: LimitConfig) -> Non
 
 
 def _declared(evaluation: Evaluation, change: _Change) -> IndexDefinition | None:
-    """The index on this label and property, unless it is on its way out."""
+    """The index on this label and property, or of this name, unless it is on its way out."""
     wanted = (change.label, change.property, change.unique)
     for definition in evaluation.definitions.values():
         named = (definition.label, definition.property, definition.unique) == wanted
+        named = named or (bool(change.name) and change.name == definition.name)
         if named and definition.state in (IndexState.BUILDING, IndexState.READY):
             return definition
     return None

@@ -161,6 +161,18 @@ class Queries:
         usable = [one for one in known if pinned is None or one.since <= pinned]
         return explain(query, usable, self._reads.partition_count)
 
+    async def lasting(
+        self, freshness: Freshness, as_of: Timestamp | None, deadline: float
+    ) -> tuple[Snapshot, ServedConsistency]:
+        """For who reads in many steps: a snapshot also at ``eventual``, where there is any."""
+        if freshness.session is not None and freshness.consistency != "strong":
+            self._require_kept(freshness.session, "this session")
+        if as_of is not None:
+            as_of = self._mode().kept(as_of, "as_of")
+        elif freshness.oldest(self._ages) == 0 and self._has_snapshot():
+            freshness = self._in_pages(freshness)
+        return await self._snapshot(freshness, as_of, deadline)
+
     async def _snapshot(
         self, freshness: Freshness, pinned: Timestamp | None, deadline: float
     ) -> tuple[Snapshot, ServedConsistency]:

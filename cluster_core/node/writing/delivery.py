@@ -22,6 +22,7 @@ from cluster_core.errors import (
     NameTaken,
     NoLeader,
     OutcomeUnknown,
+    RequestError,
     RetryError,
     Unavailable,
     error_from_fields,
@@ -31,7 +32,6 @@ from cluster_core.graph.operations import (
     CreateNode,
     OperationResult,
     TransactionResult,
-    decode_transaction_result,
     renamed,
 )
 from cluster_core.graph.values import encode_message, message_decoder
@@ -40,7 +40,7 @@ from cluster_core.replication.router import RETRY_DELAY_S, Router
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.bundles import Bundles
 from cluster_core.txn.executor import Executor
-from cluster_core.txn.items import Item, TransactionItem
+from cluster_core.txn.items import Item, TransactionItem, decode_outcome
 from cluster_core.types import GroupId, NodeId, group_of
 
 __all__ = ["Delivery", "Outcome", "as_told", "unknown"]
@@ -109,7 +109,8 @@ class Delivery:
 
     async def transaction(self, item: TransactionItem, deadline: float) -> TransactionResult:
         """At the leader of its home, again where that cannot execute it twice. AlreadyExists has
-        ``unsure`` where an earlier try may still be executed once nothing is in its way."""
+        ``unsure`` where an earlier try may still be executed once nothing is in its way; and so
+        has whatever a statement is refused with."""
         group, unsure = group_of(item.partition), False
         while True:
             try:
@@ -124,8 +125,8 @@ class Delivery:
                     raise (unknown() if unsure else error) from error
             except RetryError as error:
                 raise (unknown() if unsure else error) from error
-            except AlreadyExists as error:
-                if unsure:
+            except RequestError as error:
+                if unsure and (isinstance(error, AlreadyExists) or item.answer):
                     error.extra["unsure"] = True
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
@@ -137,7 +138,7 @@ class Delivery:
             return await self._atomic.execute(item, deadline)
         body = encode_message(_TransactRequest(item, left_ms(deadline)))
         answer = await self._router.mesh.request(node, "transact", body, deadline=deadline)
-        return decoded(answer, decode_transaction_result)
+        return decoded(answer, decode_outcome)
 
     async def _serve_transact(self, peer: NodeId, body: bytes) -> bytes:
         request = _decode_transact(body)

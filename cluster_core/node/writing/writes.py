@@ -26,6 +26,7 @@ from cluster_core.errors import (
     NameTaken,
     NotFound,
     NotLeader,
+    Outdated,
     Overloaded,
     RefusedBefore,
     RequestError,
@@ -272,6 +273,26 @@ class Writes:
             self._inflight -= len(operations)
         self.processed += len(operations)
         return result
+
+    async def statement(self, item: TransactionItem, deadline: float) -> TransactionResult:
+        """What a statement has assembled itself. However large, it leaves room for others."""
+        count = min(len(item.operations), self._limits.transaction_operations_max)
+        self._enter(count)
+        try:
+            result = await self._delivery.transaction(item, deadline)
+        except (Outdated, NameTaken):
+            raise  # it runs again
+        except KotobaError as error:
+            self.failures[error.code] += 1
+            raise
+        finally:
+            self._inflight -= count
+        self.processed += len(item.operations)
+        return result
+
+    def partition_here(self) -> int | None:
+        """One that is led here, for new vertices that shall live together."""
+        return self._placement.partition()
 
     async def _transact(
         self,

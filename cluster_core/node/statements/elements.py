@@ -1,0 +1,124 @@
+"""The nodes and relationships of a statement, as objects.
+
+One that only reads makes them anew each time, and they go with their rows. One that writes keeps
+one for each entity, so that a change is seen wherever that is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Final
+
+from cluster_core.config import LimitConfig
+from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.errors import TooLarge
+from cluster_core.graph.entities import Entity, Vertex
+from cluster_core.graph.operations import work_of
+from cluster_core.graph.records import EDGE, VERTEX
+from cluster_core.node.statements.answers import give
+from cluster_core.node.statements.sight import Sight
+from cluster_core.query.gather import CHUNK, in_chunks
+from cluster_core.types import ID_BYTES, EntityId, id_of
+
+__all__ = ["Elements", "identity_of", "is_new"]
+
+_WEIGHT_OF_WORK: Final = 8
+"""Ten values, or 4 kB of text, take about as much memory as so many elements without any."""
+
+
+def is_new(element: Element) -> bool:
+    """Whether it was created by a statement, and not found."""
+    return len(element.id) != ID_BYTES
+
+
+def identity_of(element: Element) -> bytes:
+    """What tells it from all others, faster than its own hash."""
+    return element.id + element.source.id if type(element) is Relationship else element.id
+
+
+class Elements:
+    """See the module."""
+
+    def __init__(self, sight: Sight, limits: LimitConfig, *, kept: bool) -> None:
+        self._sight = sight
+        self._limits = limits
+        self._is_kept = kept
+        self._nodes: dict[EntityId, Node] = {}
+        self._relationships: dict[bytes, Relationship] = {}
+        self._weight = 0
+
+    def node(self, id: EntityId) -> Node:
+        if not self._is_kept:
+            return Node(id)
+        return self._nodes.get(id) or self.keep_node(Node(id))
+
+    def relationship(self, id: EntityId, type: str, source: Node, target: Node) -> Relationship:
+        if not self._is_kept:
+            return Relationship(id, type, source, target)
+        known = self._relationships.get(id + source.id)
+        return known or self.keep_relationship(Relationship(id, type, source, target))
+
+    def keep_node(self, node: Node) -> Node:
+        self._weigh(1)
+        self._nodes[node.id] = node
+        return node
+
+    def keep_relationship(self, relationship: Relationship) -> Relationship:
+        self._weigh(1)
+        self._relationships[identity_of(relationship)] = relationship
+        return relationship
+
+    def _weigh(self, weight: int) -> None:
+        self._weight += weight
+        if self._weight > (most := self._limits.query_held_max):
+            detail = (
+                f"a transaction that may write keeps what it reads, up to {most} nodes and "
+                "relationships or fewer large ones; read less, or in one that only reads"
+            )
+            raise TooLarge.beyond("query_held_max", most, detail)
+
+    def of(self, entity: Entity) -> Element:
+        """The one of which the snapshot has this record."""
+        element: Element
+        if isinstance(entity, Vertex):
+            element = self.node(id_of(entity.digest))
+        else:
+            source, target = self.node(id_of(entity.source)), self.node(id_of(entity.target))
+            element = self.relationship(id_of(entity.digest), entity.label, source, target)
+        if element.record is None:
+            self._read(element, entity)
+        return element
+
+    def _read(self, element: Element, entity: Entity | None) -> None:
+        if self._is_kept:
+            self._weigh(_WEIGHT_OF_WORK * (work_of(entity) - 1))
+        if entity is None:
+            element.deleted = True  # it is of an earlier snapshot
+        else:
+            give(element, entity)
+
+    async def load(self, elements: Iterable[Element]) -> None:
+        """Read those that are unread; of a deleted one, what it was."""
+        nodes: dict[bytes, list[Element]] = {}
+        relationships: dict[bytes, list[Element]] = {}
+        for number, some in enumerate(in_chunks(elements, CHUNK)):
+            if number:
+                await asyncio.sleep(0)
+            for one in some:
+                if one.properties is None:
+                    unread = nodes if type(one) is Node else relationships
+                    unread.setdefault(identity_of(one), []).append(one)
+        await self._load(VERTEX, nodes)
+        await self._load(EDGE, relationships)
+
+    async def _load(self, kind: int, unread: dict[bytes, list[Element]]) -> None:
+        ids, sources = [one[:ID_BYTES] for one in unread], [one[-ID_BYTES:] for one in unread]
+        found = zip(unread.values(), await self._sight.entities(kind, ids, sources), strict=True)
+        for number, some in enumerate(in_chunks(found, CHUNK)):
+            if number:
+                await asyncio.sleep(0)
+            for same, entity in some:
+                for element in same:
+                    if element.properties is None:
+                        self._read(element, entity)

@@ -1,0 +1,62 @@
+"""What statements use of the node that they run at."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from cluster_core.config import LimitConfig
+from cluster_core.deadlines import in_ms
+from cluster_core.graph.unique import unique_indexes
+from cluster_core.hlc import HybridClock
+from cluster_core.node.meta.index_table import IndexTable
+from cluster_core.node.reading.closed_reads import Freshness
+from cluster_core.node.reading.queries import Queries
+from cluster_core.node.reading.reads import Reads
+from cluster_core.node.reading.snapshot_rounds import Snapshot
+from cluster_core.node.statements.census import Sampler
+from cluster_core.node.statements.naming import Origin
+from cluster_core.node.statements.sight import Sight
+from cluster_core.node.writing.writes import Writes
+from cluster_core.ports import Random
+from cluster_core.query.results import ServedConsistency
+from cluster_core.replication.router import Router
+from cluster_core.types import Timestamp
+
+__all__ = ["Rooms"]
+
+
+@dataclass(frozen=True, slots=True)
+class Rooms:
+    reads: Reads
+    queries: Queries
+    writes: Writes
+    indexes: IndexTable
+    router: Router
+    sampler: Sampler
+    clock: HybridClock
+    random: Random
+    limits: LimitConfig
+
+    def sight(
+        self,
+        freshness: Freshness = Freshness(),  # noqa: B008 (it is frozen)
+        as_of: Timestamp | None = None,
+        *,
+        noting: bool,
+        lasting: bool = False,
+    ) -> Sight:
+        """However long a statement may take, it waits for its snapshot as long as any request."""
+
+        async def take(deadline: float) -> tuple[Snapshot, ServedConsistency]:
+            soon = min(deadline, in_ms(self.limits.timeout_ms))
+            return await self.queries.lasting(freshness, as_of, soon)
+
+        return Sight(self.reads, self.indexes, self.limits, take, noting=noting, lasting=lasting)
+
+    def origin(self, partition: int | None = None) -> Origin:
+        """A new one; without ``partition``, of one that is led here if any is."""
+        if partition is None:
+            partition = self.writes.partition_here()
+        if partition is None:
+            partition = self.random.randrange(0, self.reads.partition_count)
+        return Origin(self.random.randbytes(16), partition, unique_indexes(self.indexes.known()))

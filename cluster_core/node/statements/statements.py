@@ -1,0 +1,284 @@
+"""The way of a statement at the node that was asked.
+
+One that reads runs on one snapshot. One that writes does so as well, and is committed as one
+transaction if its premises still hold; else it runs again, until its time is over.
+
+Under an Idempotency-Key each run may come to other operations. So the key alone names the home of
+the transaction, where its answer is remembered with the commit; also that of a run that changed
+nothing or was refused, for an earlier one may be on its way still. The first to get there counts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from functools import cache, partial
+from hashlib import sha256
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.store import Store
+from cluster_core.cypher.values import Datum
+from cluster_core.errors import (
+    IdempotencyKeyReused,
+    KotobaError,
+    NameTaken,
+    OutcomeUnknown,
+    Outdated,
+    RefusedBefore,
+    RequestError,
+    RetryError,
+)
+from cluster_core.graph.operations import keyed_partition, request_name
+from cluster_core.graph.several import PlacedOperation
+from cluster_core.graph.values import encode_message, invalid
+from cluster_core.node.reading.closed_reads import Freshness
+from cluster_core.node.statements.admission import Admission
+from cluster_core.node.statements.answers import as_remembered, elements_in, give, recalled, stamp
+from cluster_core.node.statements.elements import is_new
+from cluster_core.node.statements.rooms import Rooms
+from cluster_core.node.statements.running import (
+    Statement,
+    Tries,
+    in_time,
+    lost,
+    prepared_of,
+    run_once,
+)
+from cluster_core.node.statements.store import SnapshotStore
+from cluster_core.node.statements.transactions import OpenTransaction
+from cluster_core.query.gather import CHUNK, in_chunks
+from cluster_core.txn.items import Recalled, TransactionItem
+from cluster_core.types import Timestamp
+
+__all__ = ["Statements"]
+
+GRACE_S: Final = 0.25
+"""A statement of several transactions is ended so much later than the one of them at work."""
+
+
+class Statements:
+    """See the module."""
+
+    def __init__(self, rooms: Rooms) -> None:
+        self._rooms = rooms
+        self._admission = Admission(rooms.limits)
+
+    async def prepare(self, text: str, parameters: Mapping[str, Datum] | None) -> Statement:
+        return await prepared_of(self._rooms, text, parameters)
+
+    def begin(
+        self, freshness: Freshness, *, read_only: bool, timeout_ms: int | None
+    ) -> OpenTransaction:
+        return OpenTransaction(
+            self._rooms, self._admission, freshness, read_only=read_only, timeout_ms=timeout_ms
+        )
+
+    async def run(
+        self,
+        statement: Statement,
+        freshness: Freshness,
+        as_of: Timestamp | None,
+        idempotency_key: str | None,
+        principal: str,
+        deadline: float,
+    ) -> CypherResult:
+        access, begin_s = statement.program.access, self._rooms.reads.steady_s()
+        if access != "read":
+            _require_present(freshness, as_of)
+        with self._admission.statement():
+            if access != "write":
+                result = await self._read(statement, freshness, as_of, deadline)
+            elif idempotency_key is None:
+                result = await self._write(statement, None, deadline)
+            else:
+                result = await self._write_once(statement, idempotency_key, principal, deadline)
+        elapsed_ms = (self._rooms.reads.steady_s() - begin_s) * 1000
+        return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
+
+    async def _read(
+        self, statement: Statement, freshness: Freshness, as_of: Timestamp | None, deadline: float
+    ) -> CypherResult:
+        rooms = self._rooms
+
+        def make_store() -> SnapshotStore:
+            return SnapshotStore(rooms, rooms.sight(freshness, as_of, noting=False), rooms.origin)
+
+        async def end(_store: SnapshotStore, result: CypherResult, _none: object) -> CypherResult:
+            return result
+
+        work = partial(run_once, rooms, statement)
+        return await Tries(rooms, deadline).until_done(
+            make_store, work, end, is_present=as_of is None
+        )
+
+    # Writing.
+
+    async def _write(
+        self, statement: Statement, keyed: TransactionItem | None, deadline: float
+    ) -> CypherResult:
+        if statement.program.in_transactions:
+            return await _Batches(self._rooms, deadline).run(statement)
+        tries = Tries(self._rooms, deadline)
+        make_store = partial(_writable, self._rooms, None if keyed is None else keyed.partition)
+        work = partial(run_once, self._rooms, statement)
+        return await tries.until_done(make_store, work, partial(_committed, tries, keyed))
+
+    async def _write_once(
+        self, statement: Statement, key: str, principal: str, deadline: float
+    ) -> CypherResult:
+        keyed = self._keyed(statement, key, principal)
+        try:
+            if statement.program.in_transactions:
+                ending = self._keyed(statement, f"{key}\0end", principal)
+                return await self._write_batches_once(statement, keyed, ending, deadline)
+            return await self._or_refuse(self._write(statement, keyed, deadline), keyed, deadline)
+        except RefusedBefore as before:
+            raise before.refusal from None
+
+    def _keyed(self, statement: Statement, key: str, principal: str) -> TransactionItem:
+        asked = encode_message(["statement", statement.text, dict(statement.parameters)])
+        home = keyed_partition(principal, key, 0, self._rooms.reads.partition_count)
+        return TransactionItem(home, [], request_name(principal, key), sha256(asked).digest()[:16])
+
+    async def _or_refuse(
+        self, writing: Awaitable[CypherResult], keyed: TransactionItem, deadline: float
+    ) -> CypherResult:
+        """A refusal is remembered, unless an earlier try has got another answer."""
+        try:
+            return await writing
+        except (RefusedBefore, IdempotencyKeyReused):
+            raise
+        except RequestError as error:
+            refusal = replace(keyed, refusal=error.fields())
+            earlier = await self._rooms.writes.statement(refusal, deadline)
+            if not isinstance(earlier, Recalled):
+                raise
+            return recalled(earlier.answer, earlier.timestamp)
+
+    async def _write_batches_once(
+        self, statement: Statement, keyed: TransactionItem, ending: TransactionItem, deadline: float
+    ) -> CypherResult:
+        """Several commits cannot be remembered with one. So it is remembered who has begun, and
+        nobody else does; and under another name how it ended."""
+        deliver, mark = self._rooms.writes.statement, self._rooms.random.randbytes(16)
+        begun = await deliver(replace(keyed, answer=mark), deadline)
+        if isinstance(begun, Recalled) and begun.answer != mark:
+            ended = await deliver(replace(ending, asks=True), deadline)
+            if not isinstance(ended, Recalled):
+                raise OutcomeUnknown("it was begun under this Idempotency-Key, and has not ended")
+            return recalled(ended.answer, ended.timestamp)
+        try:
+            result = await self._or_refuse(self._write(statement, None, deadline), ending, deadline)
+        except RetryError as error:
+            raise OutcomeUnknown(f"{error.detail}; it runs only once under a key") from None
+        try:
+            await deliver(replace(ending, answer=as_remembered(result)), deadline)
+        except KotobaError:
+            return result  # it is done all the same
+        return result
+
+
+def _require_present(freshness: Freshness, as_of: Timestamp | None) -> None:
+    given = {
+        "consistency": freshness.consistency != "strong",
+        "as_of": as_of is not None,
+        "max_staleness_ms": freshness.max_staleness_ms is not None,
+    }
+    why = "is for statements that only read"
+    if any(given.values()):
+        raise invalid([{"where": name, "why": why} for name, is_given in given.items() if is_given])
+
+
+def _writable(rooms: Rooms, partition: int | None = None) -> SnapshotStore:
+    return SnapshotStore(rooms, rooms.sight(noting=True), cache(partial(rooms.origin, partition)))
+
+
+async def _committed(
+    tries: Tries,
+    keyed: TransactionItem | None,
+    store: SnapshotStore,
+    result: CypherResult,
+    operations: list[PlacedOperation],
+) -> CypherResult:
+    """``result`` once it counts, or what was answered before under the same key."""
+    if keyed is not None:
+        keyed = replace(keyed, answer=as_remembered(result))
+    elif not operations:
+        return result
+    done = await tries.commit(store, operations, keyed)
+    if isinstance(done, Recalled):
+        return recalled(done.answer, done.timestamp)
+    for number, some in enumerate(in_chunks(elements_in(result.rows), CHUNK)):
+        if number:
+            await asyncio.sleep(0)
+        for element in some:
+            stamp(element, done.timestamp)
+    return replace(result, timestamp=done.timestamp)
+
+
+class _Batches:
+    """A statement with ``CALL { … } IN TRANSACTIONS``. What is committed of it stays, so it never
+    runs again as a whole."""
+
+    def __init__(self, rooms: Rooms, deadline: float) -> None:
+        self._rooms = rooms
+        self._deadline = deadline
+        self._committed = 0
+        self._latest: Timestamp = 0
+        sight = rooms.sight(noting=False, lasting=True)
+        sight.begin(deadline)
+        self._store = SnapshotStore(rooms, sight, cache(rooms.origin), self._apart)
+
+    async def run(self, statement: Statement) -> CypherResult:
+        try:
+            return await self._run(statement)
+        except KotobaError as error:
+            if not self._committed:
+                raise
+            detail = f"{error.detail}; {self._committed} of its transactions are committed"
+            if isinstance(error, RetryError):
+                raise OutcomeUnknown(detail, committed=self._committed) from None
+            error.detail, error.extra["committed"] = detail, self._committed
+            raise
+
+    async def _run(self, statement: Statement) -> CypherResult:
+        async with in_time(self._deadline + GRACE_S):
+            result = await run_once(self._rooms, statement, self._store)
+            operations = await self._store.naming.operations()
+        tries = Tries(self._rooms, self._deadline)
+        try:
+            result = await _committed(tries, None, self._store, result, operations)
+        except (Outdated, NameTaken):
+            raise lost() from None
+        return replace(result, timestamp=max(result.timestamp, self._latest))
+
+    async def _apart(self, work: Callable[[Store], Awaitable[Any]]) -> Any:
+        tries = Tries(self._rooms, self._deadline)
+
+        async def whole(store: SnapshotStore) -> Any:
+            return await work(store), await store.finish()
+
+        async def end(store: SnapshotStore, done: Any, operations: list[PlacedOperation]) -> Any:
+            outcome, effects = done
+            timestamp = store.sight.timestamp
+            if operations:
+                timestamp = (await tries.commit(store, operations)).timestamp
+                self._committed += 1
+            self._latest = max(self._latest, timestamp)
+            self._store.add(effects, store.scanned)
+            await _give_records(store, timestamp)
+            return outcome
+
+        return await tries.until_done(partial(_writable, self._rooms), whole, end)
+
+
+async def _give_records(store: SnapshotStore, timestamp: Timestamp) -> None:
+    """To what was created: by these another store knows it."""
+    for some in in_chunks(filter(is_new, store.changes.touched.values()), CHUNK):
+        for element in some:
+            give(element, store.naming.record_of(element))
+            stamp(element, timestamp)
+        await asyncio.sleep(0)
