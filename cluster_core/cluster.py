@@ -73,6 +73,7 @@ from cluster_core.status import (
     PartitionStatus,
     ReadyStatus,
     RebalancingStatus,
+    RestoreStatus,
 )
 from cluster_core.types import (
     NODE_ID_PATTERN,
@@ -436,6 +437,60 @@ class KotobaCluster:
         if not 1 <= wanted <= limits.timeout_ms_max:
             raise _invalid("timeout_ms", f"must be 1 to {limits.timeout_ms_max}")
         return in_ms(wanted)
+
+    # Restoring.
+
+    async def restore(
+        self,
+        target: str,
+        *,
+        cluster: str | None = None,
+        as_of: Timestamp | None = None,
+        with_keys: bool = False,
+        forget_keys: bool = False,
+    ) -> RestoreStatus:
+        """Give this cluster, which has no data, the graph that the backups in ``target`` have of
+        ``as_of``, or of their last moment; of ``cluster``, where they are of several.
+
+        Returns when that is decided: until :meth:`restoring` says ``done`` nothing is read or
+        written. ``with_keys``: API keys of then are valid here too. ``forget_keys``: it does not
+        wait for Idempotency-Keys to expire that retries would not find here. Raises AlreadyExists
+        where there is data, NotFound for a moment that no whole chain has, InvalidRequest.
+        """
+        return await self.node.restores.restore(
+            target,
+            cluster=cluster,
+            as_of=as_of,
+            with_keys=with_keys,
+            forget_keys=forget_keys,
+            deadline=lambda: self._deadline(None),
+        )
+
+    async def restoring(self) -> RestoreStatus:
+        """How far the last restore or first load is. Raises NotFound."""
+        return await self.node.restores.status(self._deadline(None))
+
+    async def insist_on_restore(self) -> RestoreStatus:
+        """Let a restore pass what it has said is in its way: damaged pages, a graph that differs,
+        Idempotency-Keys. Raises InvalidRequest where nothing is."""
+        return await self.node.restores.insist(self._deadline(None))
+
+    async def give_up_restore(self) -> RestoreStatus:
+        """Take away what was restored so far, and open. Raises InvalidRequest where it is done."""
+        return await self.node.restores.give_up(self._deadline(None))
+
+    async def begin_load(self, initial: str) -> RestoreStatus:
+        """Begin a first load, which you call ``initial``: a restore whose pages you bring."""
+        return await self.node.restores.load(initial, self._deadline(None))
+
+    async def load_page(self, initial: str, page: bytes) -> int:
+        """Load an encoded page (``archive/pages.py``) of first versions that are written at the
+        load's ``as_of``; how many rows it has. Again is harmless. Raises BackupDamaged."""
+        return await self.node.restores.add_page(initial, page, self._deadline(None))
+
+    async def finish_load(self, initial: str, total: int) -> RestoreStatus:
+        """That was all, with the sum ``total`` (``archive/rows.py``): it opens once checked."""
+        return await self.node.restores.finish(initial, total, self._deadline(None))
 
     # Members.
 

@@ -49,6 +49,7 @@ class EventType(StrEnum):
         "The replica of `partition` at `node_id` differs from the others, and is withdrawn",
     )
     REPLICA_REBUILT = "ReplicaRebuilt", "That replica was made anew, and serves again"
+    RESTORE_CHANGED = "RestoreChanged", "A restore has come to the state in `detail`"
     CERTIFICATE_REFUSED = (
         "CertificateRefused",
         "The new certificate of `node_id` is no good: it goes on with the old one",

@@ -26,6 +26,8 @@ __all__ = [
     "RebalancingStatus",
     "ReplicaStatus",
     "ReplicationStatus",
+    "RestoreState",
+    "RestoreStatus",
     "StorageStatus",
 ]
 
@@ -121,6 +123,8 @@ class ClusterStatus(msgspec.Struct, kw_only=True):
     partitions: PartitionsStatus
     replication: ReplicationStatus
     storage: StorageStatus
+    mode: str = "open"
+    """open, restoring, following or fenced."""
 
 
 class HealthStatus(msgspec.Struct, kw_only=True):
@@ -190,6 +194,41 @@ class RebalancingStatus(msgspec.Struct, kw_only=True):
     stranded: int
     """Partitions that have a replica at a node that leaves, is lost or silent for long, while
     nothing is left that could move: they need another node, or a quorum."""
+
+
+RestoreState = Literal[
+    "preparing",
+    "indexing",
+    "loading",
+    "damaged",
+    "checking",
+    "differs",
+    "waiting",
+    "opening",
+    "done",
+    "emptying",
+    "given_up",
+]
+
+
+class RestoreStatus(msgspec.Struct, kw_only=True):
+    """The restore that is under way, or the last one: the shape of ``GET /v1/restore``."""
+
+    state: RestoreState
+    target: str | None
+    cluster: str | None
+    initial: str | None
+    as_of: str
+    began_at: str
+    done: int
+    count: int
+    """Pages while it loads, then partitions."""
+    rows: int
+    nodes: int
+    edges: int
+    opens_at: str | None
+    api_keys: list[str]
+    problem: str | None
 
 
 class IndexStatus(msgspec.Struct, kw_only=True):

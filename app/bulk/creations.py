@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from app.bulk.ledger import Ledger, Place, RowError
-from app.bulk.sources import BadRow, EdgeRow, Key, Row
+from app.bulk.sources import BadRow, EdgeRow, Key, NodeRow, Row
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import cid_text, parse_cid
 
@@ -24,12 +24,20 @@ class Creations:
     def operation(self, file: int, row: Row) -> dict[str, Any] | RowError:
         if isinstance(row, EdgeRow):
             return self._edge(row)
+        refused = self.claim(file, row)
+        if refused is not None:
+            return refused
+        assert isinstance(row, NodeRow)
+        return {"op": "create_node", "labels": row.labels, "properties": row.properties}
+
+    def claim(self, file: int, row: NodeRow | BadRow) -> RowError | None:
+        """Give the row its name; why it is no node."""
         is_first = row.key is None or self._ledger.claim(row.key, file, row.line)
         if isinstance(row, BadRow):
             return RowError(row.line, "unreadable", row.why)
         if row.key is not None and not is_first:
             return self._repeated(file, row.line, row.key)
-        return {"op": "create_node", "labels": row.labels, "properties": row.properties}
+        return None
 
     def _edge(self, row: EdgeRow) -> dict[str, Any] | RowError:
         source, target = cid_called(self._ledger, row.source), cid_called(self._ledger, row.target)
@@ -70,8 +78,7 @@ def cid_called(ledger: Ledger, key: Key) -> str | None:
 
 def repeated(file: int, line: int, first: Place, why: str) -> RowError:
     """The row at ``line`` says what ``first`` has said."""
-    where = f"line {first.line}" + ("" if first.file == file else f" of {first.name}")
-    return RowError(line, "repeated_key", f"{where} {why}")
+    return RowError(line, "repeated_key", f"{first.seen_from(file)} {why}")
 
 
 def unknown(line: int, key: Key) -> RowError:

@@ -37,8 +37,10 @@ CREATE TABLE IF NOT EXISTS merges (
     PRIMARY KEY (file, chunk)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS merged_rows (
     identity BLOB PRIMARY KEY, file INTEGER NOT NULL, line INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS sums (
+    file INTEGER, chunk INTEGER, total TEXT NOT NULL, PRIMARY KEY (file, chunk)) WITHOUT ROWID;
 """
-_TABLES: Final = ("facts", "files", "chunks", "errors", "nodes", "merges", "merged_rows")
+_TABLES: Final = ("facts", "files", "chunks", "errors", "nodes", "merges", "merged_rows", "sums")
 _FORMAT: Final = "2"
 """Grows also when a chunk that is sent again would make other CIDs than before."""
 _CACHE_KIB: Final = 65_536
@@ -62,6 +64,9 @@ class Place(NamedTuple):
     name: str
     """The file's."""
     line: int
+
+    def seen_from(self, file: int) -> str:
+        return f"line {self.line}" + ("" if self.file == file else f" of {self.name}")
 
 
 class Counts(NamedTuple):
@@ -149,6 +154,20 @@ class Ledger:
         began = self._fact("began")
         assert began is not None
         return began
+
+    def begin_first_load(self) -> None:
+        """What is left of an earlier one is forgotten: it was given up. Raises LedgerFailed where
+        another import has done something."""
+        if self._fact("initial") is not None:
+            self.forget()
+        elif self._db.execute("SELECT 1 FROM files").fetchone() is not None:
+            raise LedgerFailed(f"{self.path} is of an import without --initial, which goes on")
+        self._set("initial", "yes")
+        self._commit()
+
+    def sums(self) -> Iterator[int]:
+        """Of the finished chunks of a first load."""
+        return (int(total, 16) for (total,) in self._db.execute("SELECT total FROM sums"))
 
     @property
     def import_id(self) -> str:
@@ -245,8 +264,14 @@ class Ledger:
         counts: Counts,
         nodes: Sequence[tuple[Key, bytes]],
         errors: Sequence[RowError],
+        total: int = 0,
     ) -> None:
-        """The cluster has it: remember that, with the digests of the ``nodes`` that have keys."""
+        """The cluster has it: remember that, with the digests of the ``nodes`` that have keys, and
+        of a first load with the sum of its rows."""
+        if total:
+            self._db.execute(
+                "INSERT OR REPLACE INTO sums VALUES (?, ?, ?)", (file, chunk, f"{total:x}")
+            )
         self._db.executemany(
             "UPDATE nodes SET digest = ? WHERE key = ?",
             [(digest, _text(key)) for key, digest in nodes],
@@ -297,15 +322,21 @@ class Ledger:
         made = self._db.execute(
             "INSERT OR IGNORE INTO merged_rows VALUES (?, ?, ?)", (identity, file, line)
         )
-        if made.rowcount:
-            return None
+        return None if made.rowcount else self._other_with(identity, file, line)
+
+    def take_all(self, identities: Sequence[bytes], file: int, line: int) -> Place | None:
+        """As :meth:`first_of`, for a row that takes all of them or none."""
+        others = (self._other_with(identity, file, line) for identity in identities[1:])
+        firsts = (self.first_of(identity, file, line) for identity in identities)
+        return next(filter(None, others), None) or next(filter(None, firsts), None)
+
+    def _other_with(self, identity: bytes, file: int, line: int) -> Place | None:
         found = self._db.execute(
             "SELECT file, name, line FROM merged_rows JOIN files USING (file) "
             "WHERE merged_rows.identity = ?",
             (identity,),
-        )
-        first = Place(*found.fetchone())
-        return None if (first.file, first.line) == (file, line) else first
+        ).fetchone()
+        return None if found is None or (found[0], found[2]) == (file, line) else Place(*found)
 
     def is_claimed(self, key: Key) -> bool:
         """Whether a row has this name, written or not."""

@@ -6,7 +6,8 @@ its JSON is large, each under an Idempotency-Key made of the import, the file an
 nodes and edges get their nonces from that key. So a chunk may be sent any number of times, also
 long after the cluster has forgotten the key, and makes its entities once.
 
-An update sends merges, which need no such key, and may be begun anew at any time.
+An update sends merges, which need no such key, and may be begun anew at any time. A first load
+sends pages (``initial.py``).
 
 Nodes come first, for edges name them. Memory: as many chunks as there are connections.
 """
@@ -14,7 +15,7 @@ Nodes come first, for edges name them. Memory: as many chunks as there are conne
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -27,7 +28,7 @@ from app.client import CommandFailed
 from app.client.api import TRANSIENT, Answer, Api
 from cluster_core.graph.cid import parse_cid
 
-__all__ = ["CHUNK_ROWS", "CHUNK_ROWS_MAX", "FileReport", "Loader", "Update", "Watcher"]
+__all__ = ["CHUNK_ROWS", "CHUNK_ROWS_MAX", "Arrived", "FileReport", "Loader", "Update", "Watcher"]
 
 CHUNK_ROWS: Final = 2_000
 """A chunk of edges costs two entries of each partition's log, however many rows it has."""
@@ -101,15 +102,27 @@ class Update(NamedTuple):
     """A timestamp of the database: what is newer was written by the update."""
 
 
+class Arrived(NamedTuple):
+    """What became of the rows of a chunk."""
+
+    nodes: list[tuple[Key, bytes]]
+    """The digests of those that have names."""
+    errors: list[RowError]
+    created: int = 0
+    changed: int = 0
+    total: int = 0
+    """Of a first load: their sum."""
+
+
+Carry = Callable[[int, str | None, Sequence[Row]], Awaitable[Arrived]]
+"""Brings rows of a file into the cluster; the key is that file's, in every attempt."""
+
+
 @dataclass(slots=True)
 class _Chunk:
     number: int
     rows: list[Row]
     position: int
-
-    @property
-    def first_line(self) -> int:
-        return self.rows[0].line
 
 
 @dataclass(slots=True)
@@ -141,10 +154,12 @@ class Loader:
         chunk_rows: int = CHUNK_ROWS,
         errors_max: int | None = None,
         update: Update | None = None,
+        carry: Carry | None = None,
     ) -> None:
         self._api = api
         self._ledger = ledger
         self._update = update
+        self._carry = carry or self._in_batches
         self._creations = Creations(ledger)
         self._writing: Writing = self._creations if update is None else update.merges
         self._began = ""
@@ -209,8 +224,7 @@ class Loader:
                         await asyncio.sleep(0)  # Else Ctrl-C is deaf until all is passed over.
                         continue
                     await free.acquire()
-                    work = self._work(source, file, chunk)
-                    sending.create_task(self._send(source, file, chunk, work, key, free))
+                    sending.create_task(self._send(source, file, chunk, key, free))
         except BaseExceptionGroup as group:
             raise group.exceptions[0] from None
 
@@ -224,32 +238,35 @@ class Loader:
         source: Source,
         file: int,
         chunk: _Chunk,
-        work: _Work,
         key: str | None,
         free: asyncio.Semaphore,
     ) -> None:
         try:
-            results = await self._results(work, key, chunk.first_line)
-            nodes: list[tuple[Key, bytes]] = []
-            created = changed = 0
-            errors = work.errors
-            for row, result in zip(work.rows, results, strict=True):
-                problem = result.get("error")
-                if problem is not None:
-                    errors.append(RowError(row.line, problem["code"], problem["detail"]))
-                    continue
-                if isinstance(row, NodeRow) and row.key is not None:
-                    nodes.append((row.key, parse_cid(result["cid"])))
-                if result["timestamp"] > self._began:
-                    is_first = result["version"] == result["cid"]
-                    created, changed = created + is_first, changed + (not is_first)
+            nodes, errors, created, changed, total = await self._carry(file, key, chunk.rows)
             rows = len(chunk.rows)
             counts = Counts(rows, rows - len(errors), created, changed)
-            self._ledger.finish_chunk(file, chunk.number, counts, nodes, errors)
+            self._ledger.finish_chunk(file, chunk.number, counts, nodes, errors, total)
             self._count_errors(errors)
             self._report(source, chunk, skipped=False)
         finally:
             free.release()
+
+    async def _in_batches(self, file: int, key: str | None, rows: Sequence[Row]) -> Arrived:
+        work = self._work(file, rows)
+        results = await self._results(work, key, rows[0].line)
+        nodes: list[tuple[Key, bytes]] = []
+        created = changed = 0
+        for row, result in zip(work.rows, results, strict=True):
+            problem = result.get("error")
+            if problem is not None:
+                work.errors.append(RowError(row.line, problem["code"], problem["detail"]))
+                continue
+            if isinstance(row, NodeRow) and row.key is not None:
+                nodes.append((row.key, parse_cid(result["cid"])))
+            if result["timestamp"] > self._began:
+                is_first = result["version"] == result["cid"]
+                created, changed = created + is_first, changed + (not is_first)
+        return Arrived(nodes, work.errors, created, changed)
 
     async def _results(self, work: _Work, key: str | None, first_line: int) -> list[dict[str, Any]]:
         results: list[dict[str, Any]] = []
@@ -276,10 +293,10 @@ class Loader:
 
     # From rows to operations
 
-    def _work(self, source: Source, file: int, chunk: _Chunk) -> _Work:
+    def _work(self, file: int, rows: Sequence[Row]) -> _Work:
         """The same operations in the same places in every attempt."""
         work = _Work([], [], [])
-        for row in chunk.rows:
+        for row in rows:
             made = self._writing.operation(file, row)
             written = made if isinstance(made, RowError) else _json(row.line, made)
             if isinstance(written, RowError):

@@ -60,6 +60,10 @@ def import_(
     again: Annotated[
         bool, typer.Option("--again", help="Forget the state: import everything once more.")
     ] = False,
+    initial: Annotated[
+        bool,
+        typer.Option("--initial", help="The first load of a cluster without data; see above."),
+    ] = False,
     update: Annotated[
         bool,
         typer.Option("--update", help="Change what is there to what the files say; see above."),
@@ -80,8 +84,14 @@ def import_(
         ),
     ] = None,
     chunk: Annotated[
-        int, typer.Option(min=1, max=10_000, help="Rows in one request, at most.", metavar="N")
-    ] = 2_000,
+        int | None,
+        typer.Option(
+            min=1,
+            max=10_000,
+            help="Rows in one request, at most.  [2000, with --initial 5000]",
+            metavar="N",
+        ),
+    ] = None,
     connections: Annotated[
         int, typer.Option(min=1, max=64, help="Requests at a time.", metavar="N")
     ] = 4,
@@ -128,6 +138,9 @@ def import_(
     After people.csv was edited, or every night:
       kotoba import --update --node-key Person=personId --nodes Person=people.csv
 
+    With --initial it is several times as fast. The cluster must have no data, and answers nobody
+    else until all is in and checked; kotoba restore --give-up empties it again.
+
     With --update each row finds its node by that key, or makes it, and what is the same is not
     written. An empty field removes the property; columns and rows that the file does not have
     leave what is there. --node-key declares a unique index, and is not needed after that.
@@ -149,6 +162,7 @@ def import_(
         list_delimiter=list_delimiter,
         state=state,
         again=again,
+        initial=initial,
         update=update,
         node_keys=node_key or [],
         edge_keys=edge_key or [],

@@ -15,6 +15,7 @@ from app.cli.indexes import indexes_app
 from app.cli.keys import keys_app
 from app.cli.members import members_app, partitions_app
 from app.cli.options import AS_JSON, WATCH, Version, new_app
+from app.cli.restore import restore
 from app.client import Misused
 from app.client.connecting import connect
 
@@ -283,4 +284,5 @@ def _distribution(
 client_app.command("delete")(delete)
 client_app.command("import")(import_)
 client_app.command("export")(export)
+client_app.command("restore")(restore)
 client_app.command("completion")(completion)

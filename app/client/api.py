@@ -103,13 +103,14 @@ class Api:
         path: str,
         *,
         body: Any = None,
+        content_type: str = "application/json",
         idempotency_key: str | None = None,
         parameters: Mapping[str, str] | None = None,
         accept: tuple[int, ...] = (),
         unsettled: Unsettled = _settled,
         patience_s: float | None = None,
     ) -> Answer:
-        """The answer, from whichever node gives one. A ``body`` of bytes is JSON already.
+        """The answer, from whichever node gives one. A ``body`` of bytes is sent as it is.
         ``accept``: statuses that are an answer, beside those of success. ``unsettled`` says of an
         answer why it has to be asked for again. Raises CommandFailed for one that will not
         change."""
@@ -118,6 +119,7 @@ class Api:
             path=path,
             parameters=parameters or {},
             body=body if body is None or isinstance(body, bytes) else orjson.dumps(body),
+            content_type=content_type,
             idempotency_key=idempotency_key,
             repeatable=True,
             accept=frozenset(accept),

@@ -19,8 +19,10 @@ from rich.console import Console
 from rich.table import Table
 
 from app.bulk.columns import BadColumn, Column, parse_column
+from app.bulk.initial import CHUNK_ROWS as PAGE_ROWS
+from app.bulk.initial import FirstLoad
 from app.bulk.ledger import Ledger, LedgerFailed
-from app.bulk.loader import FileReport, Loader, Update
+from app.bulk.loader import CHUNK_ROWS, FileReport, Loader, Update
 from app.bulk.merges import Keys, Merges
 from app.bulk.progress import Meter, duration_text, metered
 from app.bulk.sources import BadSource, Format, Kind, Source, guess_format
@@ -49,11 +51,12 @@ class ImportOptions:
     list_delimiter: str = ";"
     state: Path | None = None
     again: bool = False
+    initial: bool = False
     update: bool = False
     node_keys: Sequence[str] = ()
     """With ``update``, as ``edge_keys``: ``LABEL=PROPERTY[,PROPERTY]``."""
     edge_keys: Sequence[str] = ()
-    chunk_rows: int = 2_000
+    chunk_rows: int | None = None
     connections: int = 4
     errors_max: int | None = None
     errors_file: Path | None = None
@@ -120,16 +123,22 @@ async def _load(
             update = None
             if options.update:
                 update = await _update(api, options, sources, keys, ledger, meter)
+            first = FirstLoad(api, ledger, meter) if options.initial else None
+            if first is not None:
+                await first.begin()
             loader = Loader(
                 api,
                 ledger,
                 meter,
                 connections=options.connections,
-                chunk_rows=options.chunk_rows,
+                chunk_rows=options.chunk_rows or (PAGE_ROWS if first else CHUNK_ROWS),
                 errors_max=options.errors_max,
                 update=update,
+                carry=None if first is None else first.carry,
             )
             reports = await loader.load(sources)
+            if first is not None:
+                await first.finish()
             seconds = time.monotonic() - began
             return _Outcome(reports, seconds, api.retried, loader.known_before)
 
@@ -210,6 +219,8 @@ class _Keys(NamedTuple):
 
 
 def _keys(options: ImportOptions) -> _Keys:
+    if options.update and options.initial:
+        raise Misused("say --initial for a cluster without data, or --update for one with")
     if not options.update and (options.node_keys or options.edge_keys):
         raise Misused("--node-key and --edge-key go with --update")
     return _Keys(

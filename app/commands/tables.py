@@ -256,6 +256,7 @@ _EVENT_STYLE: Final = {
     "StorageFull": "red",
     "ReplicaDiverged": "red",
     "ReplicaRebuilt": "green",
+    "RestoreChanged": "yellow",
     "CertificateRefused": "red",
 }
 

@@ -80,6 +80,7 @@ from app.gateway.schemas.operations import (
 )
 from app.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
 from app.gateway.schemas.reads import BLOCKS_REQUEST, NodeParameters, NoParameters
+from app.gateway.schemas.restore import LOAD_END, PAGE_TYPE, RESTORE_REQUEST
 from app.gateway.schemas.status import LEADER_REQUEST, PARTITION_NUMBER
 from app.gateway.schemas.values import RequestModel
 from app.gateway.spans import Handler, with_span
@@ -101,11 +102,14 @@ __all__ = [
     "INDEXES_PATH",
     "KEYS_PATH",
     "LEADER_PATH",
+    "LOAD_FINISH_PATH",
+    "LOAD_PAGES_PATH",
     "MEMBER_PATH",
     "NODE_PREFIX",
     "OPERATIONS_PATH",
     "QUERY_PATH",
     "REBALANCE_PATH",
+    "RESTORE_PATH",
     "TRANSACTIONS_PATH",
     "HotPath",
     "HotRoute",
@@ -125,11 +129,15 @@ LEADER_PATH: Final = "/v1/partitions/{partition}/leader"
 MEMBER_PATH: Final = "/v1/members/{node_id}"
 REBALANCE_PATH: Final = "/v1/rebalance"
 KEYS_PATH: Final = "/v1/keys"
+RESTORE_PATH: Final = "/v1/restore"
+LOAD_PAGES_PATH: Final = "/v1/loads/{initial}/pages"
+LOAD_FINISH_PATH: Final = "/v1/loads/{initial}/finish"
 NODE_PREFIX: Final = "/v1/nodes/"
 _NODE_PATH: Final = NODE_PREFIX + "{cid}"
 
 _JSON_ONLY: Final = frozenset({JSON})
 _JSON_OR_LINES: Final = frozenset({JSON, NDJSON})
+_PAGE_ONLY: Final = frozenset({PAGE_TYPE})
 _WRITE_DEFAULTS: Final = WriteParameters()
 _BATCH_DEFAULTS: Final = BatchParameters()
 _TRANSACTION_DEFAULTS: Final = TransactionParameters()
@@ -146,6 +154,7 @@ LEADER_BYTES_MAX: Final = 1 << 10
 MEMBER_BYTES_MAX: Final = 1 << 10
 REBALANCE_BYTES_MAX: Final = 1 << 10
 KEY_REQUEST_BYTES_MAX: Final = 1 << 10
+RESTORE_BYTES_MAX: Final = 4 << 10
 REMEMBERED_BYTES_MAX: Final = 100
 
 
@@ -186,6 +195,9 @@ class HotPath:
                 LEADER_PATH: self._leader,
                 MEMBER_PATH: self._member,
                 REBALANCE_PATH: self._rebalance,
+                RESTORE_PATH: self._restore,
+                LOAD_PAGES_PATH: self._load_page,
+                LOAD_FINISH_PATH: self._finish_load,
                 _NODE_PATH: self._node,
             }.items()
         }
@@ -433,6 +445,32 @@ class HotPath:
             paused=change.paused, leader_zones=change.leader_zones
         )
         return json_answer(msgspec.to_builtins(status))
+
+    async def _restore(self, scope: Scope, receive: Receive) -> Answer:
+        headers = headers_of(scope)
+        request = await self._request(scope, receive, headers, RESTORE_REQUEST, RESTORE_BYTES_MAX)
+        status = await self._database.restore(
+            request.target,
+            cluster=request.cluster,
+            as_of=None if request.as_of is None else parse_timestamp(request.as_of, where="as_of"),
+            with_keys=request.with_keys,
+            forget_keys=request.forget_keys,
+        )
+        return json_answer(msgspec.to_builtins(status), status=202)
+
+    async def _load_page(self, scope: Scope, receive: Receive) -> Answer:
+        headers = headers_of(scope)
+        media_type_of(headers, _PAGE_ONLY)
+        parameters_of(scope["query_string"], NoParameters)
+        page = await self._read(scope, receive, headers)
+        await self._turn(page)
+        rows = await self._database.load_page(scope["path_params"]["initial"], page)
+        return json_answer({"rows": rows})
+
+    async def _finish_load(self, scope: Scope, receive: Receive) -> Answer:
+        end = await self._request(scope, receive, headers_of(scope), LOAD_END, RESTORE_BYTES_MAX)
+        status = await self._database.finish_load(scope["path_params"]["initial"], int(end.sum, 16))
+        return json_answer(msgspec.to_builtins(status), status=202)
 
     def _node(self, scope: Scope, receive: Receive) -> Coroutine[Any, Any, Answer]:
         query_string = scope["query_string"]

@@ -52,6 +52,7 @@ from app.gateway.routes import (
     operations,
     partitions,
     queries,
+    restore,
     status,
     transactions,
 )
@@ -165,6 +166,8 @@ def create_api() -> FastAPI:
         queries.router,
         indexes.hot_router,
         indexes.router,
+        restore.hot_router,
+        restore.router,
         keys.hot_router,
         keys.router,
         entities.hot_router,

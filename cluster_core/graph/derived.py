@@ -17,8 +17,6 @@ from __future__ import annotations
 from cluster_core.graph.indexes import PRESENT, Indexes, entry_keys
 from cluster_core.graph.records import (
     VERTEX,
-    first_record,
-    next_record,
     record_entity,
     record_kind,
     record_labels,
@@ -37,18 +35,9 @@ from cluster_core.types import (
     partition_of,
 )
 
-__all__ = ["Pair", "edge_pairs", "entries_of", "record_of", "version_pairs"]
+__all__ = ["Pair", "edge_pairs", "entries_of", "version_pairs"]
 
 Pair = tuple[bytes, bytes]
-
-
-def record_of(
-    kind: int, entity: Digest, version: Digest, created: Timestamp, block: bytes
-) -> bytes:
-    """The record of a version, as its write has stored it."""
-    if version == entity:
-        return first_record(kind, entity, block)
-    return next_record(kind, entity, version, created, block)
 
 
 def version_pairs(

@@ -199,10 +199,9 @@ def _put_edge_in(part: PutEdgeIn, view: View) -> Outcome:
 
 
 def _earlier(view: View, key: bytes, digest: Digest) -> tuple[Timestamp, bytes] | None:
-    """What is left of an earlier try to create the very same. Raises NameTaken. A deletion that
-    was restored has no version below it that would say whose it is."""
+    """What is left of an earlier try to create the very same. Raises NameTaken."""
     earlier = view.newest(key)
-    if earlier is not None and view.owner(key) not in (digest, None):
+    if earlier is not None and view.owner(key) != digest:
         raise NameTaken("another entity has this id; try another nonce")
     return earlier
 

@@ -48,6 +48,8 @@ from cluster_core.node.reading.ages import Ages
 from cluster_core.node.reading.closed_reads import ClosedReads
 from cluster_core.node.reading.queries import Queries
 from cluster_core.node.reading.reads import Reads
+from cluster_core.node.restoring.job import Job
+from cluster_core.node.restoring.restores import Restores
 from cluster_core.node.writing.delivery import Delivery
 from cluster_core.node.writing.merges import Merges
 from cluster_core.node.writing.writes import Writes
@@ -349,6 +351,17 @@ class ClusterNode:
         self._retention = Retention(self.host, self.closed, engine, clock, config)
         self._sweep = Sweep(self.router, recovery, clock, config)
         self.mending = Mending(self.router, engine, clock, config, count, founding.cluster_id)
+        self.restores = Restores(
+            meta,
+            self.router,
+            engine,
+            clock,
+            config,
+            count,
+            targets=targets,
+            api_keys=self.api_keys,
+            on_change=self._report_restore,
+        )
         self._peers: dict[NodeId, Peer] = {}
         """To whom there is to be a stream."""
         self._told = known.members
@@ -400,6 +413,7 @@ class ClusterNode:
             self._index_builder.run(),
             self._residence.run(),
             self._mover.run(),
+            self.restores.driver.run(),
             self.rebalancer.run(),
             self.comparison.run(),
             self.acquaintances.run(),
@@ -584,6 +598,10 @@ class ClusterNode:
     def _report_replica(self, type_: EventType, node: NodeId, group: GroupId) -> None:
         partition = None if group == META_GROUP else group - 1
         self._publish(type_, node, partition=partition)
+
+    def _report_restore(self, job: Job) -> None:
+        log.info("the restore is %s", job.state)
+        self._publish(EventType.RESTORE_CHANGED, self.node_id, detail=job.state)
 
     def _report_storage(self, error: KotobaError) -> None:
         """Tell the others at once, so that they elect other leaders."""

@@ -97,6 +97,7 @@ def status_of(cluster: Observed) -> ClusterStatus:
         partitions=_partitions(node),
         replication=_replication(node),
         storage=_storage(cluster),
+        mode=node.mode().name,
     )
 
 

@@ -44,6 +44,7 @@ __all__ = [
     "recall",
     "remember",
     "remember_batch",
+    "remembered_key",
     "require_memory",
 ]
 
@@ -70,7 +71,8 @@ encode_remembered: Final = msgspec.msgpack.Encoder().encode
 decode_remembered: Final = msgspec.msgpack.Decoder(Remembered).decode
 
 
-def _key(group: GroupId, dedupe: bytes) -> bytes:
+def remembered_key(group: GroupId, dedupe: bytes) -> bytes:
+    """Of an entry, or of an answer."""
     is_answer = len(dedupe) > NONCE_BYTES
     return keys.answer(group, dedupe) if is_answer else keys.dedupe(group, dedupe)
 
@@ -78,7 +80,7 @@ def _key(group: GroupId, dedupe: bytes) -> bytes:
 def recall(evaluation: Evaluation, dedupe: bytes, fingerprint: bytes) -> Remembered | None:
     """What is remembered under ``dedupe``. Raises IdempotencyKeyReused when that was another
     request, RefusedBefore when the answer was an error."""
-    value = evaluation.plain(_key(evaluation.group, dedupe))
+    value = evaluation.plain(remembered_key(evaluation.group, dedupe))
     if value is None:
         return None
     entry = decode_remembered(value)
@@ -116,7 +118,7 @@ def require_memory(replica: Replica, dedupe: bytes) -> None:
 
 def remember(replica: Replica, draft: Draft, dedupe: bytes, entry: Remembered) -> None:
     """The answer to a request, in the command that writes what it asked for."""
-    draft.put(_key(replica.group, dedupe), encode_remembered(entry))
+    draft.put(remembered_key(replica.group, dedupe), encode_remembered(entry))
 
 
 def remember_batch(
@@ -131,4 +133,4 @@ def remember_batch(
 
 def forget(replica: Replica, draft: Draft, dedupe: bytes) -> None:
     """The request's transaction was aborted: a retry begins anew."""
-    draft.delete(_key(replica.group, dedupe))
+    draft.delete(remembered_key(replica.group, dedupe))

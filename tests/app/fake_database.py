@@ -26,6 +26,7 @@ from cluster_core.issues import Issue
 from cluster_core.measures import Durations, Measures
 from cluster_core.node.clearing import Cleared
 from cluster_core.node.meta.api_keys import ANYBODY, ApiKey, Role
+from cluster_core.node.restoring.job import Job
 from cluster_core.placement.distribution import DistributionStats, NodeLoad
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.query.plan import Blocks, Get, Query
@@ -46,6 +47,7 @@ from cluster_core.status import (
     RebalancingStatus,
     ReplicaStatus,
     ReplicationStatus,
+    RestoreStatus,
     StorageStatus,
 )
 
@@ -276,6 +278,32 @@ class FakeDatabase:
     async def keys(self) -> list[ApiKey]:
         self._note("keys")
         return list(self.api_keys.values())
+
+    def _restore(self, asked: Any, **how: Any) -> RestoreStatus:
+        self._note(asked, **how)
+        return Job(TIMESTAMP, "/backups", "c1", began=TIMESTAMP).status()
+
+    async def restore(self, target: str, **how: Any) -> RestoreStatus:
+        return self._restore(("restore", target), **how)
+
+    async def restoring(self) -> RestoreStatus:
+        return self._restore("restoring")
+
+    async def insist_on_restore(self) -> RestoreStatus:
+        return self._restore("insist_on_restore")
+
+    async def give_up_restore(self) -> RestoreStatus:
+        return self._restore("give_up_restore")
+
+    async def begin_load(self, initial: str) -> RestoreStatus:
+        return self._restore(("begin_load", initial))
+
+    async def load_page(self, initial: str, page: bytes) -> int:
+        self._note(("load_page", initial, page))
+        return 1
+
+    async def finish_load(self, initial: str, total: int) -> RestoreStatus:
+        return self._restore(("finish_load", initial, total))
 
     def addresses(self) -> list[str]:
         return [member.address for member in self.listed.values()]

@@ -86,6 +86,10 @@ class ClusterStatus(AnswerModel):
     partitions: PartitionCounts
     replication: Replication
     storage: Storage
+    mode: Annotated[
+        Literal["open", "restoring", "following", "fenced"],
+        Field(description="Only an open cluster takes writes; see `GET /v1/restore`."),
+    ]
     cautions: Annotated[
         list[str],
         Field(

@@ -18,6 +18,7 @@ __all__ = [
     "ClusterEvent",
     "ClusterEventType",
     "ClusterStatus",
+    "ClusterStatusMode",
     "Counted",
     "Edge",
     "Entity",
@@ -65,8 +66,10 @@ if TYPE_CHECKING:
         "StorageRecovered",
         "ReplicaDiverged",
         "ReplicaRebuilt",
+        "RestoreChanged",
         "CertificateRefused",
     ]
+    ClusterStatusMode: TypeAlias = Literal["open", "restoring", "following", "fenced"]
     HeardState: TypeAlias = Literal["active", "suspected", "failed"]
     IndexState: TypeAlias = Literal["building", "conflicted", "ready", "dropping", "gone"]
     MemberRole: TypeAlias = Literal["voter", "witness"]
@@ -101,6 +104,7 @@ if TYPE_CHECKING:
 else:  # a newer database may say more
     ChangeOp = str
     ClusterEventType = str
+    ClusterStatusMode = str
     HeardState = str
     IndexState = str
     MemberRole = str
@@ -160,6 +164,8 @@ class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     partitions: PartitionCounts
     replication: Replication
     storage: Storage
+    mode: ClusterStatusMode
+    """Only an open cluster takes writes; see ``GET /v1/restore``."""
     cautions: list[str]
     """What whoever runs this node should see to, in sentences: it is insecure, a certificate
     expires, or a new one is no good."""

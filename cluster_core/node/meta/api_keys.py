@@ -21,7 +21,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from hmac import compare_digest
 from typing import Final, Literal
 
@@ -38,12 +38,21 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.node.meta.group import MetaGroup
-from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 from cluster_core.types import META_GROUP, Digest, NodeId, Timestamp
 
-__all__ = ["ANYBODY", "KEYS_MAX", "KEY_NAME_PATTERN", "ApiKey", "ApiKeys", "Role", "founding_keys"]
+__all__ = [
+    "ANYBODY",
+    "KEYS_MAX",
+    "KEY_NAME_PATTERN",
+    "ApiKey",
+    "ApiKeys",
+    "Role",
+    "founding_keys",
+    "id_of",
+]
 
 log = logging.getLogger("kotoba.keys")
 
@@ -300,6 +309,14 @@ class ApiKeys:
         draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
         await self._meta.propose(replica, draft)
         return _encode(_Changed(key, table))
+
+    def adopt(self, draft: Draft, evaluation: Evaluation, others: Sequence[ApiKey]) -> None:
+        """Let in the keys of another cluster too, beside what else ``draft`` decides."""
+        before = self._newest(evaluation)
+        after = {key.id: key for key in (*others, *before.keys)}
+        if len(after) > len(before.keys) and any(key.keeps_the_door for key in after.values()):
+            table = _Table(before.version + 1, tuple(after.values()))
+            draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
 
     async def _serve_table(self, peer: NodeId, body: bytes) -> bytes:
         """The newest table, or nothing where the one who asks has it."""

@@ -25,14 +25,14 @@ from cluster_core.graph.operations import CreateNode, check_operation
 from cluster_core.graph.values import Problem, invalid
 from cluster_core.node.meta.group import MetaGroup
 from cluster_core.node.meta.twins import Twin, decode_twins, twins_key
-from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import Router, confirm
 from cluster_core.status import IndexStatus
 from cluster_core.storage import keys
 from cluster_core.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.wire import UNREADABLE
 
-__all__ = ["INDEXES_MAX", "LAST_INDEX_STATE", "IndexTable", "path_of"]
+__all__ = ["INDEXES_MAX", "LAST_INDEX_STATE", "IndexTable", "declare_in", "drop_in", "path_of"]
 
 log = logging.getLogger("kotoba.indexes")
 
@@ -235,8 +235,7 @@ class IndexTable:
             raise TooLarge(f"there may be {INDEXES_MAX} indexes", limit=INDEXES_MAX)
         draft = self._meta.draft(replica)
         if before is None:
-            index = self._next_id(evaluation)
-            draft.put(keys.state(META_GROUP, LAST_INDEX_STATE), index.to_bytes(4, "big"))
+            index = _next_id(draft, evaluation)
             definition = IndexDefinition(
                 index,
                 change.label,
@@ -251,10 +250,6 @@ class IndexTable:
         draft.define(definition)
         await self._meta.propose(replica, draft)
         return _encode(_Changed(definition, True))
-
-    def _next_id(self, evaluation: Evaluation) -> int:
-        value = evaluation.plain(keys.state(META_GROUP, LAST_INDEX_STATE))
-        return 1 if value is None else int.from_bytes(value, "big") + 1
 
     async def _serve_table(self, peer: NodeId, body: bytes) -> bytes:
         replica, evaluation = self._meta.leading()
@@ -376,6 +371,31 @@ class IndexTable:
 
     async def _serve_twins(self, peer: NodeId, body: bytes) -> bytes:
         return self._twins_here()
+
+
+def declare_in(
+    draft: Draft, evaluation: Evaluation, like: IndexDefinition
+) -> IndexDefinition | None:
+    """Declare an index ``like`` this one beside what else a draft of the meta group decides. None
+    where there is one."""
+    if _declared(evaluation, _Change(like.label, like.property, unique=like.unique)) is not None:
+        return None
+    named = msgspec.structs.replace(like, id=_next_id(draft, evaluation))
+    definition = _moved(named, IndexState.BUILDING, draft.timestamp)
+    draft.define(definition)
+    return definition
+
+
+def drop_in(draft: Draft, definition: IndexDefinition) -> None:
+    """Likewise, of one that is declared."""
+    draft.define(_moved(definition, IndexState.DROPPING, draft.timestamp))
+
+
+def _next_id(draft: Draft, evaluation: Evaluation) -> int:
+    key = keys.state(META_GROUP, LAST_INDEX_STATE)
+    index = int.from_bytes(evaluation.plain(key) or b"", "big") + 1
+    draft.put(key, index.to_bytes(4, "big"))
+    return index
 
 
 def _unique_among(

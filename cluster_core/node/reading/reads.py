@@ -316,7 +316,7 @@ class Reads:
 
     def horizon(self, partition: int) -> Timestamp:
         replica = self._router.host.replicas.get(group_of(partition))
-        return 0 if replica is None else replica.kept_since
+        return 0 if replica is None else replica.horizon
 
     def detaching(self, partition: int) -> Set[EntityId]:
         replica = self._router.host.replicas.get(group_of(partition))

@@ -16,6 +16,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
+from cluster_core.archive.memory import MemoryTarget
 from cluster_core.cluster import KotobaCluster
 from cluster_core.config import (
     ClusterConfig,
@@ -119,11 +120,12 @@ class SimNode:
         world = self.world
         return KotobaCluster(
             self.name,
-            replace(world.config, zone=self.zone),
+            replace(world.config, zone=self.zone, backup=world.backup),
             peers=self.peers,
             transport=self._transport,
             clock=self.clock,
             open_engine=self._open_engine,
+            open_target=lambda url: world.target,
             random=random.Random(f"{world.seed}/{self.name}/{self.incarnation}"),
         )
 
@@ -231,6 +233,9 @@ class World:
         self.seed = seed
         self.config = config
         self.random = random.Random(seed)
+        self.target = MemoryTarget()
+        """Where all nodes find backups."""
+        self.backup = replace(config.backup, targets=(self.target.url,))
         self.trace: list[str] = []
         self.failures: list[str] = []
         self.network = SimNetwork(loop, random.Random(f"{seed}/network"), faults, self.note)

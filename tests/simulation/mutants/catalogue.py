@@ -15,6 +15,7 @@ from tests.simulation.mutants import (
     of_raft,
     of_refounding,
     of_requests,
+    of_restoring,
     of_strict_reads,
     of_time,
     of_transactions,
@@ -43,6 +44,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_warm_vertices.MUTANTS,
     *of_moves.MUTANTS,
     *of_refounding.MUTANTS,
+    *of_restoring.MUTANTS,
 )
 
 Outcome = tuple[int, float, str, str]

@@ -1,7 +1,7 @@
 """What is closed stays closed: no entry behind the index of a closed timestamp writes below it.
 
 Every node's newest closed timestamps are looked at, whether it led the group or was told, and every
-entry that anybody applies.
+entry that anybody applies. A restore does write there, and nothing before its end is read.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from cluster_core.graph.parts import decode_change
 from cluster_core.replication.closed import Point
 from cluster_core.replication.intents import Intent, decode_intent
+from cluster_core.replication.mode import decode_mode, mode_key
 from cluster_core.storage import keys
 from cluster_core.types import META_GROUP, Digest, GroupId, Timestamp
 from tests.simulation.checks.invariants.view import Life, ReplicaView, command_of
@@ -28,6 +29,7 @@ class ClosedTimestampsHold:
         """Per group, from index 1: the lowest timestamp of a version that the entry writes."""
         self._intents: dict[GroupId, dict[bytes, Intent]] = {}
         """By transaction: what a later entry carries out."""
+        self._restoring: dict[GroupId, bool] = {}
         self._seen: dict[Life, Point] = {}
         self._points: dict[GroupId, list[Point]] = {}
         """Those whose index lies beyond what was applied when they were seen, and the highest of
@@ -83,6 +85,10 @@ class ClosedTimestampsHold:
         """The lowest timestamp of a version or change that an entry writes."""
         command = command_of(entry)
         if command is None:
+            return None
+        if command.puts[:1] == [mode_key(group)]:
+            self._restoring[group] = decode_mode(command.puts[1]).name == "restoring"
+        if self._restoring.get(group):
             return None
         intents = self._intents.setdefault(group, {})
         for transaction, commit in command.carried_out:

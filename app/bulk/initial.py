@@ -1,0 +1,161 @@
+"""The first load: rows become the pages of a restore, and no transaction is needed for any.
+
+The cluster has no data and takes no other writes, so all that a write would find out is known here:
+which node a name means, and who has a unique key. Blocks follow from the import, the file and the
+line, and all have the one time at which the load began. So a chunk that is sent again is the same
+page, and changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hashlib import sha256
+from typing import Any, Final
+
+from app.bulk.creations import Creations, unknown
+from app.bulk.ledger import Ledger, Place, RowError
+from app.bulk.loader import Arrived
+from app.bulk.progress import Meter
+from app.bulk.restoring import Status, last_restore, require_done, watch
+from app.bulk.sources import EdgeRow, Key, NodeRow, Row
+from app.client.api import Api
+from cluster_core.archive import rows as archived
+from cluster_core.archive.pages import PAGE_ROWS_MAX, PageDraft, encode_page
+from cluster_core.config import LimitConfig
+from cluster_core.errors import RequestError
+from cluster_core.graph.blocks import NONCE_BYTES, digest_of, first_edge_block, first_node_block
+from cluster_core.graph.operations import CreateEdge, CreateNode, check_operation, check_size
+from cluster_core.graph.unique import UniqueIndexes, unique_keys
+from cluster_core.graph.values import properties_from_json
+from cluster_core.hlc import parse_timestamp
+
+__all__ = ["CHUNK_ROWS", "FirstLoad"]
+
+CHUNK_ROWS: Final = PAGE_ROWS_MAX
+"""A page costs an entry in the log of each partition, however many rows it has."""
+
+_LIMITS: Final = LimitConfig()
+_LINE_BYTES: Final = 6
+"""The end of a nonce."""
+
+
+class FirstLoad:
+    """See the module: :meth:`begin`, :meth:`carry` for each chunk, :meth:`finish`."""
+
+    def __init__(self, api: Api, ledger: Ledger, meter: Meter) -> None:
+        self._api = api
+        self._ledger = ledger
+        self._meter = meter
+        self._creations = Creations(ledger)
+        self._as_of = 0
+        self._unique: UniqueIndexes = {}
+
+    @property
+    def _path(self) -> str:
+        return f"/v1/loads/{self._ledger.import_id}"
+
+    async def begin(self) -> None:
+        """Or go on. Raises CommandFailed where the cluster has data."""
+        self._ledger.bind(self._api.cluster_id)
+        status = await last_restore(self._api)
+        is_ours = status is not None and status["initial"] == self._ledger.import_id
+        if status is not None and status["state"] == "emptying":
+            status = await watch(self._api, self._meter, status)
+        if status is None or not is_ours or status["state"] == "given_up":
+            self._ledger.begin_first_load()
+            status = (await self._api.request("PUT", self._path)).json()
+        status = await watch(self._api, self._meter, status, until=("loading",))
+        require_done(status)
+        self._as_of = parse_timestamp(status["as_of"])
+        indexes = (await self._api.request("GET", "/v1/indexes")).json()["indexes"]
+        self._unique = _unique_among(indexes)
+
+    async def finish(self) -> Status:
+        """Return when the cluster has checked all, and is open."""
+        total = archived.added(*self._ledger.sums())
+        body = {"sum": f"{total:064x}"}
+        answer = await self._api.request("POST", f"{self._path}/finish", body=body)
+        status = await watch(self._api, self._meter, answer.json())
+        require_done(status)
+        return status
+
+    async def carry(self, file: int, key: str | None, rows: Sequence[Row]) -> Arrived:
+        """All rows are judged before the first pause: so in the order of the chunks."""
+        stem = sha256(f"{key}".encode()).digest()[: NONCE_BYTES - _LINE_BYTES]
+        nodes: list[tuple[Key, bytes]] = []
+        errors: list[RowError] = []
+        drafts = [PageDraft()]
+        for row in rows:
+            block = self._block(file, row, stem + row.line.to_bytes(_LINE_BYTES, "big"))
+            if isinstance(block, RowError):
+                errors.append(block)
+                continue
+            digest = digest_of(block)
+            if isinstance(row, NodeRow) and row.key is not None:
+                nodes.append((row.key, digest))
+            if drafts[-1].is_full:
+                drafts.append(PageDraft())
+            drafts[-1].add(archived.Row(digest, digest, self._as_of, self._as_of, block))
+        for draft in drafts:
+            if draft.page.rows:
+                await self._api.request(
+                    "POST",
+                    f"{self._path}/pages",
+                    body=encode_page(draft.page)[1],
+                    content_type="application/zstd",
+                )
+        total = archived.added(*(archived.sum_of(draft.page.rows) for draft in drafts))
+        return Arrived(nodes, errors, created=len(rows) - len(errors), total=total)
+
+    def _block(self, file: int, row: Row, nonce: bytes) -> bytes | RowError:
+        """Checked as the operation would be that creates it."""
+        try:
+            if isinstance(row, EdgeRow):
+                return self._edge(row, nonce)
+            refused = self._creations.claim(file, row)
+            if refused is not None:
+                return refused
+            assert isinstance(row, NodeRow)
+            return self._node(file, row, nonce)
+        except RequestError as error:
+            return RowError(row.line, error.code, error.detail)
+
+    def _node(self, file: int, row: NodeRow, nonce: bytes) -> bytes | RowError:
+        if not all(type(label) is str for label in row.labels):
+            return RowError(row.line, "invalid_request", "labels: must be strings")
+        properties = properties_from_json(row.properties)
+        check_operation(CreateNode(tuple(row.labels), properties), _LIMITS)
+        block = first_node_block(row.labels, properties, nonce)
+        check_size(block, _LIMITS)
+        if self._unique:
+            keys = sorted(unique_keys(self._unique, row.labels, properties))
+            first = self._ledger.take_all(keys, file, row.line)
+            if first is not None:
+                return _twin(file, row.line, first)
+        return block
+
+    def _edge(self, row: EdgeRow, nonce: bytes) -> bytes | RowError:
+        source, target = self._ledger.digest(row.source), self._ledger.digest(row.target)
+        if source is None or target is None:
+            return unknown(row.line, row.source if source is None else row.target)
+        if type(row.label) is not str:
+            return RowError(row.line, "invalid_request", "label: must be a string")
+        properties = properties_from_json(row.properties)
+        check_operation(CreateEdge(row.label, source, target, properties), _LIMITS)
+        block = first_edge_block(row.label, source, target, properties, nonce)
+        check_size(block, _LIMITS)
+        return block
+
+
+def _unique_among(indexes: list[dict[str, Any]]) -> UniqueIndexes:
+    """Under numbers of our own: these keys are only compared with each other."""
+    found: dict[str, tuple[tuple[int, tuple[str, ...]], ...]] = {}
+    for number, index in enumerate(indexes):
+        if index["unique"]:
+            label = index["label"]
+            found[label] = (*found.get(label, ()), (number, tuple(index["properties"])))
+    return found
+
+
+def _twin(file: int, line: int, first: Place) -> RowError:
+    return RowError(line, "already_exists", f"{first.seen_from(file)} has the same unique values")

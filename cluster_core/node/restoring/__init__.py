@@ -1,0 +1,9 @@
+"""Restoring: an empty cluster gets the graph of a backup, or of a first load, through its logs.
+
+``job.py``         what the meta group remembers of it, and what is counted
+``restores.py``    what operators ask for
+``driver.py``      the leader of the meta group takes it from step to step
+``pages.py``       any node makes keys of a page
+``partitions.py``  the leader of each partition puts them into its log, and enters modes
+``checking.py``    it indexes what it has got, and counts it
+"""

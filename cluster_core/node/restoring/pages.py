@@ -1,0 +1,125 @@
+"""From a page to the partitions: records, pointers, the entries of edges, Idempotency-Keys.
+
+Any node does it, for any page, in any order. What depends on which version is the last (labels,
+values, unique keys) is left for when all are there (``checking.py``).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+import msgspec
+
+from cluster_core.archive.manifests import Span
+from cluster_core.archive.pages import Page
+from cluster_core.archive.rows import Row, content_of, home_of, record_of, sum_of
+from cluster_core.archive.shelf import Shelf
+from cluster_core.archive.targets import Targets
+from cluster_core.config import ClusterConfig
+from cluster_core.deadlines import within
+from cluster_core.errors import BackupDamaged, KotobaError
+from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
+from cluster_core.hlc import first_of_ms
+from cluster_core.node.restoring.job import Job, Tally, sum_bytes
+from cluster_core.node.restoring.partitions import TIMEOUT_S, Partitions
+from cluster_core.replication.mesh import Mesh, decoded
+from cluster_core.txn.memory import remembered_key
+from cluster_core.types import Digest, NodeId, Timestamp, group_of
+
+__all__ = ["Pages", "pairs_of"]
+
+ROWS_PER_TURN: Final = 250
+"""Between two pauses, at some 20 µs each."""
+
+
+class _Fetch(msgspec.Struct, array_like=True, frozen=True):
+    """One page of a backup; the rest is as in the job."""
+
+    span: Span
+    name: Digest
+    target: str
+    turn: int
+    as_of: Timestamp
+    keeps_keys: bool
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_fetch: Final = msgspec.msgpack.Decoder(_Fetch).decode
+_decode_tally: Final = msgspec.msgpack.Decoder(Tally).decode
+
+
+def pairs_of(row: Row, partition_count: int) -> list[Pair]:
+    """The keys that follow from ``row`` alone, in whichever partitions. Raises BackupDamaged."""
+    record, ends, lives = b"", row.ends, row.version is not None
+    if lives:
+        content = content_of(row)
+        record, ends = record_of(row, content.kind), content.ends
+    group = group_of(home_of(row.entity, ends, partition_count))
+    pairs = version_pairs(group, row.entity, row.version, row.written, record)
+    if ends is not None:
+        pairs += edge_pairs(row.entity, *ends, row.written, partition_count, lives=lives)
+    return pairs
+
+
+class Pages:
+    """See the module."""
+
+    def __init__(
+        self, partitions: Partitions, mesh: Mesh, targets: Targets, config: ClusterConfig
+    ) -> None:
+        self._partitions = partitions
+        self._mesh = mesh
+        self._targets = targets
+        self._remembered = first_of_ms(config.replication.dedupe_retention_ms)
+        mesh.handle("restore.page", self._serve_page, cancellable=True)
+
+    @property
+    def nodes(self) -> list[NodeId]:
+        """Those that share the work."""
+        return sorted({self._mesh.node_id, *self._mesh.peers})
+
+    async def fetch(self, job: Job, span: Span, name: Digest, number: int) -> Tally:
+        """Have a page of a backup loaded by the node whose turn it is, else by any other: one may
+        not reach the target. Raises BackupDamaged only where none has another reason."""
+        body = _encode(_Fetch(span, name, job.target, job.turn, job.as_of, job.keeps_keys))
+        nodes, errors = self.nodes, []
+        first = number % len(nodes)
+        for node in nodes[first:] + nodes[:first]:
+            try:
+                tally: Tally = decoded(await self._ask(node, body), _decode_tally)
+            except KotobaError as error:
+                errors.append(error)
+            else:
+                return tally
+        raise min(errors, key=lambda error: isinstance(error, BackupDamaged))
+
+    async def _ask(self, node: NodeId, body: bytes) -> bytes:
+        if node == self._mesh.node_id:
+            return await self._serve_page(node, body)
+        return await self._mesh.request(node, "restore.page", body, deadline=within(3 * TIMEOUT_S))
+
+    async def _serve_page(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_fetch(body)
+        page = await Shelf(self._targets.open(asked.target)).page(asked.span, asked.name)
+        return _encode(await self.load(page, asked.turn, asked.as_of, keeps_keys=asked.keeps_keys))
+
+    async def load(self, page: Page, turn: int, as_of: Timestamp, *, keeps_keys: bool) -> Tally:
+        """Return when the partitions have all of ``page`` up to ``as_of``. Raises BackupDamaged
+        before they get anything of it."""
+        rows, count = [row for row in page.rows if row.written <= as_of], self._partitions.count
+        pairs: list[Pair] = []
+        for at in range(0, len(rows), ROWS_PER_TURN):
+            await asyncio.sleep(0)
+            for row in rows[at : at + ROWS_PER_TURN]:
+                pairs += pairs_of(row, count)
+        keys = [key for key in page.keys if as_of - self._remembered < key.written <= as_of]
+        if keeps_keys:
+            if any(key.partition >= count for key in keys):
+                raise BackupDamaged("a page has an Idempotency-Key of no partition")
+            pairs += [
+                (remembered_key(group_of(key.partition), key.name), key.entry) for key in keys
+            ]
+        await self._partitions.put(turn, pairs)
+        later = sum_of(row for row in page.rows if row.written > as_of)
+        return Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))

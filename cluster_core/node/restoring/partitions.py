@@ -1,0 +1,241 @@
+"""What a restore asks of the leaders of partitions: to enter a mode, and to take keys.
+
+Each request names the turn of its mode (``replication/mode.py``), and a leader compares it with
+that of its own log in the turn of the loop in which it proposes. So nothing of a restore is written
+before a partition was found empty, nor after it was opened or emptied, however late it comes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from typing import Annotated, Final, TypeVar
+
+import msgspec
+
+from cluster_core.deadlines import within
+from cluster_core.errors import AlreadyExists, Conflict, InvalidRequest
+from cluster_core.graph.derived import Pair
+from cluster_core.graph.unique import index_of
+from cluster_core.hlc import HybridClock
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.history import VERSIONED
+from cluster_core.replication.mesh import decoded
+from cluster_core.replication.mode import Mode
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router, confirm
+from cluster_core.storage import keys
+from cluster_core.txn.memory import decode_remembered
+from cluster_core.types import GroupId, NodeId, group_of
+
+__all__ = ["TIMEOUT_S", "DataGroup", "Partitions", "all_of"]
+
+TIMEOUT_S: Final = 20.0
+"""Of one request. All are busy, and nobody waits but the restore."""
+
+PIECE_BYTES: Final = 256 << 10
+"""Keys and values in one entry of a log, and one more pair: some milliseconds to apply."""
+
+PIECES_MAX: Final = 64
+"""On their way from this node: less than what the queue to a peer holds."""
+
+_GRAPH: Final = (*VERSIONED, keys.VERSION)
+_REQUESTS: Final = (keys.DEDUPE, keys.ANSWER)
+_CONTESTED: Final = b"".join((keys.UNIQUE, *_REQUESTS))
+"""Tables in which one key may come with several values."""
+
+_T = TypeVar("_T")
+
+DataGroup = Annotated[int, msgspec.Meta(ge=1, lt=1 << 16)]
+"""That of a partition."""
+
+
+class _Enter(msgspec.Struct, array_like=True, frozen=True):
+    """``empties``: what was restored goes; ``forgets``: Idempotency-Keys too."""
+
+    group: DataGroup
+    mode: Mode
+    empties: bool = False
+    forgets: bool = False
+
+
+class _Piece(msgspec.Struct, array_like=True, frozen=True):
+    """``puts`` is flat, as in a command."""
+
+    group: DataGroup
+    turn: int
+    puts: list[bytes]
+    contested: list[Pair]
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_group: Final = msgspec.msgpack.Decoder(DataGroup).decode
+_decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
+_decode_piece: Final = msgspec.msgpack.Decoder(_Piece).decode
+_decode_twins: Final = msgspec.msgpack.Decoder(list[int]).decode
+
+
+async def all_of(works: Iterable[Awaitable[_T]]) -> list[_T]:
+    """What all give. Raises the first error, but only when none is at work any more."""
+    outcomes = await asyncio.gather(*works, return_exceptions=True)
+    results = []
+    for outcome in outcomes:
+        if isinstance(outcome, BaseException):
+            raise outcome
+        results.append(outcome)
+    return results
+
+
+class Partitions:
+    """See the module. Whatever fails may be asked for again."""
+
+    def __init__(self, router: Router, clock: HybridClock, partition_count: int) -> None:
+        self.count = partition_count
+        self._router = router
+        self._clock = clock
+        self._groups = [group_of(partition) for partition in range(partition_count)]
+        self._served: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {}
+        self._pieces = asyncio.Semaphore(PIECES_MAX)
+        self.serve("restore.empty", self._serve_empty)
+        self.serve("restore.enter", self._serve_enter)
+        self.serve("restore.piece", self._serve_piece)
+
+    def serve(self, method: str, serve: Callable[[NodeId, bytes], Awaitable[bytes]]) -> None:
+        self._served[method] = serve
+        self._router.mesh.handle(method, serve)
+
+    async def ask(self, group: GroupId, method: str, request: object) -> bytes:
+        """What the leader of ``group`` answers."""
+        body, deadline = _encode(request), within(TIMEOUT_S)
+
+        async def ask(node: NodeId) -> bytes:
+            if node == self._router.node_id:
+                return await self._served[method](node, body)
+            return await self._router.mesh.request(node, method, body, deadline=deadline)
+
+        return await self._router.at_leader(group, deadline, ask)
+
+    # Modes.
+
+    async def require_empty(self) -> None:
+        """Raise AlreadyExists where any has data. It changes nothing, and promises nothing."""
+        await all_of(self.ask(group, "restore.empty", group) for group in self._groups)
+
+    async def enter(self, mode: Mode, *, empties: bool = False, forgets: bool = False) -> None:
+        """Return when the logs of all have ``mode``, or a later one. Raises AlreadyExists where one
+        that has data is to be restored."""
+        await all_of(
+            self.ask(group, "restore.enter", _Enter(group, mode, empties, forgets))
+            for group in self._groups
+        )
+
+    async def _serve_empty(self, peer: NodeId, body: bytes) -> bytes:
+        _require_empty(*self._router.leading(_decode_group(body)))
+        return b""
+
+    async def _serve_enter(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_enter(body)
+        replica, evaluation = self._router.leading(asked.group)
+        if evaluation.mode.turn >= asked.mode.turn:
+            await confirm(replica)
+            return b""
+        tables: tuple[bytes, ...] = ()
+        if asked.mode.name == "restoring":
+            _require_empty(replica, evaluation)
+            tables = _GRAPH  # followers may not have collected their deletions, which would hide
+        elif asked.empties and evaluation.mode.name == "restoring":
+            tables = (*_GRAPH, *_REQUESTS) if asked.forgets else _GRAPH
+        draft = self._draft(replica)
+        draft.enter(asked.mode)
+        for table in tables:
+            prefix = keys.table_prefix(asked.group, table)
+            draft.clear(prefix, keys.after(prefix))
+        await replica.propose(draft, within(TIMEOUT_S))
+        return b""
+
+    def restoring(self, group: GroupId, turn: int) -> tuple[Replica, Evaluation]:
+        """As :meth:`Router.leading`. Raises Conflict unless its log is at this ``turn``."""
+        replica, evaluation = self._router.leading(group)
+        if (evaluation.mode.name, evaluation.mode.turn) != ("restoring", turn):
+            raise Conflict("this restore is over")
+        return replica, evaluation
+
+    def _draft(self, replica: Replica) -> Draft:
+        draft = replica.draft()
+        draft.advance(self._clock.now())
+        return draft
+
+    # Keys.
+
+    async def put(self, turn: int, pairs: Iterable[Pair]) -> tuple[int, ...]:
+        """Return when each of ``pairs`` is applied in the group that its key begins with. The
+        answer has the unique indexes in which another vertex has one of these keys."""
+        answers = await all_of(self._put(piece) for piece in _pieces(turn, pairs))
+        return tuple(sorted({index for twins in answers for index in twins}))
+
+    async def _put(self, piece: _Piece) -> list[int]:
+        async with self._pieces:
+            answer = await self.ask(piece.group, "restore.piece", piece)
+        twins: list[int] = decoded(answer, _decode_twins)
+        return twins
+
+    async def _serve_piece(self, peer: NodeId, body: bytes) -> bytes:
+        piece = _decode_piece(body)
+        _require_own(piece)
+        replica, evaluation = self.restoring(piece.group, piece.turn)
+        replica.require_room()
+        draft, twins = self._draft(replica), set()
+        draft.load(piece.puts)
+        for key, value in piece.contested:
+            there = evaluation.plain(key)
+            if key[2:3] == keys.UNIQUE and there not in (None, value):
+                twins.add(index_of(key[3:]))
+            elif there is None or (there != value and _is_later(value, there)):
+                draft.put(key, value)
+        await (replica.propose(draft, within(TIMEOUT_S)) if draft else confirm(replica))
+        return _encode(sorted(twins))
+
+
+def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
+    """Also deletions count: what they hide can still be read as of an earlier time."""
+    if evaluation.is_writing or any(
+        next(replica.scan(table), None) for table in (keys.ENTITY, keys.UNIQUE)
+    ):
+        raise AlreadyExists(
+            "this cluster has nodes, or the history of some that were deleted: only a cluster "
+            "without data is restored or loaded, so found a new one"
+        )
+
+
+def _pieces(turn: int, pairs: Iterable[Pair]) -> Iterator[_Piece]:
+    """Sorted: a store takes keys faster that lie side by side."""
+    prefix, size = b"", 0
+    piece = None
+    for pair in sorted(pairs):
+        key = pair[0]
+        if piece is None or size >= PIECE_BYTES or not key.startswith(prefix):
+            if piece is not None:
+                yield piece
+            prefix, size = key[:2], 0
+            piece = _Piece(int.from_bytes(prefix, "big"), turn, [], [])
+        if key[2] in _CONTESTED:
+            piece.contested.append(pair)
+        else:
+            piece.puts.extend(pair)
+        size += len(key) + len(pair[1])
+    if piece is not None:
+        yield piece
+
+
+def _require_own(piece: _Piece) -> None:
+    """Raise InvalidRequest for what would harm the replica, or another one."""
+    tables = {key[:3] for key in piece.puts[::2]} | {key[:3] for key, _ in piece.contested}
+    own = {keys.table_prefix(piece.group, table) for table in (*_GRAPH, *_REQUESTS)}
+    if len(piece.puts) % 2 or not tables <= own:
+        raise InvalidRequest("these are no keys of this partition")
+
+
+def _is_later(entry: bytes, other: bytes) -> bool:
+    """Of what was remembered under one Idempotency-Key."""
+    is_later: bool = decode_remembered(entry).timestamp > decode_remembered(other).timestamp
+    return is_later

@@ -1,0 +1,297 @@
+"""What operators ask of a restore: to begin, how far it is, to go on all the same, to give up. And
+what the client of a first load does: it sends the pages itself, and says when that was all.
+
+Each may be asked again by who has not heard the answer.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Final, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster_core.archive.chains import Chain
+from cluster_core.archive.manifests import ArchivedKey
+from cluster_core.archive.pages import decode_page
+from cluster_core.archive.targets import Targets, canonical
+from cluster_core.config import ClusterConfig
+from cluster_core.errors import (
+    AlreadyExists,
+    BackupDamaged,
+    InvalidRequest,
+    KotobaError,
+    NotFound,
+    TooLarge,
+    Unavailable,
+)
+from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.operations import check_size
+from cluster_core.graph.values import invalid
+from cluster_core.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
+from cluster_core.node.meta.api_keys import ANYBODY, ApiKey, ApiKeys, id_of
+from cluster_core.node.meta.group import MetaGroup
+from cluster_core.node.meta.index_table import INDEXES_MAX
+from cluster_core.node.restoring.checking import Checking
+from cluster_core.node.restoring.driver import Driver, chain_in, give_up
+from cluster_core.node.restoring.job import JOB_KEY, Job, decode_job, encode_job, sum_bytes
+from cluster_core.node.restoring.pages import Pages
+from cluster_core.node.restoring.partitions import Partitions
+from cluster_core.ports import Engine
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.router import Router, confirm
+from cluster_core.status import RestoreStatus
+from cluster_core.types import Digest, NodeId, Timestamp
+
+__all__ = ["INITIAL_PATTERN", "Restores"]
+
+INITIAL_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}$"
+
+
+class _Asked(msgspec.Struct, array_like=True, frozen=True):
+    """Of the job that there is. ``initial`` and ``total`` go with ``finish``."""
+
+    what: Literal["show", "insist", "give_up", "finish"]
+    initial: str = ""
+    total: Digest = b""
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_asked: Final = msgspec.msgpack.Decoder(_Asked).decode
+
+
+class Restores:
+    """See the module."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        router: Router,
+        engine: Engine,
+        clock: HybridClock,
+        config: ClusterConfig,
+        partition_count: int,
+        *,
+        targets: Targets,
+        api_keys: ApiKeys,
+        on_change: Callable[[Job], None],
+    ) -> None:
+        self._meta = meta
+        self._clock = clock
+        self._config = config
+        self._targets = targets
+        self._api_keys = api_keys
+        self._partitions = Partitions(router, clock, partition_count)
+        self._pages = Pages(self._partitions, router.mesh, targets, config)
+        self.driver = Driver(
+            meta,
+            self._partitions,
+            self._pages,
+            Checking(self._partitions, engine),
+            targets=targets,
+            api_keys=api_keys,
+            clock=clock,
+            on_change=on_change,
+        )
+        meta.serve("restore.begin", self._serve_begin)
+        meta.serve("restore.change", self._serve_change)
+
+    # Beginning.
+
+    async def restore(
+        self,
+        target: str,
+        *,
+        cluster: str | None,
+        as_of: Timestamp | None,
+        with_keys: bool,
+        forget_keys: bool,
+        deadline: Callable[[], float],
+    ) -> RestoreStatus:
+        """``deadline`` is asked when the target has answered, which may take its time."""
+        chain = await chain_in(self._targets, target, cluster, as_of)
+        self._require_fit(chain)
+        last = chain.backups[-1]
+        is_alike = last.partition_count == self._partitions.count
+        is_open = self._api_keys.identify(None, may_be_old=True) is ANYBODY
+        are_found = is_alike and (with_keys if last.api_keys else is_open)
+        expire = chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
+        job = Job(
+            as_of=chain.as_of,
+            target=canonical(target),
+            cluster=last.span.cluster,
+            indexes=tuple(
+                IndexDefinition(0, one.label, one.property, IndexState.BUILDING, 0, one.unique)
+                for one in last.indexes
+            ),
+            api_keys=tuple(map(_api_key, last.api_keys)) if with_keys else (),
+            keeps_keys=is_alike and not forget_keys,
+            wait_until=0 if are_found or forget_keys else expire,
+        )
+        return await self._begin(job, deadline())
+
+    def _require_fit(self, chain: Chain) -> None:
+        had, has = chain.backups[-1].partition_count, self._partitions.count
+        if has % had:
+            raise InvalidRequest(
+                f"the backup is of {had} partitions and this cluster has {has}: found one with "
+                f"--partition-count {had}, or a multiple of it"
+            )
+        if self._clock.ahead(chain.as_of) > first_of_ms(AHEAD_MS_MAX):
+            raise InvalidRequest(
+                f"the backup is of {rfc3339(chain.as_of)}, which is in the future: set the clocks "
+                "of this cluster right"
+            )
+
+    async def load(self, initial: str, deadline: float) -> RestoreStatus:
+        """Begin a first load."""
+        if not re.fullmatch(INITIAL_PATTERN, initial):
+            why = "must be 1 to 64 letters, digits, dots, hyphens or underscores"
+            raise invalid([{"where": "initial", "why": why}])
+        return await self._begin(Job(as_of=0, initial=initial), deadline)
+
+    async def _begin(self, job: Job, deadline: float) -> RestoreStatus:
+        begun: Job = decode_job(await self._meta.ask("restore.begin", encode_job(job), deadline))
+        return begun.status()
+
+    async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
+        """A cluster that is at work is asked before any of its partitions refuses a write."""
+        asked = decode_job(body)
+        before = _newest(self._meta.leading()[1])
+        if before is None or before.is_over:
+            await self._partitions.require_empty()
+        return await self._change(lambda *seen: _begun(asked, *seen))
+
+    # While it is under way.
+
+    async def status(self, deadline: float) -> RestoreStatus:
+        return (await self._ask(_Asked("show"), deadline)).status()
+
+    async def insist(self, deadline: float) -> RestoreStatus:
+        return (await self._ask(_Asked("insist"), deadline)).status()
+
+    async def give_up(self, deadline: float) -> RestoreStatus:
+        return (await self._ask(_Asked("give_up"), deadline)).status()
+
+    async def add_page(self, initial: str, packed: bytes, deadline: float) -> int:
+        """Return how many rows it has, when the partitions have them."""
+        job = await self._ask(_Asked("show"), deadline)
+        _require_loading(job, initial)
+        page = decode_page(packed)
+        for row in page.rows:
+            if row.version != row.entity or row.written != job.as_of or page.keys:
+                raise BackupDamaged("a page of a first load has first versions, all of its as_of")
+            check_size(row.block, self._config.limits)
+        return (await self._pages.load(page, job.turn, job.as_of, keeps_keys=False)).rows
+
+    async def finish(self, initial: str, total: int, deadline: float) -> RestoreStatus:
+        return (await self._ask(_Asked("finish", initial, sum_bytes(total)), deadline)).status()
+
+    async def _ask(self, asked: _Asked, deadline: float) -> Job:
+        job: Job = decode_job(await self._meta.ask("restore.change", _encode(asked), deadline))
+        return job
+
+    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_asked(body)
+
+        def changed(job: Job | None, evaluation: Evaluation, draft: Draft) -> Job:
+            if job is None:
+                raise NotFound("this cluster was never restored")
+            match asked.what:
+                case "show":
+                    return job
+                case "insist":
+                    return _insisted(job)
+                case "give_up":
+                    return _given_up(job, evaluation, draft)
+                case "finish":
+                    return _finished(job, asked, self._partitions.count)
+
+        return await self._change(changed)
+
+    async def _change(self, change: Callable[[Job | None, Evaluation, Draft], Job]) -> bytes:
+        """``change`` writes to the draft only where it gives another job."""
+        replica, evaluation = self._meta.leading()
+        before, draft = _newest(evaluation), self._meta.draft(replica)
+        try:
+            job = change(before, evaluation, draft)
+        except KotobaError:
+            await confirm(replica)
+            raise
+        if job == before:
+            await confirm(replica)
+        else:
+            draft.put(JOB_KEY, encode_job(job))
+            await self._meta.propose(replica, draft)
+        return encode_job(job)
+
+
+def _newest(evaluation: Evaluation) -> Job | None:
+    value = evaluation.plain(JOB_KEY)
+    return None if value is None else decode_job(value)
+
+
+def _begun(asked: Job, before: Job | None, evaluation: Evaluation, draft: Draft) -> Job:
+    if before is not None and not before.is_over:
+        is_same = (before.target, before.initial) == (asked.target, asked.initial)
+        if is_same and asked.as_of in (0, before.as_of) and before.state != "emptying":
+            return before
+        raise AlreadyExists(
+            "another restore is under way: kotoba restore --watch shows it, --give-up ends it"
+        )
+    if evaluation.mode.name != "open":
+        raise evaluation.mode.refusal()
+    named = {
+        (one.label, one.property, one.unique)
+        for one in (*evaluation.definitions.values(), *asked.indexes)
+    }
+    if len(named) > INDEXES_MAX:
+        why = f"with those of the backup there would be more than {INDEXES_MAX} indexes"
+        raise TooLarge(why, limit=INDEXES_MAX)
+    mode, now = evaluation.mode.next("restoring"), draft.timestamp
+    draft.enter(mode)
+    return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)
+
+
+def _insisted(job: Job) -> Job:
+    """Past what is in the way now, and no further: what the operator has not been told he has not
+    allowed."""
+    match job.state:
+        case "damaged":
+            return replace(job, state="loading", passes_over=True, problem="")
+        case "differs":
+            return replace(job, state="waiting")
+        case "waiting":
+            return replace(job, wait_until=0)
+        case _:
+            raise InvalidRequest(f"nothing is in the way of the restore: it is {job.state}")
+
+
+def _given_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+    if job.state in ("opening", "done"):
+        raise InvalidRequest("the cluster is open by now, and clients may have written to it")
+    return job if job.state in ("emptying", "given_up") else give_up(job, evaluation, draft)
+
+
+def _finished(job: Job, asked: _Asked, partition_count: int) -> Job:
+    if (job.initial, job.total) == (asked.initial, asked.total) and job.initial:
+        return job
+    _require_loading(job, asked.initial)
+    return replace(job, state="checking", total=asked.total, count=partition_count)
+
+
+def _require_loading(job: Job, initial: str) -> None:
+    if not initial or job.initial != initial:
+        raise NotFound("no such first load is under way")
+    if job.state in ("preparing", "indexing"):
+        raise Unavailable("the cluster prepares for the first load")
+    if job.state != "loading":
+        raise InvalidRequest(f"this first load takes nothing more: it is {job.state}")
+
+
+def _api_key(key: ArchivedKey) -> ApiKey:
+    digest, expires = bytes.fromhex(key.sha256), key.expires_at
+    until = None if expires is None else parse_timestamp(expires)
+    return ApiKey(id_of(digest), key.name, key.role, digest, parse_timestamp(key.created_at), until)

@@ -1,0 +1,103 @@
+"""Rules of restores, each broken on purpose, in schedules of their own."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.node.restoring import partitions
+from cluster_core.node.restoring.checking import Checking
+from cluster_core.node.restoring.job import Job
+from cluster_core.node.restoring.partitions import Partitions
+from cluster_core.replication.mode import Mode
+from cluster_core.replication.replica import Replica
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules import restoring
+
+__all__ = ["MUTANTS"]
+
+
+def writes_in_any_mode(patch: pytest.MonkeyPatch) -> None:
+    """Leaders ask only whether there is room."""
+    patch.setattr(Replica, "require_open", Replica.require_room)
+
+
+def reads_half_a_restore(patch: pytest.MonkeyPatch) -> None:
+    """What has arrived is served."""
+    patch.setattr(Replica, "require_readable", lambda self: None)
+
+
+def trusts_that_it_is_empty(patch: pytest.MonkeyPatch) -> None:
+    """A partition takes the mode whatever it has."""
+    patch.setattr(partitions, "_require_empty", lambda *_: None)
+
+
+def takes_pages_of_any_turn(patch: pytest.MonkeyPatch) -> None:
+    """Keys are not asked of which restore they are."""
+    patch.setattr(Partitions, "restoring", lambda self, group, turn: self._router.leading(group))
+
+
+def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
+    """A deletion below the horizon goes, though the version that it ends may yet come."""
+    patch.setattr(Mode, "collects", True)
+
+
+def trusts_the_sums(patch: pytest.MonkeyPatch) -> None:
+    """Nobody looks for the ends of edges."""
+    patch.setattr(Checking, "_has_vertex", lambda *_: True)
+
+
+def opens_ahead_of_time(patch: pytest.MonkeyPatch) -> None:
+    """The cluster opens while its clocks are below what it was given."""
+    patch.setattr(Job, "opens_at", 0)
+
+
+def knows_no_gap(patch: pytest.MonkeyPatch) -> None:
+    """Whoever has seen more than was restored goes on."""
+    patch.setattr(Mode, "kept", lambda self, seen, who: max(seen, self.begins))
+
+
+MUTANTS = [
+    Mutant(broken=broken, area="Restoring", rule=rule, scenario=scenario, within=3, quick=False)
+    for broken, rule, scenario in (
+        (
+            writes_in_any_mode,
+            "a leader obeys the mode of its own log",
+            Everywhere(restoring.crash_at_each_step),
+        ),
+        (
+            reads_half_a_restore,
+            "a replica that is being restored serves no read",
+            Everywhere(restoring.crash_at_each_step),
+        ),
+        (
+            trusts_that_it_is_empty,
+            "a partition begins to be restored in the entry for which it was found empty",
+            Everywhere(restoring.write_before_it_begins),
+        ),
+        (
+            takes_pages_of_any_turn,
+            "a partition takes keys only of the restore that its log is in",
+            Everywhere(restoring.bring_a_page_late),
+        ),
+        (
+            collects_while_restoring,
+            "nothing is collected while versions are added in the past",
+            Everywhere(restoring.bring_a_deletion_first, config=restoring.FORGETFUL),
+        ),
+        (
+            trusts_the_sums,
+            "a restored cluster opens only when each edge has both ends",
+            Everywhere(restoring.bring_half_edges),
+        ),
+        (
+            opens_ahead_of_time,
+            "a restored cluster opens when its clocks have passed the backup",
+            Everywhere(restoring.bring_the_future),
+        ),
+        (
+            knows_no_gap,
+            "who has seen a time that a restore passed over is told",
+            Everywhere(restoring.look_into_the_gap),
+        ),
+    )
+]

@@ -1,0 +1,167 @@
+"""Restores, and all that may be in their way."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from cluster_core.archive.rows import Row
+from cluster_core.archive.shelf import Shelf
+from cluster_core.cluster import KotobaCluster
+from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly
+from cluster_core.graph.blocks import first_node_block
+from cluster_core.graph.operations import CreateEdge
+from cluster_core.hlc import first_of_ms
+from tests.cluster_core.archive.examples import created
+from tests.simulation.harness.world import SIM_CONFIG, World, play
+from tests.simulation.schedules import restoring
+from tests.simulation.schedules.pasts import shelve
+from tests.simulation.schedules.restoring import (
+    FORGETFUL,
+    backed_up,
+    begin,
+    come_to,
+    job_of,
+    require_graph,
+)
+from tests.simulation.schedules.steps import at_home, create, execute, read, settle, update
+
+pytestmark = pytest.mark.simulation
+
+Schedule = Callable[[World], Coroutine[Any, Any, None]]
+
+
+@pytest.mark.parametrize(
+    ("seed", "nodes"),
+    [
+        (0, 3),
+        *(pytest.param(seed, 3 + seed % 2 * 2, marks=pytest.mark.operations) for seed in (1, 2)),
+    ],
+)
+def test_a_restore_goes_on_whoever_crashes_at_whichever_step(seed: int, nodes: int) -> None:
+    play(seed, restoring.crash_at_each_step, nodes=nodes)
+
+
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        restoring.write_before_it_begins,
+        restoring.bring_a_page_late,
+        restoring.bring_half_edges,
+        restoring.bring_the_future,
+        restoring.look_into_the_gap,
+    ],
+)
+def test_a_restore_keeps_its_rules(schedule: Schedule) -> None:
+    play(0, schedule)
+
+
+def test_nothing_is_collected_before_all_is_there() -> None:
+    play(0, restoring.bring_a_deletion_first, config=FORGETFUL)
+
+
+def test_what_cannot_be_restored_is_refused_and_changes_nothing() -> None:
+    async def scenario(world: World) -> None:
+        await backed_up(world)
+        node, content = world.nodes[0], world.target.content
+        base = next(name for name in content if name.endswith("full/backup.json"))
+        manifest = content.pop(base)
+        with pytest.raises(NotFound, match="lacks a backup that it builds on"):
+            await begin(node)
+        content[base] = manifest
+        await create(node)
+        with pytest.raises(AlreadyExists, match="this cluster has nodes"):
+            await begin(node)
+        assert job_of(world) is None
+
+    play(0, scenario)
+
+
+@pytest.mark.parametrize(
+    ("partitions", "ago_ms", "told"),
+    [(3, 10_000, "--partition-count 2, or a multiple"), (2, -3_600_000, "in the future")],
+)
+def test_a_backup_has_to_fit_the_cluster(partitions: int, ago_ms: int, told: str) -> None:
+    async def scenario(world: World) -> None:
+        await backed_up(world, ago_ms=ago_ms)
+        with pytest.raises(InvalidRequest, match=told):
+            await begin(world.nodes[0])
+
+    play(0, scenario, nodes=1, config=replace(SIM_CONFIG, partition_count=partitions))
+
+
+@pytest.mark.parametrize("then", ["mend", "insist"])
+def test_a_damaged_page_keeps_the_cluster_shut(then: str) -> None:
+    async def scenario(world: World) -> None:
+        past = await backed_up(world)
+        node, content = world.nodes[0], world.target.content
+        name = [name for name in content if name.endswith(".zst")][-1]
+        whole = content[name]
+        content[name] = whole[:99] + bytes((whole[99] ^ 1,)) + whole[100:]
+        await begin(node)
+        assert "is damaged" in (await come_to(world, "damaged")).problem
+        with pytest.raises(AlreadyExists, match="another restore"):
+            await begin(node, as_of=past.times[40])
+        if then == "mend":
+            content[name] = whole
+            await come_to(world, "done")
+            await require_graph(node, past.graph(past.times[-1]))
+            return
+        await node.ask(KotobaCluster.insist_on_restore)
+        assert "passed over (1); the sum" in (await come_to(world, "differs")).problem
+        await node.ask(KotobaCluster.insist_on_restore)
+        await come_to(world, "done")
+        with pytest.raises(InvalidRequest, match="open by now"):
+            await node.ask(KotobaCluster.give_up_restore)
+
+    play(0, scenario, nodes=1)
+
+
+def test_a_target_that_is_gone_is_told_of_and_waited_for() -> None:
+    async def scenario(world: World) -> None:
+        past = await backed_up(world)
+        await begin(world.nodes[0])
+        world.target.trouble = "it is gone"
+        await asyncio.sleep(3)
+        status = await world.nodes[0].ask(KotobaCluster.restoring)
+        assert (status.state, status.problem) == ("loading", "/backups cannot be used: it is gone")
+        world.target.trouble = None
+        await come_to(world, "done")
+        await require_graph(world.nodes[0], past.graph(past.times[-1]))
+
+    play(0, scenario, nodes=1)
+
+
+def test_a_unique_index_with_twins_is_conflicted_as_it_was() -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        node = world.nodes[0]
+        at = first_of_ms(node.clock.wall_ms())
+        blocks = [first_node_block(["Thing"], {"key": 1}, bytes([n]) * 16) for n in (1, 2)]
+        twins: list[Row] = [created(block, at) for block in blocks]
+        await shelve(Shelf(world.target), None, at, twins)
+        await begin(node)
+        await come_to(world, "done")
+        await asyncio.sleep(2)
+        states = {one.property: one.state for one in await node.ask(KotobaCluster.indexes)}
+        assert states == {"n": "ready", "key": "conflicted"}
+
+    play(0, scenario, nodes=1)
+
+
+def test_a_fenced_cluster_is_read_and_takes_no_write() -> None:
+    async def scenario(world: World) -> None:
+        first, second, *_ = (await at_home(world)).values()
+        node = world.nodes[0]
+        fenced = node.cluster.node.mode().next("fenced")
+        await node.ask(lambda cluster: cluster.node.restores._partitions.enter(fenced))
+        for writing in (update(node, first, n=1), execute(node, CreateEdge("TO", first, second))):
+            with pytest.raises(ReadOnly, match="was fenced"):
+                await writing
+        assert await read(node, first, second) == [0, 0]
+
+    play(0, scenario)

@@ -1,0 +1,330 @@
+"""Schedules of restores: nodes that crash at each step, clients that ask all the while, requests
+that come late, backups that are not as they should be.
+
+Each plays one run from a seed, and raises an AssertionError where a promise is broken.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+
+import pytest
+
+from cluster_core.archive.rows import Row, content_of
+from cluster_core.archive.shelf import Shelf
+from cluster_core.cluster import KotobaCluster
+from cluster_core.errors import (
+    HistoryLost,
+    KotobaError,
+    OutcomeUnknown,
+    RetryError,
+    Unavailable,
+)
+from cluster_core.events import Change
+from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.hlc import first_of_ms
+from cluster_core.node.restoring.job import JOB, Job, decode_job
+from cluster_core.query.plan import FindEdges, FindNodes
+from cluster_core.types import META_GROUP, Digest, Timestamp
+from tests.simulation.checks.watch import Watch
+from tests.simulation.clients.workload import History
+from tests.simulation.harness.director import Director
+from tests.simulation.harness.loop import ProcessDied
+from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
+from tests.simulation.schedules.pasts import Past, shelve
+from tests.simulation.schedules.steps import (
+    AT_HOME_S,
+    HeldUp,
+    are_there,
+    ask,
+    at_rest,
+    create,
+    leading,
+    settle,
+)
+
+__all__ = [
+    "FORGETFUL",
+    "backed_up",
+    "begin",
+    "bring_a_deletion_first",
+    "bring_a_page_late",
+    "bring_half_edges",
+    "bring_the_future",
+    "come_to",
+    "crash_at_each_step",
+    "job_of",
+    "look_into_the_gap",
+    "require_graph",
+    "write_before_it_begins",
+]
+
+FORGETFUL: Final = replace(
+    SIM_CONFIG, replication=replace(SIM_CONFIG.replication, history_retention_ms=1_000)
+)
+"""All that is restored is below the horizon."""
+
+STEPS: Final = ("preparing", "indexing", "loading", "checking", "waiting", "opening")
+
+_LOST: Final = (ProcessDied, RetryError, OutcomeUnknown)
+
+
+async def backed_up(world: World, *, ago_ms: int = 10_000) -> Past:
+    """The nodes are ready, and the target has a full backup and two increments."""
+    await settle(world, AT_HOME_S)
+    past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - ago_ms))
+    await past.back_up(Shelf(world.target), past.times[29::30])
+    return past
+
+
+async def begin(node: SimNode, **how: Any) -> None:
+    await node.ask(lambda cluster: cluster.restore(node.world.target.url, **how))
+
+
+def job_of(world: World) -> Job | None:
+    """As the node has it that is furthest."""
+    found = [node.founded.host.replicas.get(META_GROUP) for node in world.nodes if node.founded]
+    replica = max(filter(None, found), key=lambda one: one.applied, default=None)
+    value = replica and replica.state(JOB)
+    return decode_job(value) if value else None
+
+
+def _is_at(world: World, states: Collection[str]) -> bool:
+    job = job_of(world)
+    return job is not None and job.state in states
+
+
+async def come_to(world: World, *states: str) -> Job:
+    await world.until(lambda: _is_at(world, states), 60, f"the restore is {' or '.join(states)}")
+    job = job_of(world)
+    assert job is not None
+    return job
+
+
+async def _entities(node: SimNode, query: FindNodes | FindEdges, **how: Any) -> dict[Digest, Any]:
+    rows = (await ask(node, query, **how)).rows
+    return {
+        row.digest: (row.version, row.created_at, row.updated_at)
+        for row in rows
+        if isinstance(row, Vertex | Edge) and "client" not in row.properties
+    }
+
+
+def _as_read(graph: dict[Digest, Row], *, edges: bool) -> dict[Digest, Any]:
+    return {
+        entity: (row.version, row.created, row.written)
+        for entity, row in graph.items()
+        if bool(content_of(row).ends) == edges
+    }
+
+
+async def require_graph(node: SimNode, graph: dict[Digest, Row], **how: Any) -> None:
+    """The same CIDs, versions and times, but for what clients have added."""
+    for query in (FindNodes(limit=1_000), FindEdges(limit=1_000)):
+        wanted = _as_read(graph, edges=isinstance(query, FindEdges))
+        assert await _entities(node, query, **how) == wanted, "it is another graph"
+
+
+class _Clients:
+    """They write and read at any node: each is refused, or meets the whole graph."""
+
+    def __init__(self, world: World, graph: dict[Digest, Row]) -> None:
+        self.written: list[Digest] = []
+        self._world = world
+        self._vertices = _as_read(graph, edges=False)
+
+    async def write(self) -> None:
+        while True:
+            await asyncio.sleep(0.05)
+            with suppress(*_LOST):
+                made = await create(self._world.random.choice(self._world.nodes), client=True)
+                self.written.append(made.digest)
+                assert _is_at(self._world, ("opening", "done")), "a write is taken while restoring"
+
+    async def read(self) -> None:
+        while True:
+            await asyncio.sleep(0.02)
+            with suppress(*_LOST):
+                node = self._world.random.choice(self._world.nodes)
+                found = await _entities(node, FindNodes(limit=1_000))
+                assert found == self._vertices, "a part of the graph is read"
+
+
+async def crash_at_each_step(world: World) -> None:
+    """To some moment of a chain. At each step the power fails: of the node that drives it, of
+    another one, or of all."""
+    watch, random = Watch(world), world.random
+    director = Director(world)
+    past = await backed_up(world)
+    as_of = random.choice(past.times[29:])
+    clients = _Clients(world, past.graph(as_of))
+    world.target.delay_s = 0.2
+    await begin(random.choice(world.nodes), as_of=as_of)
+    asking: list[asyncio.Task[None]] = []
+    for number, step in enumerate(STEPS):
+        later = (*STEPS[number:], "done", "differs")
+        await director.when(lambda later=later: _is_at(world, later), lambda: None)  # type: ignore[misc]
+        if step == "indexing":
+            asking = [asyncio.ensure_future(work) for work in (clients.write(), clients.read())]
+        await asyncio.sleep(random.uniform(0, 2.0 if step == "loading" else 0.12))
+        await _fail_power(world)
+    job = await come_to(world, "done", "differs")
+    await asyncio.sleep(0.5)
+    for task in asking:
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task
+    assert job.state == "done", job.problem
+    await at_rest(world, watch, History())
+    for node in world.nodes:
+        await require_graph(node, past.graph(as_of))
+    await require_graph(world.nodes[0], past.graph(as_of), as_of=as_of)
+    assert not clients.written or await are_there(world.nodes[0], *clients.written)
+    assert len(world.nodes[0].cluster.node.indexes.ready()) == 1
+
+
+async def _fail_power(world: World) -> None:
+    victims = world.random.choice([world.nodes, [world.random.choice(world.nodes)], []])
+    with suppress(AssertionError):  # there may be none
+        victims = victims or [leading(world, META_GROUP)[0]]
+    for node in victims:
+        await node.crash()
+    await asyncio.sleep(world.random.uniform(0.0, 0.4))
+    world.start_all()
+
+
+async def write_before_it_begins(world: World) -> None:
+    """All partitions have said that they are empty; before they hear more, a client writes."""
+    watch = Watch(world)
+    await backed_up(world)
+    driver, _ = leading(world, META_GROUP)
+    entering = HeldUp(driver.cluster.node.restores._partitions, "enter")
+    await begin(driver)
+    await entering.begun()
+    made = await create(driver, client=True)
+    entering.release()
+    job = await come_to(world, "given_up", "done")
+    assert await are_there(driver, made.digest), "an acknowledged write is lost"
+    assert "has nodes" in job.problem
+    for node in world.nodes:
+        await create(node, client=True)
+    await at_rest(world, watch, History())
+    assert not await driver.ask(KotobaCluster.indexes)
+
+
+async def bring_a_page_late(world: World) -> None:
+    """The keys of a page are held up until the restore was given up, and another has begun."""
+    watch = Watch(world)
+    past = await backed_up(world)
+    driver, _ = leading(world, META_GROUP)
+    slow = next(node for node in world.nodes if node is not driver)
+    await begin(driver)
+    turn = (await come_to(world, "loading", "checking")).turn
+    await driver.ask(KotobaCluster.give_up_restore)
+    await come_to(world, "given_up")
+    await require_graph(driver, {})
+    await world.until(lambda: not driver.cluster.node.indexes.known(), 10, "its indexes are gone")
+    await driver.ask(lambda cluster: cluster.begin_load("next"))
+    await come_to(world, "loading")
+    (backup, *_) = (await Shelf(world.target).catalogue()).backups
+    page = await Shelf(world.target).page(backup.span, backup.pages[0])
+    with suppress(KotobaError):
+        await slow.ask(
+            lambda cluster: cluster.node.restores._pages.load(
+                page, turn, past.times[-1], keeps_keys=True
+            )
+        )
+    await driver.ask(lambda cluster: cluster.finish_load("next", 0))
+    job = await come_to(world, "done", "differs")
+    assert job.state == "done", "a page of another restore is taken"
+    await at_rest(world, watch, History())
+
+
+async def bring_a_deletion_first(world: World) -> None:
+    """A vertex's deletion is there long before the version that it ends; with ``FORGETFUL``."""
+    watch = Watch(world)
+    await settle(world, AT_HOME_S)
+    past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - 10_000), changes=40)
+    deletion = next(row for row in past.rows if row.version is None)
+    await past.back_up(Shelf(world.target), [deletion.written - 1, deletion.written])
+    get = world.target.get
+
+    async def slowly(name: str, bytes_max: int) -> bytes | None:
+        await asyncio.sleep(4.0 if "full/bafy" in name else 0.0)
+        return await get(name, bytes_max)
+
+    world.target.get = slowly  # type: ignore[method-assign]
+    await begin(world.nodes[0])
+    job = await come_to(world, "done", "differs")
+    assert job.state == "done", "what was deleted is back"
+    await asyncio.sleep(2.0)
+    await require_graph(world.nodes[0], past.graph(deletion.written))
+    await at_rest(world, watch, History())
+
+
+async def bring_half_edges(world: World) -> None:
+    """A backup whose sums are right has edges at a vertex that it lacks."""
+    await settle(world, AT_HOME_S)
+    past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - 10_000))
+    graph = past.graph(past.times[-1])
+    ends = next(filter(None, (content_of(row).ends for row in graph.values())))
+    rows = [
+        Row(row.entity, row.version, row.written, row.created, row.block)
+        for row in graph.values()
+        if row.entity != ends.target
+    ]
+    await shelve(Shelf(world.target), None, past.times[-1], rows)
+    await begin(world.nodes[0])
+    job = await come_to(world, "done", "differs")
+    assert "nodes that are not there" in job.problem, "the cluster opens with half edges"
+    with pytest.raises(Unavailable, match="being restored"):
+        await create(world.nodes[0])
+    await world.nodes[1].ask(KotobaCluster.insist_on_restore)
+    await come_to(world, "done")
+    assert await are_there(world.nodes[0], *(row.entity for row in rows))
+
+
+async def bring_the_future(world: World) -> None:
+    """The clocks of the cluster that was backed up were some seconds ahead."""
+    past = await backed_up(world, ago_ms=-6_000)
+    await begin(world.nodes[0])
+    await come_to(world, "done")
+    await require_graph(world.nodes[1], past.graph(past.times[-1]))
+
+
+async def look_into_the_gap(world: World) -> None:
+    """Clients of the old cluster come to the new one, which is of an earlier moment than they have
+    seen; and one has listened since before the restore."""
+    past = await backed_up(world)
+    as_of, seen, node = past.times[70], past.times[80], world.nodes[0]
+    listening = asyncio.ensure_future(node.ask(lambda cluster: _listen(cluster, None)))
+    await asyncio.sleep(1.0)
+    await begin(node, as_of=as_of)
+    await come_to(world, "done")
+    await asyncio.sleep(1.0)
+    await create(node, client=True)
+    for asking in (
+        ask(node, FindNodes(), consistency="read_your_writes", session=seen),
+        ask(node, FindNodes(), as_of=seen),
+        node.ask(lambda cluster: _listen(cluster, seen)),
+        listening,
+    ):
+        (outcome,) = await asyncio.gather(asking, return_exceptions=True)
+        assert isinstance(outcome, HistoryLost), "who has seen what is lost is not told"
+    await node.ask(lambda cluster: _listen(cluster, as_of))
+    await require_graph(node, past.graph(as_of), consistency="read_your_writes", session=as_of)
+
+
+async def _listen(cluster: KotobaCluster, since: Timestamp | None) -> None:
+    """Until the first change."""
+    subscription = cluster.subscribe_events(since=since)
+    try:
+        async for event in subscription:
+            if isinstance(event, Change):
+                return
+    finally:
+        subscription.close()
