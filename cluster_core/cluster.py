@@ -70,6 +70,7 @@ from cluster_core.status import (
     IndexStatus,
     ListedMember,
     MembersStatus,
+    Obstacle,
     PartitionStatus,
     ReadyStatus,
     RebalancingStatus,
@@ -470,10 +471,10 @@ class KotobaCluster:
         """How far the last restore or first load is. Raises NotFound."""
         return await self.node.restores.status(self._deadline(None))
 
-    async def insist_on_restore(self) -> RestoreStatus:
-        """Let a restore pass what it has said is in its way: damaged pages, a graph that differs,
-        Idempotency-Keys. Raises InvalidRequest where nothing is."""
-        return await self.node.restores.insist(self._deadline(None))
+    async def insist_on_restore(self, state: Obstacle) -> RestoreStatus:
+        """Let a restore pass what is in its way in ``state``: damaged pages, a graph that differs,
+        Idempotency-Keys. Raises InvalidRequest where it is in another one."""
+        return await self.node.restores.insist(state, self._deadline(None))
 
     async def give_up_restore(self) -> RestoreStatus:
         """Take away what was restored so far, and open. Raises InvalidRequest where it is done."""

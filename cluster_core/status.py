@@ -20,6 +20,7 @@ __all__ = [
     "MembersStatus",
     "MembershipStatus",
     "MoveStatus",
+    "Obstacle",
     "PartitionStatus",
     "PartitionsStatus",
     "ReadyStatus",
@@ -209,6 +210,10 @@ RestoreState = Literal[
     "emptying",
     "given_up",
 ]
+
+
+Obstacle = Literal["damaged", "differs", "waiting"]
+"""The states from which a restore goes on when an operator insists."""
 
 
 class RestoreStatus(msgspec.Struct, kw_only=True):

@@ -99,7 +99,7 @@ class FirstLoad:
         for draft in drafts:
             if draft.page.rows:
                 await self._api.request(
-                    "POST",
+                    "PUT",
                     f"{self._path}/pages",
                     body=encode_page(draft.page)[1],
                     content_type="application/zstd",

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, get_args
 
 from app.bulk.progress import metered
 from app.bulk.restoring import PATH, Status, require_done, watch
@@ -17,6 +17,7 @@ from app.client.api import Api
 from app.client.node import request
 from app.commands.client import console, print_json
 from cluster_core.hlc import parse_timestamp, rfc3339
+from cluster_core.status import Obstacle
 
 __all__ = ["begin", "go_on", "show"]
 
@@ -39,12 +40,12 @@ def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> N
 
 def go_on(url: str, how: Literal["watch", "insist", "give_up"], *, as_json: bool) -> None:
     """With the restore that there is, to its end."""
-    method, path = {
-        "watch": ("GET", PATH),
-        "insist": ("POST", f"{PATH}/insist"),
-        "give_up": ("DELETE", PATH),
-    }[how]
-    status = _watched(url, request(url, method, path))
+    status = request(url, "DELETE" if how == "give_up" else "GET", PATH)
+    if how == "insist":
+        if status["state"] not in get_args(Obstacle):
+            raise CommandFailed(f"nothing is in the way of the restore: it is {status['state']}")
+        status = request(url, "POST", f"{PATH}/insist", body={"state": status["state"]})
+    status = _watched(url, status)
     if how == "give_up":
         _print(status, as_json=as_json)
     else:

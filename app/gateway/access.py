@@ -112,7 +112,7 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("DELETE", "/v1/restore"): ADMIN,
     ("POST", "/v1/restore/insist"): ADMIN,
     ("PUT", "/v1/loads/{initial}"): ADMIN,
-    ("POST", "/v1/loads/{initial}/pages"): ADMIN,
+    ("PUT", "/v1/loads/{initial}/pages"): ADMIN,
     ("POST", "/v1/loads/{initial}/finish"): ADMIN,
     ("GET", "/v1/keys"): ADMIN,
     ("POST", "/v1/keys"): ADMIN,

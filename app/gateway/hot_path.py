@@ -80,7 +80,7 @@ from app.gateway.schemas.operations import (
 )
 from app.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
 from app.gateway.schemas.reads import BLOCKS_REQUEST, NodeParameters, NoParameters
-from app.gateway.schemas.restore import LOAD_END, PAGE_TYPE, RESTORE_REQUEST
+from app.gateway.schemas.restore import INSISTENCE, LOAD_END, PAGE_TYPE, RESTORE_REQUEST
 from app.gateway.schemas.status import LEADER_REQUEST, PARTITION_NUMBER
 from app.gateway.schemas.values import RequestModel
 from app.gateway.spans import Handler, with_span
@@ -100,6 +100,7 @@ __all__ = [
     "BLOCKS_PATH",
     "EXPLAIN_PATH",
     "INDEXES_PATH",
+    "INSIST_PATH",
     "KEYS_PATH",
     "LEADER_PATH",
     "LOAD_FINISH_PATH",
@@ -130,6 +131,7 @@ MEMBER_PATH: Final = "/v1/members/{node_id}"
 REBALANCE_PATH: Final = "/v1/rebalance"
 KEYS_PATH: Final = "/v1/keys"
 RESTORE_PATH: Final = "/v1/restore"
+INSIST_PATH: Final = "/v1/restore/insist"
 LOAD_PAGES_PATH: Final = "/v1/loads/{initial}/pages"
 LOAD_FINISH_PATH: Final = "/v1/loads/{initial}/finish"
 NODE_PREFIX: Final = "/v1/nodes/"
@@ -196,6 +198,7 @@ class HotPath:
                 MEMBER_PATH: self._member,
                 REBALANCE_PATH: self._rebalance,
                 RESTORE_PATH: self._restore,
+                INSIST_PATH: self._insist,
                 LOAD_PAGES_PATH: self._load_page,
                 LOAD_FINISH_PATH: self._finish_load,
                 _NODE_PATH: self._node,
@@ -456,6 +459,11 @@ class HotPath:
             with_keys=request.with_keys,
             forget_keys=request.forget_keys,
         )
+        return json_answer(msgspec.to_builtins(status), status=202)
+
+    async def _insist(self, scope: Scope, receive: Receive) -> Answer:
+        seen = await self._request(scope, receive, headers_of(scope), INSISTENCE, RESTORE_BYTES_MAX)
+        status = await self._database.insist_on_restore(seen.state)
         return json_answer(msgspec.to_builtins(status), status=202)
 
     async def _load_page(self, scope: Scope, receive: Receive) -> Answer:

@@ -289,8 +289,8 @@ class FakeDatabase:
     async def restoring(self) -> RestoreStatus:
         return self._restore("restoring")
 
-    async def insist_on_restore(self) -> RestoreStatus:
-        return self._restore("insist_on_restore")
+    async def insist_on_restore(self, state: str) -> RestoreStatus:
+        return self._restore(("insist_on_restore", state))
 
     async def give_up_restore(self) -> RestoreStatus:
         return self._restore("give_up_restore")

@@ -8,7 +8,13 @@ import msgspec
 from fastapi import APIRouter, Body, Depends, Path, Response
 
 from app.gateway.dependencies import ServedDatabase, no_parameters
-from app.gateway.hot_path import LOAD_FINISH_PATH, LOAD_PAGES_PATH, RESTORE_PATH, HotRoute
+from app.gateway.hot_path import (
+    INSIST_PATH,
+    LOAD_FINISH_PATH,
+    LOAD_PAGES_PATH,
+    RESTORE_PATH,
+    HotRoute,
+)
 from app.gateway.rendering import as_response, json_answer
 from app.gateway.schemas import restore as schemas
 from app.gateway.schemas.problems import problems
@@ -76,17 +82,18 @@ async def give_up_restore(database: ServedDatabase) -> Response:
     return _answer(await database.give_up_restore())
 
 
-@router.post(
-    RESTORE_PATH + "/insist",
+@hot_router.post(
+    INSIST_PATH,
     summary="Let the restore go on all the same",
     response_model=schemas.Restore,
     status_code=202,
-    responses=problems(*_ALWAYS),
+    responses=problems(*_BODY, *_ALWAYS),
 )
-async def insist_on_restore(database: ServedDatabase) -> Response:
+async def insist_on_restore(
+    request: Annotated[schemas.Insistence, Body(openapi_examples=schemas.INSISTENCE_EXAMPLES)],
+) -> None:
     """One obstacle at a time: when it is `damaged`, such pages are passed over; when it `differs`,
     it opens with what it has; when it is `waiting`, Idempotency-Keys are forgotten."""
-    return _answer(await database.insist_on_restore())
 
 
 @router.put(
@@ -101,7 +108,7 @@ async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
     return _answer(await database.begin_load(initial))
 
 
-@hot_router.post(
+@hot_router.put(
     LOAD_PAGES_PATH,
     summary="Send a page of a first load",
     response_model=schemas.LoadedPage,

@@ -13,14 +13,17 @@ from app.gateway.schemas.values import (
     RequestModel,
     TimestampText,
 )
-from cluster_core.status import RestoreState
+from cluster_core.status import Obstacle, RestoreState
 
 __all__ = [
     "END_EXAMPLES",
     "EXAMPLES",
+    "INSISTENCE",
+    "INSISTENCE_EXAMPLES",
     "LOAD_END",
     "PAGE_TYPE",
     "RESTORE_REQUEST",
+    "Insistence",
     "LoadEnd",
     "LoadedPage",
     "Restore",
@@ -60,6 +63,15 @@ class RestoreRequest(RequestModel):
 
 
 RESTORE_REQUEST: Final[TypeAdapter[RestoreRequest]] = TypeAdapter(RestoreRequest)
+
+
+class Insistence(RequestModel):
+    """An operator knows what is in the way, and wants to go on."""
+
+    state: Annotated[Obstacle, Field(description="The one that it was seen in, and shall leave.")]
+
+
+INSISTENCE: Final[TypeAdapter[Insistence]] = TypeAdapter(Insistence)
 
 
 class LoadEnd(RequestModel):
@@ -106,4 +118,5 @@ class Restore(AnswerModel):
 
 
 EXAMPLES: Final[dict[str, Any]] = {"the newest": {"value": {"target": "/var/backups/kotoba"}}}
+INSISTENCE_EXAMPLES: Final[dict[str, Any]] = {"with what it has": {"value": {"state": "differs"}}}
 END_EXAMPLES: Final[dict[str, Any]] = {"without any rows": {"value": {"sum": "0" * 64}}}

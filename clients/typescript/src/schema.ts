@@ -243,7 +243,7 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/v1/loads/{initial}/pages": {
+    "/v1/restore/insist": {
         parameters: {
             query?: never;
             header?: never;
@@ -253,11 +253,32 @@ export interface paths {
         get?: never;
         put?: never;
         /**
+         * Let the restore go on all the same
+         * @description One obstacle at a time: when it is `damaged`, such pages are passed over; when it `differs`,
+         *     it opens with what it has; when it is `waiting`, Idempotency-Keys are forgotten.
+         */
+        post: operations["insist_on_restore"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/loads/{initial}/pages": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
          * Send a page of a first load
          * @description A page as backups have them, of first versions that are written at the load's `as_of`. Pages
          *     may come in any order, to any node, and again.
          */
-        post: operations["load_page"];
+        put: operations["load_page"];
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -278,27 +299,6 @@ export interface paths {
          * @description The cluster indexes and checks what it has got, and opens when that has this sum.
          */
         post: operations["finish_load"];
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/v1/restore/insist": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        /**
-         * Let the restore go on all the same
-         * @description One obstacle at a time: when it is `damaged`, such pages are passed over; when it `differs`,
-         *     it opens with what it has; when it is `waiting`, Idempotency-Keys are forgotten.
-         */
-        post: operations["insist_on_restore"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1710,6 +1710,18 @@ export interface components {
         IndexesAnswer: {
             /** Indexes */
             indexes: components["schemas"]["Index"][];
+        };
+        /**
+         * Insistence
+         * @description An operator knows what is in the way, and wants to go on.
+         */
+        Insistence: {
+            /**
+             * State
+             * @description The one that it was seen in, and shall leave.
+             * @enum {string}
+             */
+            state: "damaged" | "differs" | "waiting";
         };
         /**
          * Issue
@@ -3393,6 +3405,7 @@ export type HistoryAnswer = components['schemas']['HistoryAnswer'];
 export type Index = components['schemas']['Index'];
 export type IndexRequest = components['schemas']['IndexRequest'];
 export type IndexesAnswer = components['schemas']['IndexesAnswer'];
+export type Insistence = components['schemas']['Insistence'];
 export type Issue = components['schemas']['Issue'];
 export type IssueCode = components['schemas']['IssueCode'];
 export type IssueSeverity = components['schemas']['IssueSeverity'];
@@ -5032,6 +5045,131 @@ export interface operations {
             };
         };
     };
+    insist_on_restore: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Insistence"];
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Restore"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `too_large`: Too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported_media_type`: Unsupported media type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `storage_full`: Storage full */
+            507: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     load_page: {
         parameters: {
             query?: never;
@@ -5288,100 +5426,6 @@ export interface operations {
             };
             /** @description `storage_full`: Storage full */
             507: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-        };
-    };
-    insist_on_restore: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            /** @description Successful Response */
-            202: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Restore"];
-                };
-            };
-            /** @description `unauthorized`: Unauthorized */
-            401: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `forbidden`: Forbidden */
-            403: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `not_found`: Not found */
-            404: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `invalid_request`: The request is not valid */
-            422: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `rate_limited`: Too many requests */
-            429: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `internal`: Internal error */
-            500: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
-            503: {
-                headers: {
-                    "Retry-After"?: number;
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/problem+json": components["schemas"]["Problem"];
-                };
-            };
-            /** @description `timeout`: Outcome unknown */
-            504: {
                 headers: {
                     [name: string]: unknown;
                 };

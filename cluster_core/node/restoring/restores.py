@@ -42,7 +42,7 @@ from cluster_core.node.restoring.partitions import Partitions
 from cluster_core.ports import Engine
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import Router, confirm
-from cluster_core.status import RestoreStatus
+from cluster_core.status import Obstacle, RestoreStatus
 from cluster_core.types import Digest, NodeId, Timestamp
 
 __all__ = ["INITIAL_PATTERN", "Restores"]
@@ -51,9 +51,10 @@ INITIAL_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}$"
 
 
 class _Asked(msgspec.Struct, array_like=True, frozen=True):
-    """Of the job that there is. ``initial`` and ``total`` go with ``finish``."""
+    """Of the job that there is. An obstacle is to be passed; ``initial`` and ``total`` go with
+    ``finish``."""
 
-    what: Literal["show", "insist", "give_up", "finish"]
+    what: Literal["show", "give_up", "finish", "damaged", "differs", "waiting"]
     initial: str = ""
     total: Digest = b""
 
@@ -169,8 +170,8 @@ class Restores:
     async def status(self, deadline: float) -> RestoreStatus:
         return (await self._ask(_Asked("show"), deadline)).status()
 
-    async def insist(self, deadline: float) -> RestoreStatus:
-        return (await self._ask(_Asked("insist"), deadline)).status()
+    async def insist(self, state: Obstacle, deadline: float) -> RestoreStatus:
+        return (await self._ask(_Asked(state), deadline)).status()
 
     async def give_up(self, deadline: float) -> RestoreStatus:
         return (await self._ask(_Asked("give_up"), deadline)).status()
@@ -202,12 +203,12 @@ class Restores:
             match asked.what:
                 case "show":
                     return job
-                case "insist":
-                    return _insisted(job)
                 case "give_up":
                     return _given_up(job, evaluation, draft)
                 case "finish":
                     return _finished(job, asked, self._partitions.count)
+                case obstacle:
+                    return _insisted(job, obstacle)
 
         return await self._change(changed)
 
@@ -255,18 +256,18 @@ def _begun(asked: Job, before: Job | None, evaluation: Evaluation, draft: Draft)
     return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)
 
 
-def _insisted(job: Job) -> Job:
+def _insisted(job: Job, seen: Obstacle) -> Job:
     """Past what is in the way now, and no further: what the operator has not been told he has not
     allowed."""
-    match job.state:
+    if job.state != seen:
+        raise InvalidRequest(f"the state of the restore is {job.state}, not {seen}")
+    match seen:
         case "damaged":
             return replace(job, state="loading", passes_over=True, problem="")
         case "differs":
             return replace(job, state="waiting")
         case "waiting":
             return replace(job, wait_until=0)
-        case _:
-            raise InvalidRequest(f"nothing is in the way of the restore: it is {job.state}")
 
 
 def _given_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:

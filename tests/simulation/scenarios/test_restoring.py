@@ -111,9 +111,11 @@ def test_a_damaged_page_keeps_the_cluster_shut(then: str) -> None:
             await come_to(world, "done")
             await require_graph(node, past.graph(past.times[-1]))
             return
-        await node.ask(KotobaCluster.insist_on_restore)
+        await node.ask(lambda cluster: cluster.insist_on_restore("damaged"))
         assert "passed over (1); the sum" in (await come_to(world, "differs")).problem
-        await node.ask(KotobaCluster.insist_on_restore)
+        with pytest.raises(InvalidRequest, match="not damaged"):
+            await node.ask(lambda cluster: cluster.insist_on_restore("damaged"))
+        await node.ask(lambda cluster: cluster.insist_on_restore("differs"))
         await come_to(world, "done")
         with pytest.raises(InvalidRequest, match="open by now"):
             await node.ask(KotobaCluster.give_up_restore)

@@ -283,7 +283,7 @@ async def bring_half_edges(world: World) -> None:
     assert "nodes that are not there" in job.problem, "the cluster opens with half edges"
     with pytest.raises(Unavailable, match="being restored"):
         await create(world.nodes[0])
-    await world.nodes[1].ask(KotobaCluster.insist_on_restore)
+    await world.nodes[1].ask(lambda cluster: cluster.insist_on_restore("differs"))
     await come_to(world, "done")
     assert await are_there(world.nodes[0], *(row.entity for row in rows))
 
