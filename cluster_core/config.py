@@ -159,6 +159,8 @@ class LimitConfig:
     query_held_max: int = 1_000_000
     """Edges and ways that a path with weights holds in memory, at 0.3 kB each."""
     query_bytes_max: int = 32 << 20
+    cypher_memory_bytes_max: int = 256 << 20
+    """What one statement holds to sort, group, search and write: about a million rows."""
     event_queue_max: int = 10_000
     """Messages that wait for one WebSocket reader; beyond it the reader is closed with 1013."""
     key_requests_per_s_max: int = 10_000

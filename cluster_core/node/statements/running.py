@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from importlib import import_module
 from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
+from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions.signatures import World
 from cluster_core.cypher.statements import CypherResult, Program
@@ -72,7 +72,7 @@ def lost() -> Conflict:
 async def prepared_of(rooms: Rooms, text: str, parameters: Mapping[str, Datum] | None) -> Statement:
     """Raises what is wrong with ``text``."""
     try:
-        program = await import_module("cluster_core.cypher.engine").prepare(text, rooms.limits)
+        program = await prepare(text, rooms.limits)
     except CypherError as error:
         raise error.locate(text) from None
     now_ms = wall_of(rooms.clock.beyond(margin=0, lead=0))

@@ -1,0 +1,103 @@
+"""What type an expression has as far as the text tells, and where that cannot be right.
+
+Only what is wrong for every value is refused here; the rest is found when it runs.
+"""
+
+from __future__ import annotations
+
+from functools import reduce
+from operator import or_
+from typing import Final
+
+from cluster_core.cypher.checking.checked import Nested
+from cluster_core.cypher.checking.scopes import Findings
+from cluster_core.cypher.errors import COMPILE_TIME, CypherError, syntax_error
+from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
+from cluster_core.cypher.syntax import expressions as tree
+from cluster_core.cypher.syntax.expressions import Expression
+from cluster_core.cypher.values import Kind, kind_of
+
+__all__ = ["check_operands", "item_kind", "kind", "require"]
+
+_SCALABLE: Final = Kind.NUMBER | Kind.DURATION
+_WITH_KEYS: Final = Kind.MAP | Kind.ELEMENT | Kind.TEMPORAL
+_JOINABLE: Final = Kind.STRING | Kind.LIST
+_OPERANDS: Final = {
+    "-": (Kind.NUMBER | Kind.TEMPORAL, _SCALABLE),
+    "*": (_SCALABLE, _SCALABLE),
+    "/": (_SCALABLE, Kind.NUMBER),
+    "%": (Kind.NUMBER, Kind.NUMBER),
+    "^": (Kind.NUMBER, Kind.NUMBER),
+    "||": (_JOINABLE, _JOINABLE),
+    "IN": (Kind.ANY, Kind.LIST),
+}
+_RESULTS: Final = {
+    "+": Kind.NUMBER | Kind.TEMPORAL | _JOINABLE | Kind.BYTES,
+    "-": Kind.NUMBER | Kind.TEMPORAL,
+    "*": _SCALABLE,
+    "/": _SCALABLE,
+    "%": Kind.NUMBER,
+    "^": Kind.FLOAT,
+    "||": _JOINABLE,
+    "EXISTS": Kind.BOOLEAN,
+    "COUNT": Kind.INTEGER,
+    "COLLECT": Kind.LIST,
+    "FIRST": Kind.PATH,
+}
+_ALWAYS: Final[dict[type, Kind]] = {
+    **dict.fromkeys((tree.ListOf, tree.Slice, tree.Comprehension), Kind.LIST),
+    **dict.fromkeys((tree.MapOf, tree.MapProjection), Kind.MAP),
+    **dict.fromkeys((tree.HasLabels, tree.Connective, tree.Quantifier), Kind.BOOLEAN),
+}
+
+
+def kind(expression: Expression, findings: Findings) -> Kind:
+    """Of one that was checked."""
+    match expression:
+        case tree.Slot():
+            return findings.kinds[expression.index]
+        case tree.Constant():
+            return kind_of(expression.value)
+        case tree.Binary() | tree.Unary():
+            return _RESULTS.get(expression.operator, Kind.BOOLEAN)
+        case tree.Call():
+            return (FUNCTIONS.get(expression.name) or AGGREGATES[expression.name]).gives
+        case Nested():
+            return _RESULTS[expression.kind]
+    return _ALWAYS.get(type(expression), Kind.ANY)
+
+
+def item_kind(items: Expression, findings: Findings) -> Kind:
+    if isinstance(items, tree.ListOf) and items.items:
+        return reduce(or_, (kind(item, findings) for item in items.items))
+    return Kind.ANY
+
+
+def require(expression: Expression, wanted: Kind, findings: Findings, who: str) -> Expression:
+    if wanted is not Kind.ANY and not (found := kind(expression, findings)) & wanted:
+        sentence = f"{who} takes {wanted}, not {found}"
+        raise syntax_error("InvalidArgumentType", sentence, expression.start)
+    return expression
+
+
+def check_operands(expression: Expression, findings: Findings) -> None:
+    match expression:
+        case tree.Property(subject):
+            found = kind(subject, findings)
+            if not found & _WITH_KEYS:
+                raise CypherError(
+                    "SyntaxError" if found is Kind.PATH else "TypeError",
+                    "InvalidArgumentType",
+                    f"{found} has no properties",
+                    phase=COMPILE_TIME,
+                    offset=subject.start,
+                )
+        case tree.Binary(operator, left, right) if operator in _OPERANDS:
+            require(left, _OPERANDS[operator][0], findings, operator)
+            require(right, _OPERANDS[operator][1], findings, operator)
+        case tree.Unary("-" | "+" as operator, operand):
+            require(operand, _SCALABLE, findings, operator)
+        case tree.HasLabels(subject):
+            require(subject, Kind.ELEMENT, findings, "a test for labels")
+        case tree.MapProjection(subject):
+            require(subject, Kind.ELEMENT | Kind.MAP, findings, "a map projection")

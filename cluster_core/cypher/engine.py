@@ -1,0 +1,151 @@
+"""A text becomes a program: parsed and checked once, planned again as the data changes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing
+from functools import partial
+from typing import Final, TypeVar
+
+from cluster_core.config import LimitConfig
+from cluster_core.cypher.checking.queries import check_statement
+from cluster_core.cypher.errors import COMPILE_TIME, CypherError
+from cluster_core.cypher.explaining import explained
+from cluster_core.cypher.functions import World
+from cluster_core.cypher.planning.queries import Plan, plan_statement
+from cluster_core.cypher.procedures import PROCEDURES
+from cluster_core.cypher.running.answer import Answer
+from cluster_core.cypher.running.pipeline import flow
+from cluster_core.cypher.running.run import Run
+from cluster_core.cypher.schema import SchemaProgram
+from cluster_core.cypher.statements import Access, Program, Table
+from cluster_core.cypher.store import Census, Store
+from cluster_core.cypher.syntax.clauses import Query
+from cluster_core.cypher.syntax.parser import parse
+from cluster_core.cypher.values import Datum
+from cluster_core.errors import TooLarge
+
+__all__ = ["STATEMENT_CHARACTERS_MAX", "prepare"]
+
+T = TypeVar("T")
+
+STATEMENT_CHARACTERS_MAX: Final = 1 << 20
+LONG_CHARACTERS: Final = 2_000
+"""A text takes some 5 µs a character; a longer one is worked on in a thread, beside the loop."""
+_THREAD: Final = ThreadPoolExecutor(1, "cypher")
+"""One, so that the loop has half of the interpreter however many send long texts."""
+_REMEMBERED_CHARACTERS_MAX: Final = 1 << 18
+"""Of all programs that are kept: some hundred times as many bytes."""
+_CHARACTERS_MIN: Final = 250
+"""As which a short text counts."""
+
+
+async def prepare(text: str, limits: LimitConfig) -> Program:
+    """Raises CypherError and TooLarge."""
+    program = _programs.find(text, limits)
+    if program is None:
+        if len(text) > STATEMENT_CHARACTERS_MAX:
+            sentence = f"a statement has at most {STATEMENT_CHARACTERS_MAX} characters"
+            raise TooLarge(f"{sentence}: send data as parameters", limit=STATEMENT_CHARACTERS_MAX)
+        program = await _beside_the_loop_if_long(text, partial(_program, text, limits))
+        if isinstance(program, _QueryProgram):
+            _programs.keep(program)
+    return program
+
+
+def _program(text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram:
+    statement = parse(text)
+    if isinstance(statement.body, Query):
+        return _QueryProgram(text, statement.body, statement.mode, limits)
+    return SchemaProgram(statement.body, statement.mode)
+
+
+async def _beside_the_loop_if_long(text: str, work: Callable[[], T]) -> T:
+    if len(text) <= LONG_CHARACTERS:
+        return work()
+    return await asyncio.get_running_loop().run_in_executor(_THREAD, work)
+
+
+class _QueryProgram:
+    def __init__(self, text: str, query: Query, mode: str, limits: LimitConfig) -> None:
+        self.text = text
+        self.limits = limits
+        self._mode = mode
+        self._query, self._findings = check_statement(query)
+        self._labels, self._types = sorted(self._findings.labels), sorted(self._findings.types)
+        self._planned: tuple[Census | None, Plan] | None = None
+        self.access: Access = "write" if self._query.writes and mode != "explain" else "read"
+        self.in_transactions = self._findings.writes_in_transactions > 0 and mode != "explain"
+
+    @property
+    def is_current(self) -> bool:
+        return all(PROCEDURES.get(it.name) is it for it in self._findings.procedures)
+
+    async def run(self, store: Store, parameters: Mapping[str, Datum], world: World) -> Table:
+        columns = list(self._query.columns)
+        if self._mode == "explain":
+            plan = await self._plan(store)
+            return Table(columns=columns, rows=[], plan=explained(plan.pipeline, columns))
+        self._require(parameters)
+        plan = await self._plan(store)
+        run = Run(store, parameters, world, self.limits)
+        run.profile = {} if self._mode == "profile" else None
+        answer = Answer(run, list(self._query.columns.values()), may_be_cut=self.access == "read")
+        async with aclosing(flow(plan.pipeline, run, [[None] * plan.width])) as batches:
+            async for batch in batches:
+                if columns and not await answer.add(batch):
+                    break
+        steps = None
+        if run.profile is not None:
+            steps = explained(plan.pipeline, columns, run.profile, len(answer.rows))
+        return Table(columns=columns, rows=answer.rows, bound=answer.bound, plan=steps)
+
+    def _require(self, parameters: Mapping[str, Datum]) -> None:
+        for name, offset in self._findings.parameters.items():
+            if name not in parameters:
+                raise CypherError(
+                    "ParameterMissing",
+                    "MissingParameter",
+                    f"the parameter ${name} was not given",
+                    phase=COMPILE_TIME,
+                    offset=offset,
+                )
+
+    async def _plan(self, store: Store) -> Plan:
+        """It follows from the text and the census alone, whoever asked before."""
+        census = None
+        if self._findings.has_choices or self._mode != "run":
+            census = await store.census(self._labels, self._types)
+        planned = self._planned
+        if planned is None or planned[0] != census:
+            work = partial(plan_statement, self._query, self._findings, self.text, census)
+            planned = self._planned = census, await _beside_the_loop_if_long(self.text, work)
+        return planned[1]
+
+
+class _Programs:
+    """Those that were used last, by their text."""
+
+    def __init__(self) -> None:
+        self._by_text: OrderedDict[str, _QueryProgram] = OrderedDict()
+        self._characters = 0
+
+    def find(self, text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram | None:
+        program = self._by_text.get(text)
+        if program is None or not program.is_current:
+            return None
+        self._by_text.move_to_end(text)
+        return program if program.limits is limits or program.limits == limits else None
+
+    def keep(self, program: _QueryProgram) -> None:
+        if program.text not in self._by_text:
+            self._characters += max(len(program.text), _CHARACTERS_MIN)
+        self._by_text[program.text] = program
+        while self._characters > _REMEMBERED_CHARACTERS_MAX and len(self._by_text) > 1:
+            self._characters -= max(len(self._by_text.popitem(last=False)[0]), _CHARACTERS_MIN)
+
+
+_programs: Final = _Programs()

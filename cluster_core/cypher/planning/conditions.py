@@ -1,0 +1,149 @@
+"""What the conditions of a pattern say of single elements: labels, values, CIDs."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
+
+from cluster_core.cypher.checking.checked import Graph, Link
+from cluster_core.cypher.checking.expressions import is_random, slots_of
+from cluster_core.cypher.syntax import expressions as tree
+from cluster_core.cypher.syntax.expressions import Call, Expression, Property, Slot
+from cluster_core.query.plan import Operator
+
+__all__ = ["Compared", "Condition", "Facts", "Identified", "Pattern"]
+
+_OPERATORS: Final[dict[str, Operator]] = {
+    "=": "eq",
+    "<": "lt",
+    "<=": "le",
+    ">": "gt",
+    ">=": "ge",
+    "IN": "in",
+    "STARTS WITH": "starts_with",
+    "CONTAINS": "contains",
+}
+_MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+
+
+@dataclass(eq=False, slots=True)
+class Condition:
+    expression: Expression
+    needs: set[int]
+    """Of the slots that the pattern binds."""
+    random: bool = False
+
+
+class Compared(NamedTuple):
+    """A property against a value that does not depend on its element."""
+
+    property: str
+    operator: Operator
+    value: Expression | None
+    needs: set[int]
+    """All slots of the value."""
+    condition: Condition
+
+
+class Identified(NamedTuple):
+    """``elementId(n) = …``, or ``IN`` several."""
+
+    value: Expression
+    several: bool
+    needs: set[int]
+    condition: Condition
+
+
+@dataclass(slots=True)
+class Facts:
+    labels: dict[str, Condition] = field(default_factory=dict)
+    compared: list[Compared] = field(default_factory=list)
+    identified: list[Identified] = field(default_factory=list)
+
+
+class Pattern:
+    """A graph, made ready to be searched."""
+
+    def __init__(self, graph: Graph) -> None:
+        self.graph = graph
+        self.links = [replace(link, each=list(link.each)) for link in graph.links]
+        self.conditions: list[Condition] = []
+        self.facts: defaultdict[int, Facts] = defaultdict(Facts)
+        self.on_the_way: set[Condition] = set()
+        """Those that a link looks at while it is walked; they stay for a path of no length."""
+        for expression in graph.conditions:
+            if not self._moved_into_link(expression):
+                self.add(expression)
+        linked = {end for link in self.links for end in (link.left, link.right)}
+        for node in graph.nodes:
+            if node not in graph.declares and node not in linked:  # it may be null
+                self.add(tree.HasLabels(Slot(node), tree.Labels("all", [])))
+
+    def add(self, expression: Expression) -> Condition:
+        needs = slots_of(expression) & self.graph.declares
+        condition = Condition(expression, needs, is_random(expression))
+        self.conditions.append(condition)
+        if not condition.random:
+            self._learn(condition)
+        return condition
+
+    def _learn(self, condition: Condition) -> None:
+        match condition.expression:
+            case tree.HasLabels(Slot(slot), labels):
+                for label in labels.names("all") or ():
+                    self.facts[slot].labels.setdefault(label, condition)
+            case tree.Unary("IS NOT NULL", Property(Slot(slot), key)):
+                self.facts[slot].compared.append(Compared(key, "exists", None, set(), condition))
+            case tree.Binary() as comparison:
+                for operator, subject, value in _readings(comparison):
+                    self._learn_comparison(operator, subject, value, condition)
+
+    def _learn_comparison(
+        self, operator: str, subject: Expression, value: Expression, condition: Condition
+    ) -> None:
+        needs = slots_of(value)
+        match subject:
+            case Property(Slot(slot), key) if slot not in needs and operator in _OPERATORS:
+                compared = Compared(key, _OPERATORS[operator], value, needs, condition)
+                self.facts[slot].compared.append(compared)
+            case Call("elementid" | "id", [Slot(slot)]) if slot not in needs:
+                if operator in ("=", "IN"):
+                    identified = Identified(value, operator == "IN", needs, condition)
+                    self.facts[slot].identified.append(identified)
+
+    def _moved_into_link(self, expression: Expression) -> bool:
+        """``all(r IN relationships(p) WHERE …)`` is looked at on the way, not afterwards."""
+        if not isinstance(expression, tree.Quantifier) or expression.name not in ("all", "none"):
+            return False
+        link, of_nodes = self._link_of(expression.source)
+        assert isinstance(expression.variable, Slot)
+        own = expression.variable.index
+        if link is None or (slots_of(expression.condition) - {own}) & self.graph.declares:
+            return False
+        if of_nodes:  # for a moment the slot has the relationship, then each of its ends
+            ends: list[Expression] = [Call(name, [Slot(own)]) for name in ("startnode", "endnode")]
+            link.each.append((own, replace(expression, source=tree.ListOf(ends))))
+            self.on_the_way.add(self.add(expression))
+            return True
+        holds = expression.condition
+        link.each.append((own, holds if expression.name == "all" else tree.Unary("NOT", holds)))
+        return True
+
+    def _link_of(self, source: Expression) -> tuple[Link | None, bool]:
+        """The link of variable length of which this is the relationships, or else the nodes."""
+        slots: list[int] = []
+        match source:
+            case Slot(slot):
+                slots = [slot]
+            case Call("relationships" | "nodes", [Slot(slot)]):
+                slots = next((path.links for path in self.graph.paths if path.slot == slot), [])
+        links = (it for it in self.links if [it.slot] == slots and it.length is not None)
+        return next(links, None), isinstance(source, Call) and source.name == "nodes"
+
+
+def _readings(comparison: tree.Binary) -> Iterator[tuple[str, Expression, Expression]]:
+    yield comparison.operator, comparison.left, comparison.right
+    if comparison.operator in _MIRRORED:
+        yield _MIRRORED[comparison.operator], comparison.right, comparison.left

@@ -1,0 +1,89 @@
+"""An expression becomes a formula."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from cluster_core.cypher.checking.checked import Nested
+from cluster_core.cypher.planning.drafts import Draft
+from cluster_core.cypher.running import formulas
+from cluster_core.cypher.running.closures import Closure, closure_of, reader_of
+from cluster_core.cypher.running.formulas import Formula, Plain
+from cluster_core.cypher.syntax import expressions as tree
+from cluster_core.cypher.syntax.expressions import Expression, Slot
+
+__all__ = ["conjunction", "formula_of", "optional_formula"]
+
+_MAKING_NOTHING: Final = (Slot, tree.Constant, tree.Parameter)
+_PICKING: Final = (tree.Property, tree.Subscript, tree.Case)
+
+
+def formula_of(expression: Expression, draft: Draft) -> Formula:
+    match expression:
+        case Nested():
+            return draft.statement.nested(expression, draft)
+        case tree.Comprehension() | tree.Quantifier() | tree.Reduce():
+            return _loop(expression, draft)
+        case tree.Case(subject) if subject is not None:
+            return _case_of(subject, expression, draft)
+    parts = {id(part): formula_of(part, draft) for part in expression.parts()}
+    if not all(isinstance(part, Plain) for part in parts.values()):
+        if isinstance(expression, tree.Case):
+            return _choice(expression, parts)
+        if isinstance(expression, tree.Connective) and expression.operator != "XOR":
+            operands = [parts[id(operand)] for operand in expression.operands]
+            return formulas.ShortCircuit(operands, expression.operator == "OR")
+    return _composed(expression, parts, draft)
+
+
+def optional_formula(expression: Expression | None, draft: Draft) -> Formula | None:
+    return None if expression is None else formula_of(expression, draft)
+
+
+def conjunction(conditions: list[Expression], draft: Draft) -> Formula:
+    whole = conditions[0] if len(conditions) == 1 else tree.Connective("AND", conditions)
+    return formula_of(replace(whole, start=conditions[0].start), draft)
+
+
+def _composed(expression: Expression, parts: dict[int, Formula], draft: Draft) -> Formula:
+    ahead: list[tuple[int, Formula]] = []
+
+    def closure(part: Expression) -> Closure:
+        if isinstance(formula := parts[id(part)], Plain):
+            return formula.closure
+        ahead.append((draft.statement.slot(), formula))
+        return reader_of(ahead[-1][0])
+
+    plain = [part for part in parts.values() if isinstance(part, Plain)]
+    makes = not isinstance(expression, _MAKING_NOTHING + _PICKING) or any(it.makes for it in plain)
+    whole = Plain(closure_of(expression, closure), 1 + sum(part.size for part in plain), makes)
+    return formulas.Prepared(ahead, whole) if ahead else whole
+
+
+def _case_of(subject: Expression, case: tree.Case, draft: Draft) -> Formula:
+    slot = Slot(draft.statement.slot())
+    conditions: list[Expression] = [tree.Binary("=", slot, value) for value in case.conditions]
+    rest = formula_of(replace(case, subject=None, conditions=conditions), draft)
+    return formulas.Prepared([(slot.index, formula_of(subject, draft))], rest)
+
+
+def _choice(case: tree.Case, parts: dict[int, Formula]) -> Formula:
+    pairs = zip(case.conditions, case.results, strict=True)
+    branches = [(parts[id(condition)], parts[id(result)]) for condition, result in pairs]
+    if case.otherwise is not None:
+        branches.append((Plain(lambda row, run: True), parts[id(case.otherwise)]))
+    return formulas.Choice(branches)
+
+
+def _loop(loop: tree.Comprehension | tree.Quantifier | tree.Reduce, draft: Draft) -> Formula:
+    assert isinstance(loop.variable, Slot)
+    source, slot = formula_of(loop.source, draft), loop.variable.index
+    if isinstance(loop, tree.Quantifier):
+        return formulas.Quantifier(source, slot, loop.name, formula_of(loop.condition, draft))
+    if isinstance(loop, tree.Comprehension):
+        result = formula_of(loop.result or loop.variable, draft)
+        return formulas.Comprehension(source, slot, optional_formula(loop.condition, draft), result)
+    assert isinstance(loop.accumulator, Slot)
+    initial, step = formula_of(loop.initial, draft), formula_of(loop.step, draft)
+    return formulas.Reduce(source, slot, loop.accumulator.index, initial, step)

@@ -1,0 +1,225 @@
+"""A query becomes a pipeline, clause by clause."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from cluster_core.cypher.checking import checked
+from cluster_core.cypher.checking.expressions import slots_of
+from cluster_core.cypher.checking.scopes import Findings
+from cluster_core.cypher.planning.drafts import Demand, Draft, Statement
+from cluster_core.cypher.planning.estimates import LIST_ITEMS, ROWS_MAX, Estimates
+from cluster_core.cypher.planning.expressions import formula_of, optional_formula
+from cluster_core.cypher.planning.matching import Supply, plan_graph
+from cluster_core.cypher.planning.projections import (
+    amount_of,
+    demand_of,
+    plan_filter,
+    plan_projection,
+)
+from cluster_core.cypher.planning.wording import Wording
+from cluster_core.cypher.running import calling, expanding, finding, formulas, rows, trails, writing
+from cluster_core.cypher.running.formulas import Formula
+from cluster_core.cypher.running.pipeline import Pipeline
+from cluster_core.cypher.store import Census
+from cluster_core.cypher.syntax.clauses import Change
+from cluster_core.cypher.syntax.expressions import Call, Constant, Expression, ListOf
+
+__all__ = ["Plan", "plan_statement"]
+
+_REMEMBERED: Final = (finding.Seek, expanding.Connect, rows.Filter, expanding.MakePaths)
+_WITHOUT_END: Final = (finding.Scan, trails.Trails, trails.Reach)
+"""Stages that may find far more than the one row that ``EXISTS`` asks for."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    pipeline: Pipeline
+    width: int
+    """Of its rows."""
+
+
+def plan_statement(
+    query: checked.Query, findings: Findings, text: str, census: Census | None
+) -> Plan:
+    wording, uses = Wording(text, findings.names), Counter(findings.uses)
+    draft = Draft(Statement(wording, Estimates(census), uses, len(findings.names), _nested))
+    _query(query, draft)
+    return Plan(draft.operators, draft.statement.width)
+
+
+def _query(query: checked.Query, draft: Draft, demand: Demand | None = None) -> Supply:
+    """``demand``: what is wanted of a last clause that is a pattern."""
+    if len(query.branches) == 1:
+        return _clauses(query.branches[0], draft, demand)
+    branches = [draft.branch() for _ in query.branches]
+    for clauses, branch in zip(query.branches, branches, strict=True):
+        _clauses(clauses, branch)
+    draft.rows = sum(branch.rows for branch in branches)
+    stage = partial(calling.Union, [branch.operators for branch in branches])
+    draft.add("Union", "", stage, binds=query.columns.values())
+    if query.distinct and query.columns:
+        distinct = partial(rows.Distinct, list(query.columns.values()))
+        draft.add("Distinct", ", ".join(query.columns), distinct)
+    return Supply()
+
+
+def _clauses(clauses: list[checked.Clause], draft: Draft, last: Demand | None = None) -> Supply:
+    supply = Supply()
+    for clause, following in zip(clauses, [*clauses[1:], None], strict=False):
+        supplied, supply = supply, Supply()
+        if isinstance(clause, checked.Projection):
+            plan_projection(clause, draft, supplied)
+        elif not isinstance(clause, checked.Match):
+            _clause(clause, draft)
+        elif clause.optional:
+            plan_graph(clause.graph, inner := draft.branch(), Demand())
+            _apply("Optional", inner, draft, optional=True)
+        elif isinstance(following, checked.Projection):
+            supply = plan_graph(clause.graph, draft, demand_of(following, clause.graph))
+        else:
+            supply = plan_graph(clause.graph, draft, last if last and not following else Demand())
+        draft.rows = min(draft.rows, ROWS_MAX)
+    return supply
+
+
+def _clause(clause: checked.Clause, draft: Draft) -> None:
+    wording = draft.statement.wording
+    match clause:
+        case checked.Unwind():
+            _unwind(clause.source, clause.slot, draft)
+        case checked.Create():
+            made = [element.slot for element in clause.elements]
+            stage = partial(writing.Write, _creation(clause, draft, merging=False))
+            draft.add("Create", ", ".join(map(wording.name, made)), stage, binds=made)
+        case checked.Update():
+            details = wording.all_of(change.subject for change in clause.changes)
+            draft.add("Set", details, partial(writing.Write, _settings(clause.changes, draft)))
+        case checked.Delete():
+            targets = [formula_of(target, draft) for target in clause.targets]
+            name, details = (
+                "DetachDelete" if clause.detach else "Delete",
+                wording.all_of(clause.targets),
+            )
+            draft.add(name, details, partial(writing.Delete, targets, clause.detach))
+        case checked.Merge():
+            _merge(clause, draft)
+        case checked.Foreach():
+            _foreach(clause, draft)
+        case checked.CallSubquery():
+            _subquery(clause, draft)
+        case checked.CallProcedure():
+            _procedure(clause, draft)
+
+
+def _unwind(source: Expression, slot: int, draft: Draft) -> None:
+    formula: Formula
+    if isinstance(source, Call) and source.name == "range":
+        formula = formulas.Range(formula_of(ListOf(source.arguments), draft))
+    else:
+        formula = formula_of(source, draft)
+    draft.rows *= len(source.items) if isinstance(source, ListOf) else LIST_ITEMS
+    details = draft.statement.wording.of(source)
+    draft.add("Unwind", details, partial(rows.Unwind, formula, slot), binds=[slot])
+
+
+def _apply(name: str, inner: Draft, draft: Draft, *, optional: bool, returns: bool = True) -> None:
+    application = calling.Application(inner.subplan(), returns, optional)
+    draft.rows = max(inner.rows, draft.rows * optional) if returns else draft.rows
+    draft.add(name, "", partial(calling.Apply, application))
+
+
+def _creation(create: checked.Create, draft: Draft, *, merging: bool) -> writing.Creation:
+    elements = [(it, optional_formula(it.properties, draft)) for it in create.elements]
+    return writing.Creation(elements, create.paths, merging)
+
+
+def _settings(changes: list[Change], draft: Draft) -> writing.Settings:
+    settings, slots = [], set()
+    for change in changes:
+        key, value = getattr(change, "key", None), getattr(change, "value", None)
+        key_formula, value_formula = optional_formula(key, draft), optional_formula(value, draft)
+        subject = formula_of(change.subject, draft)
+        settings.append(writing.Setting(change, subject, key_formula, value_formula))
+        slots |= slots_of(change.subject) | (set() if value is None else slots_of(value))
+    return writing.Settings(settings, sorted(slots))
+
+
+def _merge(merge: checked.Merge, draft: Draft) -> None:
+    search = draft.branch()
+    search.rows = 1.0
+    plan_graph(merge.graph, search, Demand(), merging=True)
+    stage = partial(
+        writing.Merge,
+        search.operators,
+        all(operator.stage in _REMEMBERED for operator in search.operators),
+        _creation(merge.create, draft, merging=True),
+        _settings(merge.on_create, draft),
+        _settings(merge.on_match, draft),
+    )
+    made = [element.slot for element in merge.create.elements]
+    draft.add("Merge", ", ".join(map(draft.statement.wording.name, made)), stage, binds=made)
+
+
+def _foreach(foreach: checked.Foreach, draft: Draft) -> None:
+    """One clause goes row by row anyway; of several, all are done for an item before the next."""
+    outer = draft.branch()
+    _unwind(foreach.source, foreach.slot, outer)
+    if len(foreach.clauses) == 1:
+        _clauses(foreach.clauses, outer)
+    else:
+        _clauses(foreach.clauses, body := outer.branch())
+        outer.add(
+            "Apply", "", partial(calling.ApplyWrites, calling.Application(body.subplan(), False))
+        )
+    draft.add(
+        "Foreach", "", partial(calling.ApplyWrites, calling.Application(outer.subplan(), False))
+    )
+
+
+def _subquery(call: checked.CallSubquery, draft: Draft) -> None:
+    _query(call.query, inner := draft.branch())
+    returns = bool(call.query.columns)
+    size = amount_of(call.rows_per_transaction, "IN TRANSACTIONS", draft)
+    if size is None and not call.query.writes:
+        _apply("Apply", inner, draft, optional=call.optional, returns=returns)
+        return
+    application = calling.Application(inner.subplan(), returns, call.optional)
+    if size is None:
+        draft.add("Apply", "", partial(calling.ApplyWrites, application))
+    else:
+        draft.add("InTransactions", "", partial(calling.InTransactions, application, size))
+
+
+def _procedure(call: checked.CallProcedure, draft: Draft) -> None:
+    procedure = call.procedure
+    wrapped = procedure.writes or (call.optional and bool(procedure.gives))
+    inner = draft.branch() if wrapped else draft
+    arguments = [formula_of(argument, inner) for argument in call.arguments]
+    inner.rows *= LIST_ITEMS if procedure.gives else 1
+    stage = partial(calling.Call, procedure, arguments, call.yields)
+    inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
+    plan_filter(call.where, inner)
+    if procedure.writes:
+        application = calling.Application(inner.subplan(), True, call.optional)
+        draft.add("Apply", "", partial(calling.ApplyWrites, application))
+    elif wrapped:
+        _apply("Optional", inner, draft, optional=True)
+
+
+def _nested(nested: checked.Nested, draft: Draft) -> Formula:
+    inner, query = draft.branch(), nested.query
+    if nested.kind == "COUNT":
+        supply = _query(query, inner, Demand(frozenset(), counted=True))
+        return formulas.Count(inner.subplan(), supply.times)
+    if nested.kind != "EXISTS":
+        _query(query, inner)
+        (slot,) = query.columns.values()
+        return formulas.Collect(inner.subplan(), slot, nested.kind == "FIRST")
+    _query(query, inner, Demand(frozenset(), distinct=True, first=1))
+    if not all(it.stage.by_row and it.stage not in _WITHOUT_END for it in inner.operators):
+        inner.add("Limit", "LIMIT 1", partial(rows.Window, None, amount_of(Constant(1), "", inner)))
+    return formulas.Exists(inner.subplan())

@@ -1,0 +1,186 @@
+"""What can be called with ``CALL``, and what ``SHOW`` shows. Whoever embeds a node may add more."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Final
+
+from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
+from cluster_core.cypher.store import Index, Of, Search, Store
+from cluster_core.cypher.values import Datum, Kind
+
+__all__ = ["PROCEDURES", "SHOWN", "Procedure", "name_of", "register", "unregister"]
+
+Records = Iterable[Sequence[Datum]]
+
+_KEYS_SAMPLED: Final = 200
+_LABELS_SAMPLED: Final = 200
+_AWAIT_POLL_S: Final = 0.05
+
+
+@dataclass(frozen=True, slots=True)
+class Procedure:
+    name: str
+    takes: Mapping[str, Kind]
+    gives: Mapping[str, Kind]
+    body: Callable[..., Awaitable[Records]]
+    """Is given the store and the arguments, and answers with a value for each of ``gives``, any
+    number of times. It runs in the event loop, and again where its statement does."""
+    description: str = ""
+    writes: bool = False
+
+    @property
+    def accepted(self) -> list[Kind]:
+        """What its arguments may be: an integer will do for a float."""
+        return [kind | Kind.INTEGER if kind & Kind.FLOAT else kind for kind in self.takes.values()]
+
+    @property
+    def signature(self) -> str:
+        def fields(kinds: Mapping[str, Kind]) -> str:
+            return ", ".join(f"{name} :: {kind.name}" for name, kind in kinds.items())
+
+        return f"{self.name}({fields(self.takes)}) :: ({fields(self.gives)})"
+
+
+PROCEDURES: Final[dict[str, Procedure]] = {}
+
+
+def register(procedure: Procedure) -> None:
+    """For all nodes of this process; it takes the place of one of the same name."""
+    PROCEDURES[procedure.name] = procedure
+
+
+def unregister(name: str) -> None:
+    del PROCEDURES[name]
+
+
+def name_of(index: Index) -> str:
+    """One that was declared without a name is called by what it is on."""
+    kind = "constraint" if index.unique else "index"
+    return index.name or "_".join((kind, index.label, *index.properties))
+
+
+async def _labels(store: Store) -> Records:
+    return [[label] for label in sorted(await store.count_by_label("nodes"))]
+
+
+async def _types(store: Store) -> Records:
+    return [[name] for name in sorted(await store.count_by_label("edges"))]
+
+
+async def _property_keys(store: Store) -> Records:
+    keys: set[str] = set()
+    kinds: tuple[Of, ...] = ("nodes", "edges")
+    for of in kinds:
+        labels = sorted(await store.count_by_label(of))[:_LABELS_SAMPLED]
+        for search in (Search(of), *(Search(of, (label,)) for label in labels)):
+            async with aclosing(store.scan(search, first=_KEYS_SAMPLED)) as pages:
+                for element in await anext(pages, ()):
+                    keys.update(element.current_properties())
+    return [[key] for key in sorted(keys)]
+
+
+async def _components(store: Store) -> Records:
+    return [["Neo4j Kernel", [COMPATIBLE_VERSION], "community"], ["Cypher", ["5"], ""]]
+
+
+async def _ping(store: Store) -> Records:
+    return [[True]]
+
+
+async def _await_indexes(store: Store) -> Records:
+    while any(index.state == "building" for index in await store.indexes()):  # noqa: ASYNC110
+        await asyncio.sleep(_AWAIT_POLL_S)
+    return []
+
+
+async def _indexes(store: Store) -> Records:
+    states = {"ready": "ONLINE", "building": "POPULATING"}
+    return [
+        [
+            name_of(index),
+            states.get(index.state, index.state.upper()),
+            "RANGE",
+            "NODE",
+            [index.label],
+            list(index.properties),
+            name_of(index) if index.unique else None,
+        ]
+        for index in sorted(await store.indexes(), key=name_of)
+    ]
+
+
+async def _constraints(store: Store) -> Records:
+    return [
+        [name_of(index), "UNIQUENESS", "NODE", [index.label], list(index.properties)]
+        for index in sorted(await store.indexes(), key=name_of)
+        if index.unique
+    ]
+
+
+async def _procedures(store: Store) -> Records:
+    return [
+        [name, it.description, "WRITE" if it.writes else "READ", it.signature]
+        for name, it in sorted(PROCEDURES.items())
+    ]
+
+
+async def _functions(store: Store) -> Records:
+    return [[it.name, name in AGGREGATES] for name, it in sorted((FUNCTIONS | AGGREGATES).items())]
+
+
+COMPATIBLE_VERSION: Final = "5.26.0"
+"""Libraries ask ``dbms.components()`` which dialect to speak."""
+
+_TEXT: Final = Kind.STRING
+_ON: Final = {
+    "type": _TEXT,
+    "entityType": _TEXT,
+    "labelsOrTypes": Kind.LIST,
+    "properties": Kind.LIST,
+}
+
+for _built_in in (
+    Procedure("db.labels", {}, {"label": _TEXT}, _labels, "The labels that some node has."),
+    Procedure(
+        "db.relationshipTypes",
+        {},
+        {"relationshipType": _TEXT},
+        _types,
+        "The types that some relationship has.",
+    ),
+    Procedure(
+        "db.propertyKeys",
+        {},
+        {"propertyKey": _TEXT},
+        _property_keys,
+        "The names of properties, from a sample of each label and type.",
+    ),
+    Procedure("db.ping", {}, {"success": Kind.BOOLEAN}, _ping, "Answers."),
+    Procedure("db.awaitIndexes", {}, {}, _await_indexes, "Waits until all indexes are built."),
+    Procedure(
+        "dbms.components",
+        {},
+        {"name": _TEXT, "versions": Kind.LIST, "edition": _TEXT},
+        _components,
+        "The version of Neo4j whose dialect is spoken here.",
+    ),
+):
+    register(_built_in)
+
+SHOWN: Final = {
+    name: Procedure(f"SHOW {name.upper()}", {}, gives, body)
+    for name, gives, body in (
+        ("indexes", {"name": _TEXT, "state": _TEXT, **_ON, "owningConstraint": _TEXT}, _indexes),
+        ("constraints", {"name": _TEXT, **_ON}, _constraints),
+        (
+            "procedures",
+            dict.fromkeys(("name", "description", "mode", "signature"), _TEXT),
+            _procedures,
+        ),
+        ("functions", {"name": _TEXT, "aggregating": Kind.BOOLEAN}, _functions),
+    )
+}

@@ -1,0 +1,318 @@
+"""An expression that neither loops nor searches becomes a function of a row."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, TypeAlias
+
+from cluster_core.cypher import comparing, operators
+from cluster_core.cypher.comparing import equivalence_key
+from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.functions import FUNCTIONS
+from cluster_core.cypher.running.run import BULKY, Row, Run
+from cluster_core.cypher.syntax import expressions as tree
+from cluster_core.cypher.syntax.expressions import Expression, Labels
+from cluster_core.cypher.values import Datum, Element, Node, Relationship, kind_of
+
+__all__ = ["Closure", "closure_of", "reader_of"]
+
+Closure: TypeAlias = Callable[[Row, Run], Datum]
+"""Raises Unread where it needs a record."""
+Parts: TypeAlias = Callable[[Expression], Closure]
+
+_LIST_END: Final = 2**63 - 1
+_SHORT_LIST: Final = 16
+_HASHED: Final = frozenset((int, str, Node, Relationship))
+_AT_ONCE: Final = frozenset(("size", "head", "last", "isempty", "length", "coalesce"))
+"""Functions that take no longer for a large value, and make none."""
+
+
+def _concatenate(left: Datum, right: Datum) -> Datum:
+    if left is None or right is None or (type(left) is type(right) and type(left) in (str, list)):
+        return operators.add(left, right)
+    raise type_error(f"|| joins two strings or two lists, not {kind_of(left)} and {kind_of(right)}")
+
+
+_BINARY: Final[dict[str, Callable[[Datum, Datum], Datum]]] = {
+    "=": comparing.equal,
+    "<>": comparing.unequal,
+    "<": comparing.less,
+    "<=": comparing.less_or_equal,
+    ">": comparing.greater,
+    ">=": comparing.greater_or_equal,
+    "+": operators.add,
+    "-": operators.subtract,
+    "*": operators.multiply,
+    "/": operators.divide,
+    "%": operators.modulo,
+    "^": operators.power,
+    "||": _concatenate,
+    "=~": operators.matches,
+    "STARTS WITH": operators.starts_with,
+    "ENDS WITH": operators.ends_with,
+    "CONTAINS": operators.contains,
+}
+_UNARY: Final[dict[str, Callable[[Datum], Datum]]] = {
+    "-": operators.negate,
+    "+": operators.plus,
+    "NOT": operators.not_,
+    "IS NULL": lambda value: value is None,
+    "IS NOT NULL": lambda value: value is not None,
+}
+
+
+def closure_of(expression: Expression, part: Parts) -> Closure:
+    """``part`` gives the closures of the expressions in it."""
+    return _MAKERS[type(expression)](expression, part)
+
+
+def reader_of(slot: int) -> Closure:
+    return lambda row, run: row[slot]
+
+
+def _constant(value: Datum) -> Closure:
+    return lambda row, run: value
+
+
+def _parameter(expression: tree.Parameter, part: Parts) -> Closure:
+    name = expression.name
+    return lambda row, run: run.parameters[name]
+
+
+def _list(expression: tree.ListOf, part: Parts) -> Closure:
+    constants = [item.value for item in expression.items if isinstance(item, tree.Constant)]
+    if len(constants) == len(expression.items):
+        return _constant(constants)
+    items = [part(item) for item in expression.items]
+
+    def made(row: Row, run: Run) -> Datum:
+        run.handle(value := [item(row, run) for item in items])
+        return value
+
+    return made
+
+
+def _map(expression: tree.MapOf | tree.MapProjection, part: Parts) -> Closure:
+    entries = list(zip(expression.keys, map(part, expression.values), strict=True))
+
+    def made(row: Row, run: Run) -> Datum:
+        run.handle(value := {key: entry(row, run) for key, entry in entries})
+        return value
+
+    return made
+
+
+def _map_projection(expression: tree.MapProjection, part: Parts) -> Closure:
+    subject, entries = part(expression.subject), _map(expression, part)
+    properties = FUNCTIONS["properties"].call
+
+    def projected(row: Row, run: Run) -> Datum:
+        if (whole := subject(row, run)) is None:
+            return None
+        if not expression.everything:
+            return entries(row, run)
+        run.handle(value := properties(whole) | entries(row, run))
+        return value
+
+    return projected
+
+
+def _property(expression: tree.Property, part: Parts) -> Closure:
+    subject, key, start = part(expression.subject), expression.key, expression.start
+
+    def looked_up(row: Row, run: Run) -> Datum:
+        value = subject(row, run)
+        try:
+            if isinstance(value, Element):
+                return value.current_properties().get(key)
+            return operators.property_of(value, key)
+        except CypherError as error:
+            raise error.at(start) from None
+
+    return looked_up
+
+
+def _applied(function: Callable[..., Datum], arguments: list[Closure], start: int) -> Closure:
+    """For what takes no longer with a large value."""
+
+    def applied(row: Row, run: Run) -> Datum:
+        try:
+            return function(*[argument(row, run) for argument in arguments])
+        except CypherError as error:
+            raise error.at(start) from None
+
+    return applied
+
+
+def _slice(expression: tree.Slice, part: Parts) -> Closure:
+    low = _constant(0) if expression.low is None else part(expression.low)
+    high = _constant(_LIST_END) if expression.high is None else part(expression.high)
+    sliced = _applied(operators.slice_of, [part(expression.subject), low, high], expression.start)
+
+    def counted(row: Row, run: Run) -> Datum:
+        run.handle(value := sliced(row, run))
+        return value
+
+    return counted
+
+
+def _binary(expression: tree.Binary, part: Parts) -> Closure:
+    left, right, start = part(expression.left), part(expression.right), expression.start
+    if expression.operator == "IN":
+        return _membership(left, right, start)
+    operate = _BINARY[expression.operator]
+
+    def operated(row: Row, run: Run) -> Datum:
+        one, other = left(row, run), right(row, run)
+        if type(one) in BULKY:
+            run.handle(one)
+        if type(other) in BULKY:
+            run.handle(other)
+        try:
+            return operate(one, other)
+        except CypherError as error:
+            raise error.at(start) from None
+
+    return operated
+
+
+def _membership(left: Closure, right: Closure, start: int) -> Closure:
+    """Row after row looks into the same long list: that becomes a set."""
+
+    def is_in(row: Row, run: Run) -> Datum:
+        value, items = left(row, run), right(row, run)
+        if type(items) is list and len(items) > _SHORT_LIST and type(value) in _HASHED:
+            last, members = run.lists.get(is_in, (None, None))
+            if last is items:
+                if members is None:
+                    run.take(kept=2 * run.handle(items) * (len(items) > 1000))
+                    members = frozenset(map(equivalence_key, items))
+                    run.lists[is_in] = items, members
+                return value in members or (None if None in members else False)
+            run.lists[is_in] = items, None
+        run.handle(items)
+        try:
+            return comparing.is_in(value, items)
+        except CypherError as error:
+            raise error.at(start) from None
+
+    return is_in
+
+
+def _connective(expression: tree.Connective, part: Parts) -> Closure:
+    operands, start = [part(operand) for operand in expression.operands], expression.start
+    deciding = {"AND": False, "OR": True}.get(expression.operator)
+
+    def connected(row: Row, run: Run) -> Datum:
+        outcome: bool | None = deciding is False
+        for operand in operands:
+            value = operand(row, run)
+            if value is None:
+                outcome = None
+            elif value is deciding:
+                return value
+            elif type(value) is not bool:
+                raise type_error(f"a condition is a boolean, not {kind_of(value)}").at(start)
+            elif deciding is None and outcome is not None:
+                outcome ^= value
+        return outcome
+
+    return connected
+
+
+def _call(expression: tree.Call, part: Parts) -> Closure:
+    function, start = FUNCTIONS[expression.name], expression.start
+    arguments, call = [part(argument) for argument in expression.arguments], function.call
+    if expression.name == "coalesce":
+        return _coalesce(arguments)
+    if expression.name in _AT_ONCE:
+        return _applied(call, arguments, start)
+
+    def called(row: Row, run: Run) -> Datum:
+        values = [argument(row, run) for argument in arguments]
+        try:
+            result = call(run.world, *values) if function.needs_world else call(*values)
+        except CypherError as error:
+            raise error.at(start) from None
+        run.work += 2
+        for value in (result, *values):
+            if type(value) in BULKY:
+                run.handle(value)
+        return result
+
+    return called
+
+
+def _coalesce(arguments: list[Closure]) -> Closure:
+    def first(row: Row, run: Run) -> Datum:
+        for argument in arguments:
+            if (value := argument(row, run)) is not None:
+                return value
+        return None
+
+    return first
+
+
+def _case(expression: tree.Case, part: Parts) -> Closure:
+    """Without a subject: the formulas have made comparisons of it."""
+    conditions, results = map(part, expression.conditions), map(part, expression.results)
+    branches = list(zip(conditions, results, strict=True))
+    otherwise = _constant(None) if expression.otherwise is None else part(expression.otherwise)
+
+    def chosen(row: Row, run: Run) -> Datum:
+        for condition, result in branches:
+            if operators.truth(condition(row, run)):
+                return result(row, run)
+        return otherwise(row, run)
+
+    return chosen
+
+
+def _has_labels(expression: tree.HasLabels, part: Parts) -> Closure:
+    subject, holds = part(expression.subject), _label_test(expression.labels)
+
+    def labelled(row: Row, run: Run) -> Datum:
+        value = subject(row, run)
+        if type(value) is Node:
+            return holds(value.current_labels())
+        if type(value) is Relationship:
+            return holds((value.type,))
+        if value is None:
+            return None
+        raise type_error(f"{kind_of(value)} has no labels").at(expression.start)
+
+    return labelled
+
+
+def _label_test(labels: Labels | str) -> Callable[[tuple[str, ...]], bool]:
+    if isinstance(labels, str):
+        return lambda own: labels in own
+    tests = [_label_test(term) for term in labels.terms]
+    if labels.operator == "none":
+        return lambda own: not any(test(own) for test in tests)
+    if len(tests) == 1:
+        return tests[0]
+    if labels.operator == "all":
+        return lambda own: all(test(own) for test in tests)
+    return (lambda own: any(test(own) for test in tests)) if tests else bool
+
+
+_MAKERS: Final[dict[type, Callable[[Any, Parts], Closure]]] = {
+    tree.Constant: lambda it, part: _constant(it.value),
+    tree.Slot: lambda it, part: reader_of(it.index),
+    tree.Parameter: _parameter,
+    tree.ListOf: _list,
+    tree.MapOf: _map,
+    tree.MapProjection: _map_projection,
+    tree.Property: _property,
+    tree.Subscript: lambda it, part: _applied(
+        operators.item_of, [part(it.subject), part(it.index)], it.start
+    ),
+    tree.Slice: _slice,
+    tree.HasLabels: _has_labels,
+    tree.Unary: lambda it, part: _applied(_UNARY[it.operator], [part(it.operand)], it.start),
+    tree.Binary: _binary,
+    tree.Connective: _connective,
+    tree.Call: _call,
+    tree.Case: _case,
+}

@@ -1,0 +1,193 @@
+"""The stages with which a pattern begins: they find elements without following anything."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from cluster_core.cypher.errors import type_error
+from cluster_core.cypher.running.formulas import Formula
+from cluster_core.cypher.running.pipeline import Batches, Stage
+from cluster_core.cypher.running.run import BATCH, Row, Rows, Run
+from cluster_core.cypher.store import Of, Search
+from cluster_core.cypher.values import Datum, Element, kind_of
+from cluster_core.errors import InvalidRequest
+from cluster_core.graph.cid import cid_text, parse_cid
+from cluster_core.graph.values import problem_of
+from cluster_core.query.plan import LITERALS_MAX, AllOf, Comparison, Operator, OrderBy, Where
+from cluster_core.types import Digest
+
+_ALIKE: Final = frozenset((bool, int, float, str))
+"""The types that the store compares exactly as Cypher does."""
+_CID_CHARACTERS_MAX: Final = 100
+
+
+class Pushed(NamedTuple):
+    """A condition on a property that the store can look at."""
+
+    property: str
+    operator: Operator
+    value: Formula | None
+    per_row: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Sought:
+    of: Of
+    labels: tuple[str, ...]
+    conditions: list[Pushed]
+
+    async def search(self, run: Run, rows: Rows) -> tuple[Search | None, bool]:
+        """What finds at least all that any of ``rows`` wants, None if that is nothing; and whether
+        it finds no more than that."""
+        comparisons: list[Where] = []
+        literals = 0
+        for name, operator, formula, per_row in self.conditions:
+            if per_row and len(rows) > 1:
+                continue
+            value = True if formula is None else await formula.value(run, rows[0])
+            if value is None:
+                return None, True
+            size = len(value) if type(value) is list else 1
+            if literals + size < LITERALS_MAX and _fits(operator, value):
+                comparisons.append(Comparison(name, operator, value))
+                literals += size
+        where = comparisons[0] if len(comparisons) == 1 else AllOf(tuple(comparisons))
+        exact = len(comparisons) == len(self.conditions) and all(map(_is_exact, comparisons))
+        return Search(self.of, self.labels, where if comparisons else None), exact
+
+
+def _fits(operator: Operator, value: Datum) -> bool:
+    """Whether the store lets through at least what Cypher does."""
+    if problem_of(value) is not None:
+        return False
+    if operator in ("starts_with", "contains"):
+        return type(value) is str
+    return type(value) is list if operator == "in" else operator == "eq" or type(value) is not list
+
+
+def _is_exact(comparison: Where) -> bool:
+    assert isinstance(comparison, Comparison)
+    value = comparison.value
+    values = value if comparison.op == "in" and isinstance(value, list) else [value]
+    return comparison.op != "contains" and _ALIKE.issuperset(map(type, values))
+
+
+def paired(slot: int, found: Iterable[tuple[Row, Iterable[Datum]]]) -> Iterator[Rows]:
+    """In batches, a copy of each row for each of its values."""
+    batch: Rows = []
+    for row, values in found:
+        for value in values:
+            batch.append(copy := row.copy())
+            copy[slot] = value
+            if len(batch) == BATCH:
+                yield batch
+                batch = []
+    yield batch
+
+
+@dataclass
+class Scan(Stage):
+    slot: int
+    sought: Sought
+    first: int = BATCH
+    order: OrderBy | None = None
+
+    async def feed(self, rows: Rows) -> Batches:
+        search, _ = await self.sought.search(self.run, rows)
+        if search is None:
+            return
+        async with aclosing(
+            self.run.store.scan(search, first=self.first, order=self.order)
+        ) as pages:
+            async for page in pages:
+                for batch in paired(self.slot, ((row, page) for row in rows)):
+                    yield batch
+
+
+@dataclass
+class CountScan(Stage):
+    """Says for how many elements each row stands. The store counts, if it means the same."""
+
+    slot: int
+    sought: Sought
+    condition: Formula | None
+    times: int
+
+    async def feed(self, rows: Rows) -> Batches:
+        search, exact = await self.sought.search(self.run, rows)
+        if search is None:
+            return
+        count = await (self.run.store.count(search) if exact else self._count(search, rows[0]))
+        for row in rows:
+            row[self.times] = count
+        yield rows if count else []
+
+    async def _count(self, search: Search, row: Row) -> int:
+        assert self.condition is not None
+        count = 0
+        async with aclosing(self.run.store.scan(search)) as pages:
+            async for page in pages:
+                for batch in paired(self.slot, [(row, page)]):
+                    count += len(await self.condition.filter(self.run, batch))
+        return count
+
+
+@dataclass
+class Seek(Stage):
+    """Nodes by values that differ from row to row: a join, by index or by one scan for a batch."""
+
+    slot: int
+    labels: tuple[str, ...]
+    names: tuple[str, ...]
+    values: list[Formula]
+
+    async def feed(self, rows: Rows) -> Batches:
+        run = self.run
+        columns = [await value.column(run, rows) for value in self.values]
+        wanted, asking = [], []
+        for row, values in zip(rows, zip(*columns, strict=True), strict=True):
+            if all(value is not None and _can_be_stored(run, value) for value in values):
+                wanted.append(values)
+                asking.append(row)
+            await run.spend(2)
+        found = await run.store.seek(self.labels, self.names, wanted) if wanted else []
+        for batch in paired(self.slot, zip(asking, found, strict=True)):
+            yield batch
+
+
+def _can_be_stored(run: Run, value: Datum) -> bool:
+    run.handle(value)
+    return problem_of(value) is None
+
+
+@dataclass
+class ByCid(Stage):
+    slot: int
+    of: Of
+    cids: Formula
+    several: bool
+
+    async def feed(self, rows: Rows) -> Batches:
+        wanted = [await self._digests(it) for it in await self.cids.column(self.run, rows)]
+        digests = list(dict.fromkeys(digest for each in wanted for digest in each))
+        elements = await self.run.store.by_digest(self.of, digests) if digests else []
+        found: dict[Digest, Element | None] = dict(zip(digests, elements, strict=True))
+        pairs = zip(rows, (filter(None, map(found.get, each)) for each in wanted), strict=True)
+        for batch in paired(self.slot, pairs):
+            yield batch
+
+    async def _digests(self, value: Datum) -> dict[Digest, None]:
+        if self.several and value is not None and type(value) is not list:
+            raise type_error(f"IN looks into a list, not into {kind_of(value)}")
+        digests: dict[Digest, None] = {}
+        for text in (value or ()) if self.several else (value,):
+            if type(text) is str and len(text) < _CID_CHARACTERS_MAX:
+                with suppress(InvalidRequest):
+                    if cid_text(digest := parse_cid(text)) == text:
+                        digests[digest] = None
+            await self.run.spend(3)
+        self.run.take(passing=100 * len(digests))
+        return digests

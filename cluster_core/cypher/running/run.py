@@ -1,0 +1,129 @@
+"""One run of a statement: what it is given, and what it may spend.
+
+*Time* is watched from outside: whoever runs a statement cancels it. So all that takes long counts
+its work here, and pauses. *Memory* is what operators keep, and what was computed for the rows that
+are on their way.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from cluster_core.config import LimitConfig
+from cluster_core.cypher.comparing import equivalence_key
+from cluster_core.cypher.functions import World
+from cluster_core.cypher.sizes import ITEM_BYTES, weight
+from cluster_core.cypher.store import Store
+from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
+from cluster_core.errors import TooLarge
+
+__all__ = ["BATCH", "BULKY", "PAUSE_AFTER", "Row", "Rows", "Run", "Spent", "elements_in", "size_of"]
+
+Row: TypeAlias = list[Datum]
+"""A value for each slot. It belongs to the operator that has it, which may write into it."""
+Rows: TypeAlias = list[Row]
+
+BATCH: Final = 1_000
+"""Rows that go from one operator to the next at a time."""
+PAUSE_AFTER: Final = 2_000
+"""Work is counted in about microseconds."""
+UNPAUSED_MAX: Final = 400_000
+"""One expression for one row cannot pause: this lets it handle six values of the largest size."""
+BULKY: Final = frozenset((list, dict, str, bytes, Path))
+"""The types whose values have no fixed size."""
+_BYTES_PER_WORK: Final = 512
+_ELEMENT_BYTES: Final = 400
+
+
+@dataclass(slots=True)
+class Spent:
+    """What ``PROFILE`` tells of an operator."""
+
+    rows: int = 0
+    scanned: int = 0
+
+
+class Run:
+    def __init__(
+        self, store: Store, parameters: Mapping[str, Datum], world: World, limits: LimitConfig
+    ) -> None:
+        self.store = store
+        self.parameters = parameters
+        self.world = world
+        self.limits = limits
+        self.work = 0
+        """Since the last pause."""
+        self.kept_bytes = 0
+        self.passing_bytes = 0
+        self.profile: dict[object, Spent] | None = None
+        self.lists: dict[object, tuple[list[Datum], frozenset[Hashable] | None]] = {}
+        """For each ``IN`` the long list that it saw last, and from the second time on its set."""
+
+    async def pause(self) -> None:
+        self.work = 0
+        await asyncio.sleep(0)
+
+    async def spend(self, work: int) -> None:
+        self.work += work
+        if self.work > PAUSE_AFTER:
+            await self.pause()
+
+    def handle(self, value: Datum) -> int:
+        """Count a look at all of ``value``, and say what it weighs. Raises TooLarge."""
+        size = weight(value)
+        self.work += size // _BYTES_PER_WORK + (type(value) is not str)
+        if self.work > UNPAUSED_MAX:
+            raise TooLarge("one expression handles too much at a time: split it with WITH")
+        return size
+
+    def key_of(self, values: Iterable[Datum]) -> tuple[Hashable, ...]:
+        """Equal for rows that ``DISTINCT`` takes for the same."""
+        key = []
+        for value in values:
+            if type(value) in BULKY:
+                self.handle(value)
+            key.append(equivalence_key(value))
+        return tuple(key)
+
+    def take(self, *, kept: int = 0, passing: int = 0) -> None:
+        """Count bytes of memory. Raises TooLarge."""
+        self.kept_bytes += kept
+        self.passing_bytes += passing
+        if self.kept_bytes + self.passing_bytes > self.limits.cypher_memory_bytes_max:
+            raise TooLarge.beyond(
+                "cypher_memory_bytes_max",
+                self.limits.cypher_memory_bytes_max,
+                "the statement holds too much in memory: filter before it sorts, groups or writes",
+            )
+
+    async def load(self, values: Iterable[Datum]) -> None:
+        """Read those of ``values`` that are unread elements."""
+        unread = [it for it in values if isinstance(it, Element) and it.properties is None]
+        if unread:
+            await self.store.load(unread)
+
+
+def size_of(value: Datum) -> int:
+    """About its bytes; of an element with its properties, where they were read."""
+    if type(value) is Node or type(value) is Relationship:
+        return _ELEMENT_BYTES + sum(map(weight, (value.properties or {}).values()))
+    return weight(value) if type(value) in BULKY else ITEM_BYTES
+
+
+def elements_in(value: Datum) -> Iterator[Element]:
+    if isinstance(value, Element):
+        yield value
+    elif type(value) is Path:
+        yield from value.nodes
+        yield from value.relationships
+    elif type(value) is list or type(value) is dict:
+        items = value.values() if isinstance(value, dict) else value
+        if not _WITH_ELEMENTS.isdisjoint(map(type, items)):
+            for item in items:
+                yield from elements_in(item)
+
+
+_WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))

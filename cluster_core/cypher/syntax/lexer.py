@@ -1,0 +1,115 @@
+"""A text is cut into tokens."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from cluster_core.cypher.errors import CypherError, syntax_error
+from cluster_core.errors import TooLarge
+
+__all__ = ["END", "NUMBER", "PARAMETER", "QUOTED", "STRING", "TOKENS_MAX", "Token", "tokens_of"]
+
+TOKENS_MAX: Final = 50_000
+"""Enough to create some 4,000 entities by literals; more data belongs into parameters."""
+
+NUMBER: Final = "a number"
+STRING: Final = "a string"
+PARAMETER: Final = "a parameter"
+QUOTED: Final = "a quoted name"
+END: Final = "the end"
+
+
+class Token(NamedTuple):
+    key: str
+    """A word in upper case, a sign, or one of the constants above."""
+    text: str
+    """As it was typed; of a string, a parameter or a quoted name what it stands for."""
+    is_name: bool
+    start: int
+    end: int
+
+
+_TOKEN: Final = re.compile(
+    r"""(?:\s++|//[^\n]*+|/\*.*?\*/)*+
+    (?: (?P<word>[^\W\d]\w*+)
+      | (?P<number>(?:\d\w*+(?:\.\d\w*+)?|\.\d\w*+)(?:(?<=[eE])[-+]\d\w*+)?)
+      | (?P<sign><>|<=|>=|=~|\+=|!=|\.\.|\|\||/(?!\*)|[-+*%^=<>()\[\]{},.:;|&!])
+      | (?P<string>'(?:[^'\\]++|\\.)*+'|"(?:[^"\\]++|\\.)*+")
+      | (?P<quoted>(?:`[^`]*+`)++)
+      | (?P<parameter>\$(?:\w++|(?:`[^`]*+`)++))
+      | (?P<end>\Z)
+      | (?P<other>.))""",
+    re.VERBOSE | re.DOTALL,
+)
+_ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)", re.DOTALL)
+_ESCAPED: Final = {"t": "\t", "b": "\b", "n": "\n", "r": "\r", "f": "\f"} | {c: c for c in "\\'\"`"}
+_UNCLOSED: Final = {"'": "string", '"': "string", "`": "name", "/": "comment"}
+
+
+def tokens_of(text: str) -> list[Token]:
+    """The last one is :data:`END`."""
+    tokens: list[Token] = []
+    position = 0
+    while len(tokens) <= TOKENS_MAX:
+        found = _TOKEN.match(text, position)
+        assert found is not None
+        assert found.lastgroup is not None
+        kind = found.lastgroup
+        start, position = found.span(kind)
+        typed = found[kind]
+        if kind == "word":
+            tokens.append(Token(typed.upper(), typed, True, start, position))
+        elif kind == "sign":
+            tokens.append(Token(typed, typed, False, start, position))
+        elif kind == "end":
+            return [*tokens, Token(END, "", False, start, position)]
+        else:
+            if kind == "number" and typed[:2] in ("0x", "0X"):  # 0x1e-1 has no exponent
+                typed = re.split("[-+]", typed)[0]
+                position = start + len(typed)
+            key, meant = _meaning(kind, typed, start)
+            tokens.append(Token(key, meant, key == QUOTED, start, position))
+    raise TooLarge(f"a statement has at most {TOKENS_MAX} words and signs: send data as parameters")
+
+
+def _meaning(kind: str, typed: str, start: int) -> tuple[str, str]:
+    match kind:
+        case "number":
+            return NUMBER, typed
+        case "string":
+            return STRING, _unescaped(typed[1:-1], start)
+        case "quoted":
+            return QUOTED, _unquoted(typed)
+        case "parameter":
+            return PARAMETER, _unquoted(typed[1:])
+    raise _stray(typed, start)
+
+
+def _unquoted(name: str) -> str:
+    return name[1:-1].replace("``", "`") if name[0] == "`" else name
+
+
+def _unescaped(body: str, start: int) -> str:
+    if "\\" not in body:
+        return body
+    try:
+        # Two escapes may be the halves of one character.
+        return _ESCAPE.sub(_escaped, body).encode("utf-16", "surrogatepass").decode("utf-16")
+    except ValueError:
+        sentence = "a \\u in this string is not followed by the hexadecimal digits of a character"
+        raise syntax_error("InvalidUnicodeLiteral", sentence, start) from None
+
+
+def _escaped(found: re.Match[str]) -> str:
+    code = found[1]
+    if code[0] == "u" or len(code) > 1:
+        return chr(min(int(code[1:], 16), 0x110000))
+    return _ESCAPED.get(code, found[0])  # as in '\d', which is meant for a regular expression
+
+
+def _stray(character: str, start: int) -> CypherError:
+    if character in _UNCLOSED:
+        return syntax_error("UnexpectedSyntax", f"this {_UNCLOSED[character]} has no end", start)
+    reason = "UnexpectedSyntax" if character.isascii() else "InvalidUnicodeCharacter"
+    return syntax_error(reason, f"{character!r} means nothing here", start)
