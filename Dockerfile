@@ -28,7 +28,7 @@ ENV PATH=/opt/kotoba/bin:$PATH \
 USER kotoba
 WORKDIR /data
 # Whoever runs it says how it is protected, or --insecure: docs/tls.md
-EXPOSE 8080
+EXPOSE 8080 7687
 HEALTHCHECK --interval=5s --timeout=5s --start-period=2m CMD ["python", "-c", "\
 import http.client, os, ssl; \
 ssl._create_default_https_context = ssl._create_unverified_context; \

@@ -19,6 +19,8 @@ x-node: &node
 
 x-environment: &environment
   KOTOBA_PEERS: node1:8080,node2:8080,node3:8080
+  # For the drivers of Neo4j: neo4j://127.0.0.1:7687 on this machine, bolt://node1 in a container.
+  KOTOBA_BOLT_ADDRESS: 0.0.0.0:7687
   # A container's port is reached from others; without this a node would not start.
   KOTOBA_INSECURE: "true"
   # Nobody outside can follow a redirect to the name of a container.
@@ -34,7 +36,8 @@ services:
       <<: *environment
       KOTOBA_NODE_ID: node1
       KOTOBA_ADVERTISE: node1:8080
-    ports: ["127.0.0.1:8080:8080"]
+      KOTOBA_BOLT_ADVERTISE: 127.0.0.1:7687
+    ports: ["127.0.0.1:8080:8080", "127.0.0.1:7687:7687"]
     volumes: ["node1:/data"]
 
   node2:
@@ -43,7 +46,8 @@ services:
       <<: *environment
       KOTOBA_NODE_ID: node2
       KOTOBA_ADVERTISE: node2:8080
-    ports: ["127.0.0.1:8081:8080"]
+      KOTOBA_BOLT_ADVERTISE: 127.0.0.1:7688
+    ports: ["127.0.0.1:8081:8080", "127.0.0.1:7688:7687"]
     volumes: ["node2:/data"]
 
   node3:
@@ -52,7 +56,8 @@ services:
       <<: *environment
       KOTOBA_NODE_ID: node3
       KOTOBA_ADVERTISE: node3:8080
-    ports: ["127.0.0.1:8082:8080"]
+      KOTOBA_BOLT_ADVERTISE: 127.0.0.1:7689
+    ports: ["127.0.0.1:8082:8080", "127.0.0.1:7689:7687"]
     volumes: ["node3:/data"]
 
   # These two are not among the peers: they join the three.
@@ -64,7 +69,8 @@ services:
       <<: *environment
       KOTOBA_NODE_ID: node4
       KOTOBA_ADVERTISE: node4:8080
-    ports: ["127.0.0.1:8083:8080"]
+      KOTOBA_BOLT_ADVERTISE: 127.0.0.1:7690
+    ports: ["127.0.0.1:8083:8080", "127.0.0.1:7690:7687"]
     volumes: ["node4:/data"]
 
   node5:
@@ -74,7 +80,8 @@ services:
       <<: *environment
       KOTOBA_NODE_ID: node5
       KOTOBA_ADVERTISE: node5:8080
-    ports: ["127.0.0.1:8084:8080"]
+      KOTOBA_BOLT_ADVERTISE: 127.0.0.1:7691
+    ports: ["127.0.0.1:8084:8080", "127.0.0.1:7691:7687"]
     volumes: ["node5:/data"]
 
   prometheus:

@@ -35,6 +35,7 @@ __all__ = [
     "ClusterFailed",
     "LocalCluster",
     "LocalNode",
+    "are_free",
     "free_ports",
     "free_run",
     "node_command",
@@ -74,12 +75,21 @@ def free_run(count: int) -> int:
     """The first of ``count`` consecutive ports of the loopback that nobody listens on now."""
     for _ in range(1_000):
         first = random.randrange(PORTS[0], PORTS[1] - count)
-        with contextlib.suppress(OSError):
-            for port in range(first, first + count):
-                with socket.socket() as probe:
-                    probe.bind((HOST, port))
+        if are_free(first, count):
             return first
     raise ClusterFailed(f"found no {count} consecutive free ports on {HOST}")
+
+
+def are_free(first: int, count: int) -> bool:
+    """Whether a node could listen at each of so many ports of the loopback."""
+    try:
+        for port in range(first, first + count):
+            with socket.socket() as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                probe.bind((HOST, port))
+    except OSError:
+        return False
+    return True
 
 
 @dataclass(slots=True)
@@ -92,6 +102,7 @@ class LocalNode:
     log: Path
     command: list[str]
     scheme: str = "http"
+    bolt_address: str | None = None
     process: subprocess.Popen[bytes] | None = None
     expected: bool = field(default=False)
     """Whether it is meant to run: a node that is and does not has died."""
@@ -117,8 +128,9 @@ class LocalCluster:
     ``folder`` keeps data and logs; without one a temporary folder is made, and removed by
     :meth:`close`. ``options`` are settings of every node (``{"tick_ms": 20}``). ``certs`` is a
     folder as ``kotoba-cluster certs`` fills it: then all of them speak TLS. With ``processes``
-    each of them is a machine that runs so many (``--processes``). All calls block;
-    from a coroutine call the ones that wait through :func:`asyncio.to_thread`.
+    each of them is a machine that runs so many (``--processes``). From ``bolt_port`` on they
+    serve Bolt. All calls block; from a coroutine call the ones that wait through
+    :func:`asyncio.to_thread`.
 
     Raises ClusterFailed, and leaves ``folder`` as it is, where that has data of another format.
     """
@@ -132,6 +144,7 @@ class LocalCluster:
         options: Mapping[str, object] | None = None,
         certs: Path | None = None,
         processes: int | None = None,
+        bolt_port: int | None = None,
     ) -> None:
         self.is_temporary = folder is None
         self.folder = folder or Path(tempfile.mkdtemp(prefix="kotoba-"))
@@ -143,6 +156,7 @@ class LocalCluster:
         }
         self._certs = certs
         self._processes = processes
+        self._bolt_port = bolt_port
         if processes is None:
             ports = free_ports(nodes) if port is None else list(range(port, port + nodes))
             ports += free_ports(nodes)
@@ -172,6 +186,10 @@ class LocalCluster:
 
     def _add(self, node_id: str, address: str, peer_address: str, peers: list[str]) -> LocalNode:
         data_dir = self.folder / node_id
+        bolt: dict[str, str] = {}
+        if self._bolt_port is not None:
+            bolt["bolt_address"] = f"{HOST}:{self._bolt_port}"
+            self._bolt_port += self._processes or 1
         node = self.nodes[node_id] = LocalNode(
             node_id=node_id,
             address=address,
@@ -186,10 +204,12 @@ class LocalCluster:
                     "stop_on_stdin_eof": True,
                     "disk_reserve_bytes": _RESERVE_BYTES,
                     **self._tls_options(node_id, peer_address),
+                    **bolt,
                     **self._options,
                 }
             ),
             scheme="http" if self._certs is None else "https",
+            bolt_address=bolt.get("bolt_address"),
         )
         return node
 

@@ -63,7 +63,7 @@ def check_folders(machine: NodeSettings) -> None:
 def _own(machine: NodeSettings, place: int) -> dict[str, Any]:
     name = _name(machine, place)
     own: dict[str, Any] = {"node_id": name, "data_dir": machine.data_path / name}
-    for setting in ("address", "advertise", "peer_address"):
+    for setting in ("address", "advertise", "peer_address", "bolt_address", "bolt_advertise"):
         if (address := getattr(machine, setting)) is not None:
             own[setting] = _shifted(address, place)
     for setting in ("tls_cert", "tls_key"):
@@ -82,7 +82,7 @@ def _shifted(address: str, by: int) -> str:
 
 
 def _check_ports(machine: NodeSettings, count: int) -> None:
-    given = (machine.advertised, machine.peer_advertised, *machine.peers)
+    given = (machine.advertised, machine.peer_advertised, machine.bolt_advertised, *machine.peers)
     firsts = sorted({parse_address(address) for address in given if address is not None})
     for (host, port), (next_host, next_port) in pairwise(firsts):
         if host == next_host and next_port - port < count:

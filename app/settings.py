@@ -125,6 +125,16 @@ class NodeSettings(BaseSettings):
         "addresses. Needed for peers with TLS. At 0.0.0.0 it is reached at the host of "
         "--advertise.",
     )
+    bolt_address: str | None = Field(
+        None,
+        description="Where this node listens for Bolt, the protocol of Neo4j's drivers, with the "
+        "same API keys and TLS; their usual port is 7687. Default: nowhere.",
+    )
+    bolt_advertise: str | None = Field(
+        None,
+        description="The address under which drivers reach that, for neo4j:// URLs. Default: "
+        "--bolt-address; at 0.0.0.0 its port at the host of --advertise.",
+    )
     peers: Annotated[tuple[str, ...], NoDecode] = Field(
         (),
         description="Addresses of other nodes, separated by commas: of all that form the cluster, "
@@ -421,7 +431,7 @@ class NodeSettings(BaseSettings):
                 raise ValueError(f"must be names without ports, like db.example.com, not {host!r}")
         return value
 
-    @field_validator("address", "advertise", "peer_address")
+    @field_validator("address", "advertise", "peer_address", "bolt_address", "bolt_advertise")
     @classmethod
     def _check_address(cls, value: str | None) -> str | None:
         if value is not None:
@@ -461,6 +471,8 @@ class NodeSettings(BaseSettings):
                 f"--advertise is needed: peers cannot reach {self.advertised}, which only says "
                 "that this node listens everywhere"
             )
+        if self.bolt_advertise is not None and self.bolt_address is None:
+            raise ValueError("--bolt-advertise needs --bolt-address")
         if (self.tls_cert is None) != (self.tls_key is None):
             raise ValueError("--tls-cert and --tls-key go together")
         if self.tls_cert is None and self.tls_ca is not None:
@@ -482,11 +494,24 @@ class NodeSettings(BaseSettings):
     @property
     def peer_advertised(self) -> str | None:
         """The address under which peers reach this node, where they have one of their own."""
-        if self.peer_address is None:
+        return self._reached_at(self.peer_address)
+
+    @property
+    def bolt_advertised(self) -> str | None:
+        """The address under which drivers of Bolt reach this node, where it serves them."""
+        return self.bolt_advertise or self._reached_at(self.bolt_address)
+
+    @property
+    def bolt_url(self) -> str:
+        """What such a driver is given."""
+        return f"{'neo4j' if self.tls_cert is None else 'neo4j+s'}://{self.bolt_advertised}"
+
+    def _reached_at(self, address: str | None) -> str | None:
+        if address is None:
             return None
-        host, port = parse_address(self.peer_address)
+        host, port = parse_address(address)
         if host not in _WILDCARD_HOSTS:
-            return self.peer_address
+            return address
         return f"{self.advertised.rpartition(':')[0]}:{port}"
 
     @property

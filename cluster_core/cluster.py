@@ -106,7 +106,8 @@ class KotobaCluster:
     memory and gone with the process. ``peers`` are the addresses of the others with whom it
     founds a cluster, or of any members of the one that it is to join.
     ``advertise`` is where others reach this node, when that is not the address it listens at;
-    ``peer_address`` is where its peers do, when they have a way of their own.
+    ``peer_address`` is where its peers do, when they have a way of their own, and
+    ``bolt_address`` where drivers of Bolt do, when your program serves them.
     ``surroundings`` is asked by :meth:`issues` for what only your program knows of this node.
     The remaining arguments replace the ports of :mod:`cluster_core.ports`; ``open_engine`` is
     called at the start, and again after a write that found no space, once there is room
@@ -123,6 +124,7 @@ class KotobaCluster:
         peers: Sequence[str] = (),
         advertise: str | None = None,
         peer_address: str | None = None,
+        bolt_address: str | None = None,
         transport: Transport | None = None,
         clock: Clock | None = None,
         open_engine: Callable[[], Engine] | None = None,
@@ -142,6 +144,7 @@ class KotobaCluster:
             peers=peers,
             advertise=advertise,
             peer_address=peer_address,
+            bolt_address=bolt_address,
             transport=transport,
             clock=clock,
             open_engine=open_engine,
@@ -503,6 +506,10 @@ class KotobaCluster:
         """Where clients reach the members; none while there is no cluster."""
         node = self.founded
         return [] if node is None else node.acquaintances.addresses()
+
+    def bolt_addresses(self) -> list[str]:
+        """Where drivers of Bolt reach the active members that this node hears."""
+        return self.node.acquaintances.bolt_addresses()
 
     async def remove_member(
         self, node_id: NodeName, *, force: bool = False, timeout_ms: int | None = None

@@ -76,6 +76,7 @@ class Life:
         peers: Sequence[str],
         advertise: str | None,
         peer_address: str | None,
+        bolt_address: str | None,
         transport: Transport | None,
         clock: Clock | None,
         open_engine: Callable[[], Engine] | None,
@@ -90,6 +91,7 @@ class Life:
         self._peers = list(peers)
         self._advertise = advertise
         self._peer_address = peer_address
+        self._bolt_address = bolt_address
         self._transport: Transport = transport or NoTransport()
         self._wall: Clock = clock or SystemClock()
         self._open_engine = open_engine or self._store_of(data_dir)
@@ -278,7 +280,7 @@ class Life:
         self._node = ClusterNode(
             identity=self._own,
             founding=founding,
-            place=Place(self._own.start, self.address, self._peer_address),
+            place=Place(self._own.start, self.address, self._peer_address, self._bolt_address),
             dial=self._peers,
             protocols=self.protocols,
             engine=self._engine,

@@ -190,6 +190,8 @@ class Hello(msgspec.Struct, array_like=True, frozen=True):
     """The version of its member list."""
     seeks: NodeId = ""
     """Whom it expects where it says this; nobody in an answer."""
+    bolt_address: Address | None = None
+    """Where drivers of Bolt reach it now."""
 
 
 class Peer(NamedTuple):

@@ -71,6 +71,7 @@ class Running:
         self._folder = folder
         self._ports = dict(zip(composed.nodes, free_ports(len(composed.nodes)), strict=True))
         self._peer_ports = dict(zip(composed.nodes, free_ports(len(composed.nodes)), strict=True))
+        self._bolt_ports = dict(zip(composed.nodes, free_ports(len(composed.nodes)), strict=True))
         self._nodes: dict[str, subprocess.Popen[bytes]] = {}
 
     def path(self, volume: str) -> Path:
@@ -87,7 +88,8 @@ class Running:
 
     def _here(self, text: str, service: str) -> str:
         """``text`` with the addresses and folders of this machine."""
-        for host, ports in (("{}:8080", self._ports), ("{}:7080", self._peer_ports)):
+        here = {"{}:8080": self._ports, "{}:7080": self._peer_ports, "{}:7687": self._bolt_ports}
+        for host, ports in here.items():
             for node, port in ports.items():
                 text = text.replace(host.format(node), f"{HOST}:{port}")
             if service in ports:

@@ -74,9 +74,11 @@ class Command:
     shown: str
 
 
-def blocks_of(document: Path, language: str) -> list[str]:
-    """The code blocks of ``language``, in order."""
-    return [text for name, text in _BLOCK.findall(document.read_text()) if name == language]
+def blocks_of(document: Path, language: str, *, under: str = "") -> list[str]:
+    """The code blocks of ``language``, in order; with ``under`` only those of that section."""
+    whole = document.read_text()
+    part = whole.partition(f"\n## {under}\n")[2].partition("\n## ")[0] if under else whole
+    return [text for name, text in _BLOCK.findall(part) if name == language]
 
 
 def commands_of(block: str) -> list[Command]:

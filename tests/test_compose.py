@@ -70,8 +70,10 @@ def test_ports_are_open_to_this_machine_alone(
     composed: Composed, nodes: dict[str, NodeSettings]
 ) -> None:
     published = [port for one in composed.services.values() for port in one.get("ports", ())]
-    inside = [parse_address(node.address)[1] for node in nodes.values()]
-    assert published[:5] == [f"127.0.0.1:{8080 + i}:{port}" for i, port in enumerate(inside)]
+    for place, (service, node) in enumerate(nodes.items()):
+        http, bolt = (parse_address(str(one))[1] for one in (node.address, node.bolt_address))
+        wanted = [f"127.0.0.1:{8080 + place}:{http}", f"{node.bolt_advertised}:{bolt}"]
+        assert composed.services[service]["ports"] == wanted
     assert all(port.startswith("127.0.0.1:") for port in published)
 
 

@@ -10,6 +10,7 @@ import typer
 from app.cli.anywhere import OptionsAnywhere
 from app.cli.bulk import export, import_
 from app.cli.completion import completion
+from app.cli.cypher import cypher
 from app.cli.delete import delete
 from app.cli.indexes import indexes_app
 from app.cli.keys import keys_app
@@ -59,6 +60,7 @@ def _client(
 
     \b
     kotoba status
+    kotoba cypher "MATCH (p:Person) RETURN p.name"
     kotoba op '{"op": "create_node", "labels": ["Person"], "properties": {"name": "Alice"}}'
     kotoba query '{"kind": "find_nodes", "labels": ["Person"]}'
     kotoba members --watch
@@ -281,6 +283,7 @@ def _distribution(
     distribution(context.obj, as_json=as_json, watch=watch)
 
 
+client_app.command("cypher")(cypher)
 client_app.command("delete")(delete)
 client_app.command("import")(import_)
 client_app.command("export")(export)

@@ -111,11 +111,17 @@ def _dev(
         Path | None,
         typer.Option(help="Keep the data here. Default: a temporary folder, removed at the end."),
     ] = None,
+    bolt_port: Annotated[
+        int | None,
+        typer.Option(
+            min=1, max=65_000, help="Its port for Bolt. Default: 7687, or where that is taken any."
+        ),
+    ] = None,
 ) -> None:
     """Start a local cluster in one command; Ctrl-C stops it."""
     from app.commands.dev import dev
 
-    dev(nodes, port, data_dir)
+    dev(nodes, port, data_dir, bolt_port)
 
 
 @server_app.command("certs")

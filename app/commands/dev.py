@@ -13,21 +13,24 @@ from rich.console import Console
 from rich.table import Table
 
 from app.client import CommandFailed
-from app.dev_cluster import ClusterFailed, LocalCluster, LocalNode
+from app.dev_cluster import ClusterFailed, LocalCluster, LocalNode, are_free, free_run
 
 __all__ = ["dev"]
 
 _PLAIN_WIDTH: Final = 100
+_BOLT_PORT: Final = 7687
+"""Where drivers look unless they are told otherwise."""
 
 
-def dev(nodes: int, port: int, data_dir: Path | None) -> None:
+def dev(nodes: int, port: int, data_dir: Path | None, bolt_port: int | None = None) -> None:
     """Start ``nodes`` nodes on ``port`` and the ports after it; stop them on Ctrl-C or SIGTERM."""
     stopped = _stop_event()
     console = Console(highlight=False)
     if not console.is_terminal:
         console = Console(highlight=False, width=_PLAIN_WIDTH)
     try:
-        with LocalCluster(nodes, port=port, folder=data_dir) as cluster:
+        bolt_port = bolt_port or (_BOLT_PORT if are_free(_BOLT_PORT, nodes) else free_run(nodes))
+        with LocalCluster(nodes, port=port, folder=data_dir, bolt_port=bolt_port) as cluster:
             console.print(f"starting {nodes} node{'s' * (nodes > 1)} …")
             seconds = _wait_ready(cluster, stopped)
             if not stopped.is_set():
@@ -89,10 +92,13 @@ def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:
         '    -d \'{"op": "create_node", "labels": ["Person"], "properties": {"name": "Alice"}}\'',
         f"  curl {second}/v1/query -H 'Content-Type: application/json' \\",
         '    -d \'{"query": {"kind": "find_nodes", "labels": ["Person"]}}\'',
+        f"  kotoba --url {first} cypher 'MATCH (p:Person) RETURN p.name'",
         f"  kotoba --url {first} status",
     ):
         console.print(line, markup=False, soft_wrap=True)
     console.print(f"\nThe whole API, to try in a browser: {first}/docs", soft_wrap=True)
+    bolt_address = next(iter(cluster.nodes.values())).bolt_address
+    console.print(f"For the drivers of Neo4j: neo4j://{bolt_address}", soft_wrap=True)
     console.print("Ctrl-C stops the cluster" + _what_stays(cluster))
 
 

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from importlib.metadata import version
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from app.client import CommandFailed
 from app.commands.exposure import is_exposed, missing_defences, way_past_keys
@@ -28,6 +28,8 @@ from cluster_core.descriptors import raise_limit
 from cluster_core.errors import CannotListen, KotobaError, StorageFailed
 
 if TYPE_CHECKING:
+    from app.gateway.main import Gateway
+    from app.peers.server import Reception
     from app.peers.transport import HttpTransport
     from cluster_core.cluster import KotobaCluster
 
@@ -121,6 +123,8 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
     transport = _transport(settings, tls)
     try:
         bound = await transport.bind(settings.address)
+        if settings.bolt_address is not None:
+            bound += await transport.bind_beside(settings.bolt_address, _bolt_of(transport))
         lacks = _judge_exposure(settings, bound)
         wants_keys = is_exposed(bound) and not settings.insecure
         cluster = _compose(settings, transport, tls, lacks, wants_keys=wants_keys)
@@ -129,7 +133,8 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
         _print_introduction(settings, _insecurity(lacks))
         await cluster.start(settings.address)
     except CannotListen as error:
-        option = "--address" if error.extra["address"] == settings.address else "--peer-address"
+        options = {settings.address: "--address", settings.bolt_address: "--bolt-address"}
+        option = options.get(error.extra["address"], "--peer-address")
         raise CommandFailed(f"{option}: {error}", exit_code=2) from None
     except KotobaError as error:
         raise CommandFailed(f"cannot start: {error}") from None
@@ -186,6 +191,13 @@ def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
     )
 
 
+def _bolt_of(transport: HttpTransport) -> Reception:
+    """Bolt is served by what serves HTTP, which is there before anybody can connect."""
+    from app.bolt.connection import BoltConnection
+
+    return lambda *server: BoltConnection(cast("Gateway", transport.app), *server)
+
+
 def _compose(
     settings: NodeSettings,
     transport: HttpTransport,
@@ -211,6 +223,7 @@ def _compose(
         peers=settings.peers,
         advertise=settings.advertise,
         peer_address=settings.peer_advertised,
+        bolt_address=settings.bolt_advertised,
         transport=transport,
         surroundings=surroundings,
     )
@@ -296,6 +309,8 @@ def _print_introduction(settings: NodeSettings, cautions: list[str]) -> None:
     _say(f"  listening on  {settings.url.partition(':')[0]}://{settings.address}")
     if settings.advertised != settings.address:
         _say(f"  reachable at  {settings.url}")
+    if settings.bolt_address is not None:
+        _say(f"  for drivers   {settings.bolt_url}")
     if settings.peer_address is not None:
         _say(f"  for peers at  {settings.peer_advertised}")
     _say(f"  data in       {settings.data_path}")

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from kotoba_client.temporal import KINDS
 
-__all__ = ["print_events_line", "print_result", "print_status", "size"]
+__all__ = ["print_events_line", "print_result", "print_rows", "print_status", "size"]
 
 _STATE_STYLE: Final = {"active": "green", "suspected": "yellow", "failed": "red"}
 _GAP: Final = 2
@@ -114,7 +114,7 @@ def print_result(
         flat = [_flat(row, chosen=columns) for row in rows]
         missing.difference_update(*flat)
         if rows:
-            _print_rows(console, flat, columns)
+            print_rows(console, flat, columns)
             console.print()
     statistics = answer.get("statistics", {})
     parts = [f"{len(rows)} {name}{'s' * (len(rows) != 1)}" for name, rows in tables.items()]
@@ -154,7 +154,7 @@ def _count(value: Any) -> str:
     return str(len(value)) if isinstance(value, list) else str(value)
 
 
-def _print_rows(console: Console, rows: list[dict[str, str]], columns: Sequence[str]) -> None:
+def print_rows(console: Console, rows: list[dict[str, str]], columns: Sequence[str]) -> None:
     """As a table where it fits, else one block of lines a row, so that nothing is broken up."""
     names = list(columns or dict.fromkeys(name for row in rows for name in row if row[name]))
     widths = {

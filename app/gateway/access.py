@@ -14,7 +14,7 @@ from hashlib import sha256
 from math import ceil
 from secrets import token_urlsafe
 from time import monotonic
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from starlette.convertors import StringConvertor, register_url_convertor
 from starlette.routing import BaseRoute, Match, Mount, compile_path
@@ -23,10 +23,21 @@ from starlette.types import Message, Receive, Scope, Send
 from app.audit import AuditLog
 from app.gateway.ports import Database
 from app.gateway.problems import Forbidden, RateLimited, Unauthorized
+from cluster_core.errors import KotobaError, OutcomeUnknown
 from cluster_core.node.meta.api_keys import ApiKey, Role
 from cluster_core.types import Digest
 
-__all__ = ["OPEN", "ROLES", "ROUTES", "Access", "Need", "digest_of", "identity_of", "new_key"]
+__all__ = [
+    "OPEN",
+    "READ",
+    "ROLES",
+    "ROUTES",
+    "Access",
+    "Need",
+    "digest_of",
+    "identity_of",
+    "new_key",
+]
 
 _RANK: Final[dict[Role, int]] = {"reader": 0, "writer": 1, "admin": 2}
 
@@ -94,6 +105,7 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/blocks"): READ,
     ("POST", "/v1/query"): READ,
     ("POST", "/v1/query/explain"): READ,
+    ("POST", "/v1/cypher"): READ,  # and then what its statement needs
     ("GET", "/v1/indexes"): READ,
     (WEBSOCKET, "/v1/events"): READ,
     ("POST", "/v1/operations"): WRITE,
@@ -118,6 +130,8 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/keys"): ADMIN,
     ("DELETE", "/v1/keys/{id}"): ADMIN,
 }
+
+_OF_STATEMENTS: Final = {"read": READ, "write": WRITE, "schema": ADMIN}
 
 ROLES: Final = {
     (method, re.sub(":[a-z]+}", "}", path)): need.role for (method, path), need in ROUTES.items()
@@ -171,13 +185,14 @@ class Access:
         ]
         """No two match the same path. Reads come first, for they come most often."""
 
-    def admit(self, scope: Scope) -> ApiKey:
+    def admit(self, scope: Scope, need: Need | None = None) -> ApiKey:
         """Let a request in, and note in it whose it is; :meth:`leave` follows when it is answered.
+        ``need``: of one that has no route.
 
         Raises Unauthorized, Forbidden, RateLimited, or Unavailable where this node cannot know.
         Takes 3 to 4 us.
         """
-        need = self._need_of(scope)
+        need = need or self._need_of(scope)
         identity = self._identify(scope, need)
         state = scope.setdefault("state", {})
         state["identity"] = identity
@@ -187,6 +202,39 @@ class Access:
             self._count(identity, scope, need)
         return identity
 
+    def admit_more(self, scope: Scope) -> None:
+        """As :meth:`admit`, of one more statement of a transaction that has its place."""
+        self.check(scope)
+        if (identity := identity_of(scope)).id:
+            self._usage_of(identity).requests.take()
+
+    @contextmanager
+    def stating(self, scope: Scope, kind: Literal["read", "write", "schema"]) -> Iterator[None]:
+        """Around a statement of Cypher, which needs a role by what it does. Raises Forbidden."""
+        need, identity = _OF_STATEMENTS[kind], identity_of(scope)
+        with self.noting_refusals(scope):
+            _require_role(identity, need)
+        scope["state"]["need"] = need
+        status = OutcomeUnknown.status
+        try:
+            yield
+            status = 200
+        except KotobaError as error:
+            status = error.status
+            raise
+        finally:
+            if need is ADMIN:
+                self._audit.administered(scope, status, identity.id)
+
+    @contextmanager
+    def noting_refusals(self, scope: Scope) -> Iterator[None]:
+        """:meth:`note_refusal` of what is raised in here."""
+        try:
+            yield
+        except KotobaError as error:
+            self.note_refusal(scope, error)
+            raise
+
     def note_refusal(self, scope: Scope, error: Exception) -> None:
         """Write down that ``error`` kept a request out, where it is for what or whose that is."""
         if isinstance(error, Unauthorized | Forbidden | RateLimited):
@@ -195,7 +243,7 @@ class Access:
 
     def leave(self, scope: Scope) -> None:
         """The request is over."""
-        reads = scope["state"].get("reads")
+        reads = scope["state"].pop("reads", None)
         if reads is not None:
             reads.leave()
 
@@ -229,6 +277,11 @@ class Access:
             return message
 
         return receive_and_count
+
+    def require_bytes(self, scope: Scope) -> None:
+        """Raise RateLimited where the key has sent, or got, more than it may."""
+        if (identity := identity_of(scope)).id:
+            self._usage_of(identity).bytes.take(0)
 
     def answered(self, scope: Scope, size: int) -> None:
         """So many bytes went to the client: they count for his next request."""
@@ -313,7 +366,7 @@ class Access:
     def _count(self, identity: ApiKey, scope: Scope, need: Need) -> None:
         usage = self._usage_of(identity)
         usage.requests.take()
-        if need.role == "reader" and scope["type"] == "http":
+        if need.role == "reader" and scope["type"] != "websocket":
             usage.reads.enter()
             scope["state"]["reads"] = usage.reads
 

@@ -31,6 +31,7 @@ from app.gateway.batch import (
     refuse_repeated_keys,
     refuse_very_many_values,
 )
+from app.gateway.cypher_answers import cypher_answer
 from app.gateway.metrics import Metrics
 from app.gateway.pace import Pace
 from app.gateway.ports import Database
@@ -68,6 +69,7 @@ from app.gateway.requests import (
     session_of,
     while_connected,
 )
+from app.gateway.schemas.cypher import CYPHER_REQUEST, CypherRequest
 from app.gateway.schemas.indexes import INDEX_REQUEST
 from app.gateway.schemas.keys import KEY_REQUEST
 from app.gateway.schemas.members import MEMBER_CHANGE, REBALANCING_CHANGE, MemberChange
@@ -98,6 +100,7 @@ from cluster_core.types import Timestamp
 __all__ = [
     "BATCH_PATH",
     "BLOCKS_PATH",
+    "CYPHER_PATH",
     "EXPLAIN_PATH",
     "INDEXES_PATH",
     "INSIST_PATH",
@@ -123,6 +126,7 @@ OPERATIONS_PATH: Final = "/v1/operations"
 BATCH_PATH: Final = "/v1/operations/batch"
 TRANSACTIONS_PATH: Final = "/v1/transactions"
 QUERY_PATH: Final = "/v1/query"
+CYPHER_PATH: Final = "/v1/cypher"
 BLOCKS_PATH: Final = "/v1/blocks"
 EXPLAIN_PATH: Final = "/v1/query/explain"
 INDEXES_PATH: Final = "/v1/indexes"
@@ -147,6 +151,8 @@ _READ_DEFAULTS: Final = NodeParameters()
 
 QUERY_BYTES_MAX: Final = 2 << 20
 """10,000 CIDs take 0.6 MB. (An entity takes at most six times its size: JSON may escape a byte.)"""
+CYPHER_BYTES_MAX: Final = 8 << 20
+"""Parameters may be the properties of an entity of the largest size, with every byte escaped."""
 PARSED_AT_ONCE_BYTES_MAX: Final = 64 << 10
 """Takes 20 ms at most."""
 PAUSE_S: Final = 0.01
@@ -179,6 +185,7 @@ class HotPath:
             BATCH_PATH: self._batch,
             TRANSACTIONS_PATH: self._transaction,
             QUERY_PATH: self._query,
+            CYPHER_PATH: self._cypher,
             EXPLAIN_PATH: self._explain,
             BLOCKS_PATH: self._blocks,
             INDEXES_PATH: self._index,
@@ -336,22 +343,45 @@ class HotPath:
     async def _query(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)
         request = await self._request(scope, receive, headers, QUERY_REQUEST, QUERY_BYTES_MAX)
-        times = _times_of(request, self._limits)
-        sessions = [seen for seen in (times.session, session_of(headers)) if seen is not None]
+        times = _times_of(request, headers, self._limits)
         asking = self._database.execute_query(
             await request.to_plan(),
             consistency=request.consistency,
             as_of=times.as_of,
-            session=max(sessions, default=None),
+            session=times.session,
             max_staleness_ms=request.max_staleness_ms,
             timeout_ms=times.timeout_ms,
         )
         return await query_answer(await while_connected(receive, asking), Pace(self.turns))
 
+    async def _cypher(self, scope: Scope, receive: Receive) -> Answer:
+        headers = headers_of(scope)
+        request = await self._request(scope, receive, headers, CYPHER_REQUEST, CYPHER_BYTES_MAX)
+        times = _times_of(request, headers, self._limits)
+        idempotency_key, parameters = idempotency_key_of(headers), request.given()
+        kind = await self._database.cypher_access(request.statement)
+        if kind == "read":  # clients send one with every statement, for they cannot tell
+            idempotency_key = None
+        with self._access.stating(scope, kind):
+            running = self._database.execute_cypher(
+                request.statement,
+                parameters,
+                consistency=request.consistency,
+                as_of=times.as_of,
+                session=times.session,
+                max_staleness_ms=request.max_staleness_ms,
+                idempotency_key=idempotency_key,
+                principal=self._access.principal(scope, idempotency_key),
+                timeout_ms=times.timeout_ms,
+            )
+            result = await (while_connected(receive, running) if kind == "read" else running)
+        as_lines = NDJSON in headers.get(b"accept", b"")
+        return await cypher_answer(result, Pace(self.turns), as_lines=as_lines)
+
     async def _explain(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)
         request = await self._request(scope, receive, headers, QUERY_REQUEST, QUERY_BYTES_MAX)
-        times = _times_of(request, self._limits)
+        times = _times_of(request, headers, self._limits)
         asking = self._database.explain_query(await request.to_plan(), as_of=times.as_of)
         return plan_answer(await asking)
 
@@ -505,11 +535,15 @@ class _Times(NamedTuple):
     timeout_ms: int | None
 
 
-def _times_of(request: QueryRequest, limits: LimitConfig) -> _Times:
-    as_of, session = request.as_of, request.session
+def _times_of(
+    request: QueryRequest | CypherRequest, headers: Headers, limits: LimitConfig
+) -> _Times:
+    as_of, session = request.as_of, session_of(headers)
+    if request.session is not None:
+        session = max(session or 0, parse_timestamp(request.session, where="session"))
     return _Times(
         None if as_of is None else parse_timestamp(as_of, where="as_of"),
-        None if session is None else parse_timestamp(session, where="session"),
+        session,
         timeout_of(request.timeout_ms, limits),
     )
 

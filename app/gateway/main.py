@@ -3,7 +3,7 @@
 ::
 
     request ──► Gateway ──► browsers                     403 where a foreign page may have sent it
-                   ├──────► hot path (a dictionary)      operations, batch, query, nodes
+                   ├──────► hot path (a dictionary)      operations, batch, query, Cypher, nodes
                    └──────► FastAPI                      everything else, and all of OpenAPI
 
 Everybody is asked for his API key before he comes to either of the last two. Peers do not come
@@ -42,6 +42,7 @@ from app.gateway.problems import (
 from app.gateway.rendering import NO_STORE, as_response, json_answer
 from app.gateway.routes import (
     clearing,
+    cypher,
     distribution,
     entities,
     events,
@@ -164,6 +165,7 @@ def create_api() -> FastAPI:
         transactions.router,
         clearing.router,
         queries.router,
+        cypher.router,
         indexes.hot_router,
         indexes.router,
         restore.hot_router,
@@ -216,7 +218,8 @@ def _operation_id(route: APIRoute) -> str:
 
 
 class Gateway:
-    """Sends each request to who answers it; the hot ones past the framework."""
+    """Sends each request to who answers it; the hot ones past the framework. What is
+    public of it is shared with Bolt."""
 
     def __init__(
         self,
@@ -227,10 +230,12 @@ class Gateway:
         browsers: Browsers,
     ) -> None:
         self.api = api
-        self._access = access
+        self.database: Database = api.state.database
+        self.turns = hot_path.turns
+        self.access = access
         self._hot = hot_path.by_method_and_path
         self._node = hot_path.node
-        self._metrics = metrics
+        self.metrics = metrics
         self._browsers = browsers
         self._pages = MemberPages(self._admit, browsers)
 
@@ -238,7 +243,7 @@ class Gateway:
         if scope["type"] == "lifespan":
             await self.api(scope, receive, send)
         elif scope["type"] == "websocket":
-            await serve_socket(self.api, self._browsers, self._access, scope, receive, send)
+            await serve_socket(self.api, self._browsers, self.access, scope, receive, send)
         elif from_page(scope):
             await self._pages(scope, receive, send)
         else:
@@ -250,24 +255,24 @@ class Gateway:
             scope = {**scope, "path": DASHBOARD}
         try:
             self._browsers.check(scope)
-            self._access.admit(scope)
+            self.access.admit(scope)
         except Exception as exception:
-            self._access.note_refusal(scope, exception)
+            self.access.note_refusal(scope, exception)
             status, headers, body = error_answer(exception, scope)
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
-            self._metrics.observe("refused", scope["method"], status, 0.0)
+            self.metrics.observe("refused", scope["method"], status, 0.0)
             return
         if scope["state"]["need"] is OPEN and (yields := scope.get("yields")):
             yields()
-        send = self._access.audited(scope, send)
+        send = self.access.audited(scope, send)
         try:
             if "request_id" in scope:
                 await with_id(self._serve, scope, receive, send)
             else:
                 await self._serve(scope, receive, send)
         finally:
-            self._access.leave(scope)
+            self.access.leave(scope)
 
     def _serve(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         path: str = scope["path"]
@@ -290,7 +295,7 @@ class Gateway:
                 status = message["status"]
                 message = _not_to_be_kept(message)
             await send(message)
-            self._access.answered(scope, len(message.get("body", b"")))
+            self.access.answered(scope, len(message.get("body", b"")))
 
         try:
             await self.api(scope, receive, send_and_note)
@@ -304,7 +309,7 @@ class Gateway:
                 raise
         if status:  # else the client was gone before there was an answer
             route = getattr(scope.get("route"), "path", "other")
-            self._metrics.observe(route, scope["method"], status, perf_counter() - started)
+            self.metrics.observe(route, scope["method"], status, perf_counter() - started)
 
 
 def _not_to_be_kept(start: Message) -> Message:

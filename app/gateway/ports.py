@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Sequence
-from typing import Literal, Protocol
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Literal, Protocol
 
 from cluster_core.config import ClusterConfig
 from cluster_core.errors import KotobaError
@@ -37,6 +37,10 @@ from cluster_core.status import (
     RestoreStatus,
 )
 from cluster_core.types import Consistency, Digest, NodeId, NodeName, Timestamp
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction
+    from cluster_core.cypher.values import Datum
 
 __all__ = ["Database", "EventSubscription", "WriteConsistency"]
 
@@ -128,6 +132,32 @@ class Database(Protocol):
         self, query: Query | KeyedQuery, *, as_of: Timestamp | None = None
     ) -> Explanation: ...
 
+    async def cypher_access(self, statement: str) -> Access:
+        """Whether it reads, writes, or changes indexes and constraints; nothing runs."""
+        ...
+
+    async def execute_cypher(
+        self,
+        statement: str,
+        parameters: Mapping[str, Datum] | None = None,
+        *,
+        consistency: Consistency = "strong",
+        as_of: Timestamp | None = None,
+        session: Timestamp | None = None,
+        max_staleness_ms: int | None = None,
+        idempotency_key: str | None = None,
+        principal: str = "",
+        timeout_ms: int | None = None,
+    ) -> CypherResult: ...
+
+    def begin_cypher(
+        self,
+        *,
+        read_only: bool = False,
+        session: Timestamp | None = None,
+        timeout_ms: int | None = None,
+    ) -> CypherTransaction: ...
+
     async def declare_index(
         self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None
     ) -> tuple[IndexStatus, bool]:
@@ -167,6 +197,10 @@ class Database(Protocol):
 
     def addresses(self) -> Collection[str]:
         """Where clients reach the members; none while there is no cluster."""
+        ...
+
+    def bolt_addresses(self) -> Sequence[str]:
+        """Where drivers of Bolt reach those that serve."""
         ...
 
     async def members(self, *, removed: bool = False) -> MembersStatus: ...

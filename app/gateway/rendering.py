@@ -55,6 +55,7 @@ __all__ = [
     "operation_answer",
     "plan_answer",
     "query_answer",
+    "session_header",
     "transaction_answer",
 ]
 
@@ -105,7 +106,7 @@ def operation_answer(result: OperationResult, session: Timestamp, *, eventual: b
         (b"content-length", b"%d" % len(body)),
         NO_STORE,
         (b"etag", b'"%b"' % version.encode()),
-        _session(max(result.timestamp, session)),
+        session_header(max(result.timestamp, session)),
     ]
     return Answer(202 if eventual else 201 if result.created else 200, headers, body)
 
@@ -121,7 +122,7 @@ async def batch_answer(
         "failed": len(results) - len(done),
     }
     latest = max([*done, session])
-    return json_answer(document, *([_session(latest)] if latest else []))
+    return json_answer(document, *([session_header(latest)] if latest else []))
 
 
 async def transaction_answer(result: TransactionResult, session: Timestamp, pace: Pace) -> Answer:
@@ -130,7 +131,7 @@ async def transaction_answer(result: TransactionResult, session: Timestamp, pace
         "results": await _array(result.results, _result_json, pace),
         "timestamp": format_timestamp(result.timestamp),
     }
-    return json_answer(document, _session(max(result.timestamp, session)))
+    return json_answer(document, session_header(max(result.timestamp, session)))
 
 
 async def _array(
@@ -174,7 +175,7 @@ def entity_answer(entity: Vertex | Edge, result: QueryResult) -> Answer:
     document = entity_json(entity)
     etag = (b"etag", b'"%b"' % document["version"].encode())
     given = (b"kotoba-consistency", result.statistics.consistency.encode())
-    return json_answer(document, etag, _session(result.session), given)
+    return json_answer(document, etag, session_header(result.session), given)
 
 
 async def query_answer(result: QueryResult, pace: Pace) -> Answer:
@@ -187,7 +188,7 @@ async def query_answer(result: QueryResult, pace: Pace) -> Answer:
         "timestamp": format_timestamp(result.timestamp),
         "statistics": _statistics_json(result.statistics),
     }
-    return json_answer(document, _session(result.session))
+    return json_answer(document, session_header(result.session))
 
 
 async def _rows_json(rows: Sequence[Row], pace: Pace) -> Any:
@@ -223,7 +224,7 @@ def key_json(key: ApiKey) -> dict[str, Any]:
     }
 
 
-def _session(timestamp: Timestamp) -> tuple[bytes, bytes]:
+def session_header(timestamp: Timestamp) -> tuple[bytes, bytes]:
     return b"kotoba-session", format_timestamp(timestamp).encode()
 
 

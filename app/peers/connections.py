@@ -76,6 +76,8 @@ class Connections:
         """Of peers: they last as long as both nodes."""
         self.idle: dict[Guest, float] = {}
         """Who asks for nothing, since when; the longest first."""
+        self.pooled: dict[Guest, float] = {}
+        """The same of those that stay until their place is needed, and no idle one has it."""
         self._connected = connected
         self._now = asyncio.get_running_loop().time
 
@@ -97,8 +99,14 @@ class Connections:
         self.idle.pop(guest, None)  # it goes to the end of them
         self.idle[guest] = moment
 
+    def pools(self, guest: Guest) -> None:
+        """``guest`` has its answer, and is of a driver that expects to find it open in an hour."""
+        self.asks(guest)
+        self.pooled[guest] = self._now()
+
     def asks(self, guest: Guest) -> None:
         self.idle.pop(guest, None)
+        self.pooled.pop(guest, None)
 
     def lasts(self, guest: Guest) -> None:
         """``guest`` is the stream of a peer, and no client. Only who has proven it may be that: it
@@ -107,7 +115,7 @@ class Connections:
             self.streams.add(guest)
 
     def left(self, guest: Guest) -> None:
-        self.idle.pop(guest, None)
+        self.asks(guest)
         self.streams.discard(guest)
 
     def count(self) -> int:
@@ -129,7 +137,7 @@ class Connections:
         return self.count() <= self.clients_max or self._make_room()
 
     def _make_room(self) -> bool:
-        return self._end_longest_arriving() or self._end_longest_idle()
+        return self._end_longest_arriving() or any(map(self._end_longest, (self.idle, self.pooled)))
 
     def _end_longest_arriving(self) -> bool:
         longest = next(iter(self.arriving), None)
@@ -147,9 +155,9 @@ class Connections:
         with contextlib.suppress(OSError):  # it may be gone already
             accepted.shutdown(socket.SHUT_RDWR)  # which ends the handshake, and that closes it
 
-    def _end_longest_idle(self) -> bool:
-        longest = next(iter(self.idle), None)
-        if longest is None or self._now() - self.idle[longest] < IDLE_S_MIN:
+    def _end_longest(self, resting: dict[Guest, float]) -> bool:
+        longest = next(iter(resting), None)
+        if longest is None or self._now() - resting[longest] < IDLE_S_MIN:
             return False
         self._end(longest)
         return True
@@ -174,5 +182,5 @@ class Connections:
 
     def _end(self, guest: Guest) -> None:
         """At once: to close it would be to wait until it has taken all that is for it."""
-        self.idle.pop(guest, None)
+        self.asks(guest)
         guest.transport.abort()

@@ -28,7 +28,7 @@ from app.tls import name_in
 from cluster_core.errors import HeadersTooLarge, KotobaError, Overloaded, RetryError
 from cluster_core.types import NodeId
 
-__all__ = ["HEAD_BYTES_MAX", "BoundedHttp", "BoundedWebSocket"]
+__all__ = ["HEAD_BYTES_MAX", "BoundedHttp", "BoundedWebSocket", "Holding"]
 
 HEAD_BYTES_MAX: Final = 64 << 10
 """The first line of a request and all its headers."""
@@ -94,7 +94,7 @@ class BoundedHttp(HttpToolsProtocol):
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        super().connection_made(_Holding(transport))  # type: ignore[arg-type]
+        super().connection_made(Holding(transport))  # type: ignore[arg-type]
         if name := name_in(transport.get_extra_info("peercert")):
             self._certified = name.node_id
         self._all.came(self)
@@ -360,7 +360,7 @@ class _Refused(Exception):
     """Makes the parser stop."""
 
 
-class _Holding:
+class Holding:
     """A transport that holds a write back until the next one, or the end of the loop's turn."""
 
     __slots__ = ("_beneath", "_held", "_taking", "_transport", "_written", "is_closing")

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator, MutableMapping
 from typing import Any, Final
 
 import uvicorn
+from uvicorn.server import ServerState
 
 from app.peers.connections import HEAD_S_MAX, Connections
 from app.peers.http_protocol import BoundedHttp, BoundedWebSocket
@@ -20,12 +21,15 @@ from app.settings import parse_address
 from cluster_core import descriptors
 from cluster_core.errors import CannotListen
 
-__all__ = ["ASGIApp", "EmbeddedServer", "Receive", "Scope", "Send"]
+__all__ = ["ASGIApp", "EmbeddedServer", "Receive", "Reception", "Scope", "Send"]
 
 Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 ASGIApp = Callable[[Scope, Receive, Send], Awaitable[None]]
+Reception = Callable[[Connections, ServerState], Any]
+"""Makes what is at our end of a new connection: a :class:`~app.peers.connections.Guest` that has
+``shutdown()``, and enters itself and its tasks in the server's state as uvicorn's protocols do."""
 
 MESSAGE_BYTES_MAX: Final = 4 << 10
 """Of a WebSocket's client: they have little to say."""
@@ -66,25 +70,34 @@ class EmbeddedServer:
         self._server = _Server(config, places or descriptors.for_clients())
         self.connections: Final = self._server.connections
         self._serving: asyncio.Task[None] | None = None
-        self._sockets: list[socket.socket] = []
+        self._ports: dict[str, tuple[list[socket.socket], Reception]] = {}
+        """Bound, by their addresses; nobody can connect yet."""
         self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
 
-    async def bind(self, address: str) -> list[str]:
-        """Take the port, and let nobody connect yet; the IP addresses that are bound. Raises
-        CannotListen."""
-        self._sockets = await _bind(address)
-        return [opened.getsockname()[0] for opened in self._sockets]
+    async def bind(self, address: str, reception: Reception | None = None) -> list[str]:
+        """Take the port, and let nobody connect yet; the IP addresses that are bound. With
+        ``reception`` it is one more port, for another protocol. Raises CannotListen."""
+        if address in self._ports:
+            raise CannotListen(f"address {address} is in use", address=address)
+        sockets = await _bind(address)
+        self._ports[address] = sockets, reception or self._server.receive_http
+        return [opened.getsockname()[0] for opened in sockets]
 
     async def listen(self, address: str) -> None:
-        """Returns when connections are accepted. Raises CannotListen."""
+        """Returns when connections are accepted, at all ports. Raises CannotListen."""
         assert self._serving is None
-        if not self._sockets:
+        if address not in self._ports:
             await self.bind(address)
-        sockets, self._sockets = self._sockets, []
-        _begin_to_listen(sockets, address)
+        for bound, (sockets, _) in self._ports.items():
+            _begin_to_listen(sockets, bound)
+        ports, self._ports = self._ports, {}
         loop = asyncio.get_running_loop()
         self._serving = loop.create_task(self._server.serve(sockets=[]), name=f"server {address}")
-        self._listeners = {one: loop.create_task(self._server.accept(one)) for one in sockets}
+        self._listeners = {
+            one: loop.create_task(self._server.accept(one, reception))
+            for sockets, reception in ports.values()
+            for one in sockets
+        }
 
     async def drain(self, streams: Callable[[], int]) -> None:
         """Take no new requests; returns when none is under way but ``streams()``, which end in
@@ -102,7 +115,8 @@ class EmbeddedServer:
 
     async def close(self) -> None:
         """Stop accepting, give requests in flight a second, and end. Idempotent."""
-        _close(self._sockets)
+        for sockets, _ in self._ports.values():
+            _close(sockets)
         if self._serving is None:
             return
         serving, self._serving = self._serving, None
@@ -135,7 +149,10 @@ class _Server(uvicorn.Server):
         self.connections = Connections(self.server_state.connections, places)
         self._connecting: set[asyncio.Task[None]] = set()
 
-    async def accept(self, listener: socket.socket) -> None:
+    def receive_http(self, connections: Connections, state: ServerState) -> BoundedHttp:
+        return BoundedHttp(connections, config=self.config, server_state=state, app_state={})
+
+    async def accept(self, listener: socket.socket, reception: Reception) -> None:
         """Let in who comes to ``listener``, until cancelled."""
         loop = asyncio.get_running_loop()
         for number in itertools.count(1):
@@ -145,9 +162,7 @@ class _Server(uvicorn.Server):
                 await asyncio.sleep(ACCEPT_AGAIN_S)
                 continue
             await self.connections.room()
-            guest = BoundedHttp(
-                self.connections, config=self.config, server_state=self.server_state, app_state={}
-            )
+            guest = reception(self.connections, self.server_state)
             self.connections.arrives(guest, accepted)
             connecting = loop.create_task(self._connect(accepted, guest))
             self._connecting.add(connecting)
@@ -155,7 +170,7 @@ class _Server(uvicorn.Server):
             if number % ACCEPTED_PER_TURN == 0:
                 await asyncio.sleep(0)
 
-    async def _connect(self, accepted: socket.socket, guest: BoundedHttp) -> None:
+    async def _connect(self, accepted: socket.socket, guest: Any) -> None:
         tls = self.config.ssl
         try:
             await asyncio.get_running_loop().connect_accepted_socket(

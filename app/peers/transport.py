@@ -32,7 +32,7 @@ from app.peers.framing import FRAME_BYTES_MAX, FrameReader
 from app.peers.handshake import NODE_HEADER, decode_hello, encode, problem_of
 from app.peers.links import HELLO, STREAM, Inbound, LinkContext, PeerLink
 from app.peers.proofs import CHALLENGE_HEADER, PROOF_HEADER, Asked, ClusterSecret, Door
-from app.peers.server import ASGIApp, EmbeddedServer, Receive, Scope, Send
+from app.peers.server import ASGIApp, EmbeddedServer, Receive, Reception, Scope, Send
 from app.tls import NodeTls
 from cluster_core import descriptors
 from cluster_core.config import RaftConfig
@@ -128,6 +128,11 @@ class HttpTransport:
             )
             bound += await self._internal.bind(self._peer_address)
         return bound
+
+    async def bind_beside(self, address: str, reception: Reception) -> list[str]:
+        """After :meth:`bind`, and as that: a port for clients that speak another protocol."""
+        assert self._public is not None
+        return await self._public.bind(address, reception)
 
     # ports.Transport
 

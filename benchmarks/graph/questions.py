@@ -48,7 +48,7 @@ class Questions:
         return [
             self._point_reads(),
             self._nothing(),
-            *map(self._counts, SIZES),
+            *(kind for depth in SIZES for kind in self._counts(depth)),
             self._rows(2),
             self._paths(),
         ]
@@ -84,18 +84,32 @@ class Questions:
         ]
         return Kind("no edge to follow", questions, _count_in)
 
-    def _counts(self, depth: int) -> Kind:
-        return Kind(f"{depth}-hop count", self._neighbourhoods(depth, "count"), _count_in)
+    def _counts(self, depth: int) -> tuple[Kind, Kind]:
+        """As a query, and from the same starts in Cypher."""
+        sizes = self._neighbourhoods(depth)
+        statement = (
+            f"MATCH (a)-[*1..{depth}]-(b) WHERE elementId(a) = $cid AND b <> a "
+            "RETURN count(DISTINCT b)"
+        )
+        stated = [_cypher(size, statement, cid=self._cids[one]) for one, size in sizes.items()]
+        return (
+            Kind(f"{depth}-hop count", self._traversals(sizes, depth, "count"), _count_in),
+            Kind(f"{depth}-hop count, Cypher", stated, lambda answer: answer["rows"][0][0]),
+        )
 
     def _rows(self, depth: int) -> Kind:
-        questions = self._neighbourhoods(depth, "nodes")
+        questions = self._traversals(self._neighbourhoods(depth), depth, "nodes")
         return Kind(f"{depth}-hop rows", questions, lambda answer: len(answer["rows"]))
 
-    def _neighbourhoods(self, depth: int, returned: str) -> list[Question]:
+    def _neighbourhoods(self, depth: int) -> dict[int, int]:
+        """Their sizes, by their starts."""
         sizes = {one: self._graph.reached(one, depth) for one in self._some(_CANDIDATES)}
         starts = sorted(sizes, key=lambda one: abs(sizes[one] - SIZES[depth]))[: self._count]
+        return {one: sizes[one] for one in starts}
+
+    def _traversals(self, sizes: Mapping[int, int], depth: int, returned: str) -> list[Question]:
         fields = {"max_depth": depth, "limit": 10_000, "return": returned}
-        return [self._traversal(one, sizes[one], fields) for one in starts]
+        return [self._traversal(one, size, fields) for one, size in sizes.items()]
 
     def _traversal(self, start: int, size: int, fields: Mapping[str, object]) -> Question:
         starts = [self._cids[start]]
@@ -117,6 +131,11 @@ class Questions:
 def _query(right: object, vertices: int, **query: object) -> Question:
     body = orjson.dumps({"query": query, "timeout_ms": 60_000})
     return Question("/v1/query", body, right, vertices)
+
+
+def _cypher(count: int, statement: str, **parameters: object) -> Question:
+    body = orjson.dumps({"statement": statement, "parameters": parameters, "timeout_ms": 60_000})
+    return Question("/v1/cypher", body, count, count)
 
 
 def _count_in(answer: Any) -> object:

@@ -57,6 +57,7 @@ class Place(msgspec.Struct, array_like=True, frozen=True):
     start: int
     address: Address
     peer_address: Address | None = None
+    bolt_address: Address | None = None
 
     @property
     def for_peers(self) -> str:
@@ -144,6 +145,16 @@ class Acquaintances:
         """Where clients reach the members."""
         return [self.address_of(member.node_id) for member in self.members]
 
+    def bolt_addresses(self) -> list[str]:
+        """Where drivers of Bolt are to go: to active members that are in reach of this node."""
+        places = (
+            self.place_of(member.node_id)
+            for member in self.members
+            if member.state == "active"
+            and (member.node_id == self.own or member.node_id in self._heard)
+        )
+        return [place.bolt_address for place in places if place.bolt_address is not None]
+
     def peers(self, leaving: Collection[ReplicaId]) -> dict[NodeId, Peer]:
         """To whom this node keeps a stream: all other members, and those who were removed and have
         not been told yet, for they are among the meta group's replicas, ``leaving``."""
@@ -168,13 +179,14 @@ class Acquaintances:
             peer_address=place.peer_address,
             start=place.start,
             members=self.members.version,
+            bolt_address=place.bolt_address,
         )
 
     def on_hello(self, theirs: Hello, certified: NodeName | None) -> int:
         """The protocol to speak with who says ``theirs``. Raises Refused, and Unavailable for whom
         this node has not heard of yet."""
         ours, member = self.hello(), self.members.find(theirs.node_id)
-        place = Place(theirs.start, theirs.address, theirs.peer_address)
+        place = Place(theirs.start, theirs.address, theirs.peer_address, theirs.bolt_address)
         is_member = member is not None and member.state != "removed"
         is_copy = self._is_copy(theirs.node_id, place)
         # Who was removed while it was off hears of that from those who refuse it.

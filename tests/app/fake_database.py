@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from hashlib import sha256
 from typing import Any
 
 import msgspec
 
 from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.cypher.statements import Access, CypherResult
 from cluster_core.errors import DependencyFailed, KotobaError, NotFound, Unavailable
 from cluster_core.events import Event
 from cluster_core.graph.entities import Edge, Vertex
@@ -95,6 +96,22 @@ class FakeSubscription:
         self.closed = True
 
 
+class FakeTransaction:
+    def __init__(self, database: FakeDatabase) -> None:
+        self._database = database
+
+    async def run(
+        self, statement: str, parameters: Mapping[str, Any] | None = None
+    ) -> CypherResult:
+        return await self._database.execute_cypher(statement, parameters)
+
+    async def commit(self) -> int:
+        return (await self.run("commit")).timestamp
+
+    def rollback(self) -> None:
+        self._database.calls.append(("rollback", {}))
+
+
 class FakeDatabase:
     """``failure`` is raised by every call, ``entities`` are what Get finds, ``rows`` all else."""
 
@@ -125,6 +142,8 @@ class FakeDatabase:
         self.subscription = FakeSubscription()
         self.api_keys: dict[bytes, ApiKey] = {}
         self.cut_off = False
+        self.cypher_may_end = asyncio.Event()
+        self.cypher_may_end.set()
         self.declared: dict[tuple[str, ...], IndexStatus] = {}
         self.listed = {name: _member(name) for name in ("node1", "node2")}
         self.removed = [_member("node3", state="removed", heard=None)]
@@ -217,6 +236,26 @@ class FakeDatabase:
         self._note(query, **how)
         query = query.query if isinstance(query, KeyedQuery) else query
         return explain(query, [], 64)
+
+    async def cypher_access(self, statement: str) -> Access:
+        return {"CREATE": "write", "DROP": "schema"}.get(statement.partition(" ")[0], "read")  # type: ignore[return-value]
+
+    async def execute_cypher(
+        self, statement: str, parameters: Mapping[str, Any] | None = None, **how: Any
+    ) -> CypherResult:
+        """One row, of the parameters."""
+        self._note(statement, **how)
+        await self.cypher_may_end.wait()
+        given, access = parameters or {}, await self.cypher_access(statement)
+        rows = [list(given.values())]
+        return CypherResult(columns=list(given), rows=rows, access=access, timestamp=TIMESTAMP)
+
+    def begin_cypher(self, **how: Any) -> FakeTransaction:
+        self._note("begin", **how)
+        return FakeTransaction(self)
+
+    def bolt_addresses(self) -> list[str]:
+        return ["node1:7687"]
 
     async def declare_index(
         self, label: str, *names: str, unique: bool = False, **how: Any

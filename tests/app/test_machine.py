@@ -61,6 +61,7 @@ def test_all_settings_reach_them(
     ("given", "said"),
     [
         ({"peer_address": "127.0.0.1:8081"}, "take the ports 8080 to 8081"),
+        ({"bolt_address": "127.0.0.1:8079"}, "take the ports 8079 to 8080"),
         ({"peers": "b:1,b:2"}, "an address is the first of its machine"),
         ({"address": "127.0.0.1:65535"}, "the port must be 1 to 65535"),
         ({"address": "0.0.0.0:8080"}, "--advertise is needed"),

@@ -64,6 +64,8 @@ def test_starts_are_chosen_by_the_size_of_their_neighbourhoods() -> None:
     kinds = {kind.name: kind.questions for kind in questions.of_the_graph()}
     for depth, size in SIZES.items():
         assert all(one.right == pytest.approx(size, rel=0.1) for one in kinds[f"{depth}-hop count"])
+        both = (kinds[f"{depth}-hop count{how}"] for how in ("", ", Cypher"))
+        assert all(query.right == statement.right for query, statement in zip(*both, strict=True))
     assert all(len({one[:2] for one in asked}) == 10 for asked in kinds.values())
 
 

@@ -45,7 +45,7 @@ def main() -> None:
         page.reload()  # the first picture is of all there is
         page.get_by_text("Try", exact=True).wait_for()
         with somebody_writing(cluster.urls):
-            box = page.get_by_role("textbox", name="Query, as JSON")
+            box = page.get_by_role("textbox", name="Query")
             box.fill(QUERY)
             box.press("Control+Enter")
             eventually(lambda: MODULE in drawn(page)["nodes"])

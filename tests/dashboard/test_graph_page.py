@@ -93,7 +93,7 @@ def test_questions_that_it_proposes_run(page: Any) -> None:
 
 
 def test_a_query_is_written_run_corrected_and_found_again(page: Any) -> None:
-    box = page.get_by_role("textbox", name="Query, as JSON")
+    box = page.get_by_role("textbox", name="Query")
     box.fill('{"kind": "find_nodes", "labels": ["Person"], "colour": "red"}')
     box.press("Control+Enter")
     expect(page.get_by_role("alert")).to_contain_text("colour is not known here")

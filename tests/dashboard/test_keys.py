@@ -39,7 +39,7 @@ def test_the_first_key_closes_the_cluster_and_each_role_sees_what_it_may(
 
     # What somebody has asked with a key is nothing for who comes without it.
     reader.goto(f"{cluster.urls[0]}/#graph")
-    reader.get_by_role("textbox", name="Query, as JSON").fill('{"kind": "count", "of": "nodes"}')
+    reader.get_by_role("textbox", name="Query").fill('{"kind": "count", "of": "nodes"}')
     reader.get_by_role("button", name="Run", exact=True).click()
     eventually(lambda: "count" in reader.evaluate("JSON.stringify(sessionStorage)"))
     assert "count" not in reader.evaluate("JSON.stringify(localStorage)")

@@ -65,5 +65,5 @@ def test_the_page_goes_on_while_two_thousand_nodes_find_their_places(
 
 
 def ask(page: Any, query: str) -> None:
-    page.get_by_role("textbox", name="Query, as JSON").fill(query)
+    page.get_by_role("textbox", name="Query").fill(query)
     page.get_by_role("button", name="Run", exact=True).click()

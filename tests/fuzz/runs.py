@@ -12,8 +12,10 @@ import random
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Final
 
+from app.bolt.connection import BoltConnection
 from app.dev_cluster import free_ports
 from app.gateway.access import digest_of
 from app.gateway.main import create_app
@@ -63,8 +65,8 @@ async def fuzz(run: Callable[[random.Random], Awaitable[None]]) -> None:
 
 @asynccontextmanager
 async def serving(*, keys: bool) -> AsyncIterator[tuple[KotobaCluster, str]]:
-    """A cluster of one node in this process, and its address."""
-    (port,) = free_ports(1)
+    """A cluster of one node in this process, and its address. It serves Bolt too."""
+    address, bolt_address = (f"127.0.0.1:{port}" for port in free_ports(2))
     transport = HttpTransport(random=random.Random(0))
     config = ClusterConfig(
         partition_count=4,
@@ -75,11 +77,13 @@ async def serving(*, keys: bool) -> AsyncIterator[tuple[KotobaCluster, str]]:
         ),
         keys=KeyConfig(admin=digest_of(KEY) if keys else b""),
     )
-    cluster = KotobaCluster("node1", config, transport=transport)
-    transport.app = create_app(cluster)
-    await cluster.start(f"127.0.0.1:{port}")
+    cluster = KotobaCluster("node1", config, bolt_address=bolt_address, transport=transport)
+    transport.app = gateway = create_app(cluster)
+    await transport.bind(address)
+    await transport.bind_beside(bolt_address, partial(BoltConnection, gateway))
+    await cluster.start(address)
     try:
         await cluster.ready()
-        yield cluster, f"127.0.0.1:{port}"
+        yield cluster, address
     finally:
         await cluster.stop()

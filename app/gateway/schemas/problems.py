@@ -27,6 +27,16 @@ class Leader(AnswerModel):
     address: Annotated[str, Field(examples=["127.0.0.1:8080"])]
 
 
+class CypherFault(AnswerModel):
+    """What is wrong with a statement, in the words of the openCypher TCK, and where."""
+
+    type: Annotated[str, Field(examples=["SyntaxError"])]
+    phase: Annotated[str, Field(description="`compile time` or `runtime`.")]
+    detail: Annotated[str, Field(examples=["UndefinedVariable"])]
+    line: Annotated[Omissible[int], Field(description="From 1, as the column.")] = None
+    column: Omissible[int] = None
+
+
 ProblemCode = TypeAliasType(
     "ProblemCode",
     Annotated[str, WithJsonSchema({"type": "string", "enum": sorted(ERRORS_BY_CODE)})],
@@ -45,6 +55,7 @@ class Problem(BaseModel):
     detail: str
     code: Annotated[ProblemCode | str, Field(description="Later versions may know more of them.")]
     errors: Annotated[Omissible[list[Mistake]], Field(description="`invalid_request`.")] = None
+    cypher: Annotated[Omissible[CypherFault], Field(description="Of a Cypher statement.")] = None
     leader: Annotated[Omissible[Leader], Field(description="`not_leader`: ask there.")] = None
     cid: Annotated[Omissible[CidText], Field(description="What it is about.")] = None
     version: Annotated[

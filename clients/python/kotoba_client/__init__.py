@@ -10,6 +10,7 @@ from kotoba_client._async.rows import AsyncFound, AsyncRows, AsyncTraversal
 from kotoba_client._sync.client import Client
 from kotoba_client._sync.rows import Found, Rows, Traversal
 from kotoba_client.conditions import Condition, prop
+from kotoba_client.cypher import Path, Table
 from kotoba_client.errors import (
     AlreadyExists,
     Conflict,
@@ -46,6 +47,7 @@ from kotoba_client.models import (
     ClusterEvent,
     ClusterStatus,
     Counted,
+    CypherStatistics,
     Edge,
     Entity,
     Graph,
@@ -53,6 +55,7 @@ from kotoba_client.models import (
     Node,
     OperationAnswer,
     PathRow,
+    PlanStep,
     Problem,
     Resolved,
     Statistics,
@@ -93,6 +96,7 @@ __all__ = [
     "Counted",
     "CreateEdge",
     "CreateNode",
+    "CypherStatistics",
     "DeleteEdge",
     "DeleteNode",
     "DependencyFailed",
@@ -122,7 +126,9 @@ __all__ = [
     "OperationAnswer",
     "Overloaded",
     "Page",
+    "Path",
     "PathRow",
+    "PlanStep",
     "PreconditionFailed",
     "Problem",
     "ProblemError",
@@ -133,6 +139,7 @@ __all__ = [
     "Rows",
     "Statistics",
     "StorageFull",
+    "Table",
     "Temporal",
     "Timeout",
     "TooLarge",

@@ -209,7 +209,7 @@ class Request:
 
     @property
     def _is_query(self) -> bool:
-        return self.path == "/v1/query"
+        return self.path in ("/v1/query", "/v1/cypher")
 
 
 class Attempts:

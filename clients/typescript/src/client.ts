@@ -2,6 +2,7 @@
 
 import { type BulkOptions, newKey, type Outcome, writeMany } from "./bulk.js";
 import { Connection, type Parameters, type Patience, type Request } from "./connection.js";
+import { parameterOf, type Table, tableOf } from "./cypher.js";
 import { type KotobaError, NotFound } from "./errors.js";
 import { follow, type WebSocketClass } from "./events.js";
 import { toJson } from "./json.js";
@@ -27,6 +28,7 @@ import { type AskPage, Found, Rows, Traversal } from "./rows.js";
 import type {
   ClusterStatus,
   Consistency,
+  CypherAnswer,
   Direction,
   Edge,
   Entity,
@@ -165,6 +167,22 @@ export class Client {
     const other = new Client(this.#addresses, { ...this.#options, ...settings });
     other.#connection = this.#connection;
     return other;
+  }
+
+  /**
+   * Run a statement of Cypher, as one transaction; `$name` in it stands for a parameter. One that writes
+   * does so once, however often it is sent. Look at `truncated` where there may be very many rows.
+   *
+   * A mistake in it is an `InvalidRequest`, whose `problem.cypher` says where.
+   */
+  async cypher<Row = Record<string, unknown>>(
+    statement: string,
+    parameters: Readonly<Record<string, unknown>> = {},
+    options: WriteOptions = {},
+  ): Promise<Table<Row>> {
+    const body = { statement, parameters: parameterOf({ ...parameters }), ...this.#reading };
+    const request: Request = { ...writing("/v1/cypher", body, options), timeoutIn: "body" };
+    return tableOf((await this.#ask(request)) as CypherAnswer);
   }
 
   // Writing

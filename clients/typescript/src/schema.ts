@@ -167,6 +167,30 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/cypher": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Run a Cypher statement
+         * @description A statement that reads sees one snapshot; one that writes is one transaction.
+         *
+         *     A `reader` may send what only reads, a `writer` what writes; indexes and constraints are for an
+         *     `admin`. With `Accept: application/x-ndjson` the answer is a line with the columns, one for each
+         *     row, and one with the rest.
+         */
+        post: operations["execute_cypher"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/indexes": {
         parameters: {
             query?: never;
@@ -1334,6 +1358,185 @@ export interface components {
              */
             key: string;
         };
+        /**
+         * CypherAnswer
+         * @description A table: each row has a value for each column.
+         */
+        CypherAnswer: {
+            /** Columns */
+            columns: string[];
+            /** Rows */
+            rows: components["schemas"]["CypherValue"][][];
+            /**
+             * Truncated
+             * @description There are more rows than these.
+             */
+            truncated: boolean;
+            /**
+             * Bound
+             * @description The limit that cut them.
+             */
+            bound: string | null;
+            /**
+             * Timestamp
+             * @description Milliseconds since 1970, a dot, and a counter of five digits. Sorts as text.
+             * @example 1795447000123.00000
+             */
+            timestamp: string;
+            statistics: components["schemas"]["CypherStatistics"];
+            /** @description Of `EXPLAIN` and `PROFILE`. */
+            plan?: components["schemas"]["PlanStep"];
+        };
+        /**
+         * CypherFault
+         * @description What is wrong with a statement, in the words of the openCypher TCK, and where.
+         */
+        CypherFault: {
+            /**
+             * Type
+             * @example SyntaxError
+             */
+            type: string;
+            /**
+             * Phase
+             * @description `compile time` or `runtime`.
+             */
+            phase: string;
+            /**
+             * Detail
+             * @example UndefinedVariable
+             */
+            detail: string;
+            /**
+             * Line
+             * Format: int64
+             * @description From 1, as the column.
+             */
+            line?: number;
+            /**
+             * Column
+             * Format: int64
+             */
+            column?: number;
+        };
+        /**
+         * CypherRequest
+         * @description One statement, which is one transaction.
+         */
+        CypherRequest: {
+            /** Statement */
+            statement: string;
+            /**
+             * Parameters
+             * @description What `$name` stands for.
+             */
+            parameters?: {
+                [key: string]: components["schemas"]["CypherValue"];
+            } | null;
+            /**
+             * Consistency
+             * @description A statement that writes is always `strong`.
+             * @default strong
+             * @enum {string}
+             */
+            consistency?: "strong" | "read_your_writes" | "eventual";
+            /**
+             * As Of
+             * @description A past time, for a statement that only reads.
+             */
+            as_of?: string | null;
+            /**
+             * Session
+             * @description Means the same as the header Kotoba-Session.
+             */
+            session?: string | null;
+            /**
+             * Max Staleness Ms
+             * @description With `eventual`: how old the answer may be.
+             */
+            max_staleness_ms?: number | null;
+            /** Timeout Ms */
+            timeout_ms?: number | null;
+        };
+        /**
+         * CypherStatistics
+         * @description What the statement changed in the end, and what it cost.
+         */
+        CypherStatistics: {
+            /**
+             * Nodes Created
+             * Format: int64
+             */
+            nodes_created: number;
+            /**
+             * Nodes Deleted
+             * Format: int64
+             */
+            nodes_deleted: number;
+            /**
+             * Relationships Created
+             * Format: int64
+             */
+            relationships_created: number;
+            /**
+             * Relationships Deleted
+             * Format: int64
+             */
+            relationships_deleted: number;
+            /**
+             * Properties Set
+             * Format: int64
+             */
+            properties_set: number;
+            /**
+             * Labels Added
+             * Format: int64
+             */
+            labels_added: number;
+            /**
+             * Labels Removed
+             * Format: int64
+             */
+            labels_removed: number;
+            /**
+             * Indexes Added
+             * Format: int64
+             */
+            indexes_added: number;
+            /**
+             * Indexes Removed
+             * Format: int64
+             */
+            indexes_removed: number;
+            /**
+             * Constraints Added
+             * Format: int64
+             */
+            constraints_added: number;
+            /**
+             * Constraints Removed
+             * Format: int64
+             */
+            constraints_removed: number;
+            /**
+             * Scanned
+             * Format: int64
+             */
+            scanned: number;
+            /**
+             * Elapsed Ms
+             * Format: double
+             */
+            elapsed_ms: number;
+            /**
+             * Consistency
+             * @description What was given; it may be more than was asked for.
+             * @enum {string}
+             */
+            consistency: "strong" | "read_your_writes" | "eventual" | "as_of";
+        };
+        /** @description Any JSON. An object whose only key is `/` is a typed value: what a property may be, `{"/": {"float": "NaN"}}`, `{"/": {"map": …}}`, and in rows `{"/": {"node": …}}`, `{"/": {"edge": …}}` and `{"/": {"path": {"nodes", "edges"}}}`. A float has a point or an exponent. */
+        CypherValue: unknown;
         /**
          * DeleteEdge
          * @description Delete an edge.
@@ -2517,6 +2720,32 @@ export interface components {
         /** @enum {string} */
         PlanOrder: "index" | "sort" | "place";
         /**
+         * PlanStep
+         * @description An operator of a plan, and those that feed it.
+         */
+        PlanStep: {
+            /** Name */
+            name: string;
+            /** Details */
+            details: string;
+            /** Variables */
+            variables: string[];
+            /** Estimated Rows */
+            estimated_rows: number | null;
+            /**
+             * Rows
+             * @description That it gave, of `PROFILE`.
+             */
+            rows: number | null;
+            /**
+             * Scanned
+             * @description Entries that it read, of `PROFILE`.
+             */
+            scanned: number | null;
+            /** Children */
+            children: components["schemas"]["PlanStep"][];
+        };
+        /**
          * Problem
          * @description Every error of the API (RFC 9457). Which of the later fields are there depends on `code`;
          *     there may be others.
@@ -2546,6 +2775,8 @@ export interface components {
              * @description `invalid_request`.
              */
             errors?: components["schemas"]["Mistake"][];
+            /** @description Of a Cypher statement. */
+            cypher?: components["schemas"]["CypherFault"];
             /** @description `not_leader`: ask there. */
             leader?: components["schemas"]["Leader"];
             /**
@@ -3387,6 +3618,11 @@ export type Counted = components['schemas']['Counted'];
 export type CreateEdge = components['schemas']['CreateEdge'];
 export type CreateNode = components['schemas']['CreateNode'];
 export type CreatedKey = components['schemas']['CreatedKey'];
+export type CypherAnswer = components['schemas']['CypherAnswer'];
+export type CypherFault = components['schemas']['CypherFault'];
+export type CypherRequest = components['schemas']['CypherRequest'];
+export type CypherStatistics = components['schemas']['CypherStatistics'];
+export type CypherValue = components['schemas']['CypherValue'];
 export type DeleteEdge = components['schemas']['DeleteEdge'];
 export type DeleteNode = components['schemas']['DeleteNode'];
 export type Direction = components['schemas']['Direction'];
@@ -3447,6 +3683,7 @@ export type PathRow = components['schemas']['PathRow'];
 export type Plan = components['schemas']['Plan'];
 export type PlanAnswer = components['schemas']['PlanAnswer'];
 export type PlanOrder = components['schemas']['PlanOrder'];
+export type PlanStep = components['schemas']['PlanStep'];
 export type Problem = components['schemas']['Problem'];
 export type ProblemCode = components['schemas']['ProblemCode'];
 export type Properties = components['schemas']['Properties'];
@@ -4405,6 +4642,154 @@ export interface operations {
             503: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    execute_cypher: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Makes a retry safe: the same key gives the first answer and writes nothing. */
+                "Idempotency-Key"?: string;
+                /** @description A timestamp that the answer must include. */
+                "Kotoba-Session"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CypherRequest"];
+            };
+        };
+        responses: {
+            /** @description The rows, and what the statement changed. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CypherAnswer"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `already_exists`: Already exists; `has_edges`: The node has edges; `conflict`: Conflict with another transaction */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `history_collected`: History collected; `history_lost`: History lost */
+            410: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `too_large`: Too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported_media_type`: Unsupported media type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid; `idempotency_key_reused`: Idempotency key reused */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `storage_full`: Storage full */
+            507: {
+                headers: {
                     [name: string]: unknown;
                 };
                 content: {

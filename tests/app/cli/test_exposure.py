@@ -62,7 +62,7 @@ def test_what_is_bound_decides(bound: list[str], exposed: bool) -> None:
 
 
 @pytest.mark.process
-@pytest.mark.parametrize("option", ["--address", "--peer-address"])
+@pytest.mark.parametrize("option", ["--address", "--peer-address", "--bolt-address"])
 def test_listening_everywhere_is_no_loopback_whatever_is_advertised(
     tmp_path: Path, option: str
 ) -> None:

@@ -15,6 +15,7 @@ from kotoba_client import (
     CreateEdge,
     CreateNode,
     Edge,
+    Node,
     HasEdges,
     HistoryCollected,
     InvalidRequest,
@@ -231,3 +232,18 @@ def test_a_key_that_cannot_be_sent_is_refused_and_not_shown(db: Client) -> None:
     assert "secret" not in str(refused.value)
     with pytest.raises(ValueError, match="idempotency_key"):
         db.create_node(idempotency_key=as_in_a_file)
+
+
+def test_cypher_writes_once_and_gives_values_of_python(db: Client, label: str) -> None:
+    statement = f"CREATE p = (a:{label} {{raw: $raw}})-[:TO]->() RETURN a, p, $odd AS odd"
+    parameters = {"raw": b"\0", "odd": [float("-inf"), {"/": 1}, {"a": (1.0,)}]}
+    (row,), again = (db.cypher(statement, parameters, idempotency_key=label) for _ in range(2))
+    assert isinstance(row["a"], Node)
+    assert row["a"].properties == {"raw": b"\0"}
+    assert row["p"].edges[0].source_cid == row["p"].nodes[0].cid == again.rows[0][0].cid
+    assert row["odd"] == [float("-inf"), {"/": 1}, {"a": [1.0]}]
+    assert db.cypher(f"MATCH (n:{label}) RETURN count(n)").value() == 1
+    with pytest.raises(InvalidRequest) as refused:
+        db.cypher("RETURN m")
+    assert refused.value.problem.cypher is not None
+    assert refused.value.problem.cypher.column == 8

@@ -11,13 +11,17 @@ import {
   type Query,
   type Row,
   type Statistics,
+  type Table,
 } from "kotoba-client";
 import { fromJson } from "kotoba-client/json";
 import { client } from "../client.js";
+import { countAll } from "./contents.js";
+import { entitiesIn, isCypher } from "./cypher.js";
 import { draw, drawing, extend, selected } from "./drawing.js";
 import { edgesAmong, graphOf, graphOfEntities, nodesCounted } from "./graphs.js";
 import { remember } from "./history.js";
 import { lineOf } from "./json.js";
+import { isEdge } from "./names.js";
 
 /** So many neighbours come by a double click. */
 const NEIGHBOURS_MAX = 60;
@@ -32,28 +36,33 @@ export interface Answer {
   readonly known: ReadonlyMap<string, Node>;
 }
 
-export type View = "picture" | "table" | "json";
+export type View = "picture" | "table" | "plan" | "json";
 
 export interface Mistake {
   readonly where?: string | undefined;
   readonly why: string;
+  /** In the text of a statement, from 1. */
+  readonly place?: { readonly line: number; readonly column: number } | undefined;
 }
 
 export const text = signal("");
 /** What the text asks, in words, where somebody has said it so. */
 export const question = signal<string>();
 export const answer = signal<Answer>();
+/** In its place, where a statement of Cypher was asked. */
+export const table = signal<Table>();
 /** What came of a write. */
 export const written = signal<string>();
 export const mistakes = signal<readonly Mistake[]>([]);
 export const view = signal<View>("picture");
 export const asking = signal<AbortController>();
 
-let previousKind: Query["kind"] | undefined;
+/** Whether the last answer had no picture. What comes after it may have one. */
+let wasPictureless = false;
 
 /** Have the query in the box, and run it. */
-export function ask(query: object, words?: string): Promise<void> {
-  text.value = lineOf(query);
+export function ask(query: object | string, words?: string): Promise<void> {
+  text.value = typeof query === "string" ? query : lineOf(query);
   question.value = words;
   return run();
 }
@@ -63,9 +72,11 @@ export async function run(): Promise<void> {
   const controller = new AbortController();
   asking.value = controller;
   try {
-    const asked = parse(text.value);
+    const asked = isCypher(text.value) ? text.value : parse(text.value);
     remember(text.value);
-    await ("op" in asked ? write(asked as Operation) : read(asked as Query, controller.signal));
+    if (typeof asked === "string") await state(asked, controller.signal);
+    else if ("op" in asked) await write(asked as Operation);
+    else await read(asked as Query, controller.signal);
     mistakes.value = [];
   } catch (error) {
     if (!controller.signal.aborted) mistakes.value = mistakesIn(error);
@@ -74,9 +85,40 @@ export async function run(): Promise<void> {
   }
 }
 
+async function state(statement: string, signal: AbortSignal): Promise<void> {
+  const rows = await client.using({ signal }).cypher(statement);
+  const entities = entitiesIn(rows);
+  // Who asks for edges wants these, and not all others between their ends too.
+  const graph = await graphOfEntities(entities, { joined: !entities.some(isEdge) });
+  if (signal.aborted) return;
+  batch(() => {
+    written.value = answer.value = undefined;
+    table.value = rows;
+    if (entities.length) draw(graph);
+    const isDrawn = rows.columns.every((column) => rows.some((row) => hasEntities(row[column])));
+    show(rows.plan ? "plan" : isDrawn && entities.length ? undefined : "table");
+  });
+  // The feed does not say which labels a node had before.
+  const { labels_added, labels_removed, indexes_added, indexes_removed } = rows.statistics;
+  if (labels_added + labels_removed + indexes_added + indexes_removed) void countAll();
+}
+
+function hasEntities(value: unknown): boolean {
+  return entitiesIn([value]).length > 0;
+}
+
+/** The view that an answer without a picture needs; else the one that somebody has chosen. */
+function show(needed: View | undefined): void {
+  if (needed !== undefined) view.value = needed;
+  else if (wasPictureless && view.value !== "json") view.value = "picture";
+  wasPictureless = needed !== undefined;
+}
+
 async function write(operation: Operation): Promise<void> {
   const { cid } = await client.write(operation);
   written.value = operation.op;
+  table.value = undefined;
+  if (view.value === "plan") view.value = "picture";
   if (operation.op.startsWith("delete")) return;
   const [made] = (await client.getMany([cid])) as Entity[];
   if (made !== undefined) extend(await graphOfEntities([made]));
@@ -95,14 +137,11 @@ async function read(query: Query, signal: AbortSignal): Promise<void> {
   );
   if (signal.aborted) return;
   batch(() => {
-    written.value = undefined;
+    written.value = table.value = undefined;
     answer.value = { query, rows, cursor, truncated, statistics, known };
     if (graph !== undefined && rows.length) draw(graph);
-    // A count has no picture; what comes after it may have one.
-    if (query.kind === "count") view.value = "table";
-    else if (view.value === "table" && previousKind === "count") view.value = "picture";
+    show(query.kind === "count" ? "table" : undefined);
   });
-  previousKind = query.kind;
 }
 
 /** The next page, under those that are there. */
@@ -169,7 +208,11 @@ class NoJson extends Error {
 
 function mistakesIn(error: unknown): Mistake[] {
   if (error instanceof ProblemError) {
-    const { errors, detail, title } = error.problem;
+    const { errors, detail, title, cypher } = error.problem;
+    if (cypher?.line !== undefined && cypher.column !== undefined) {
+      const { line, column } = cypher;
+      return [{ where: `Line ${line}, column ${column}:`, why: detail, place: { line, column } }];
+    }
     if (errors?.length) return errors.map(({ where, why }) => ({ where: where || undefined, why }));
     return [{ why: detail || title }];
   }

@@ -43,15 +43,18 @@ async function graphOfTraversal(
   return graph as unknown as Graph;
 }
 
-/** Nodes with the edges between them, edges with the nodes at their ends. */
-export async function graphOfEntities(entities: readonly Entity[]): Promise<Graph> {
+/** Edges with the nodes at their ends; nodes, where they are to be `joined`, with the edges between. */
+export async function graphOfEntities(
+  entities: readonly Entity[],
+  { joined = true } = {},
+): Promise<Graph> {
   const edges = entities.filter(isEdge);
   const nodes = entities.filter((one): one is Node => !isEdge(one)).slice(0, DRAWN_MAX);
   const have = new Set(nodes.map(({ cid }) => cid));
   const ends = new Set(edges.flatMap(({ source_cid, target_cid }) => [source_cid, target_cid]));
   const missing = [...ends].filter((cid) => !have.has(cid)).slice(0, DRAWN_MAX);
   const all = [...nodes, ...(missing.length ? await client.getMany(missing) : [])] as Node[];
-  return { nodes: all, edges: [...edges, ...(await edgesAmong(nodes, all))] };
+  return { nodes: all, edges: [...edges, ...(joined ? await edgesAmong(nodes, all) : [])] };
 }
 
 export async function edgesAmong(nodes: readonly Node[], all: readonly Node[]): Promise<Edge[]> {

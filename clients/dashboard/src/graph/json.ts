@@ -19,6 +19,7 @@ export function textOf(value: unknown, indent = "", width = WIDTH): string {
 }
 
 export function lineOf(value: unknown): string {
+  if (typeof value === "number" && !Number.isSafeInteger(value)) return String(value);
   if (!isOpen(value)) return toJson(value ?? null);
   if (Array.isArray(value)) return `[${value.map(lineOf).join(", ")}]`;
   return `{${fieldsOf(value)
@@ -48,7 +49,7 @@ function fieldsOf(value: object): [string, unknown][] {
 }
 
 export interface Token {
-  readonly kind: "name" | "text" | "other";
+  readonly kind: "name" | "text" | "keyword" | "label" | "other";
   readonly text: string;
 }
 

@@ -6,9 +6,11 @@ import { shown } from "../cluster/shown.js";
 import { Now } from "../now/now.js";
 import { number } from "../parts.js";
 import { Picture } from "../picture/picture.js";
-import { answer, view, written } from "./asking.js";
+import { answer, table, view, written } from "./asking.js";
 import { Contents } from "./contents-column.js";
 import { isEmpty, nodeLabels } from "./contents.js";
+import { CypherTable, Plan } from "./cypher-table.js";
+import { changesOf } from "./cypher.js";
 import { drawing, DRAWN_MAX, selected, selectedEntity } from "./drawing.js";
 import { Empty } from "./empty.js";
 import { textOf } from "./json.js";
@@ -20,7 +22,7 @@ import { Table } from "./table.js";
 export function GraphPage() {
   useEffect(clearByEscape, []);
   const entity = selectedEntity.value;
-  const isBlank = isEmpty.value && drawing.value.nodes.size === 0;
+  const isBlank = isEmpty.value && drawing.value.nodes.size === 0 && table.value === undefined;
   const hasSelection = isPanelOpen() || entity !== undefined;
   const hasPanel = hasSelection || !isBlank;
   return (
@@ -53,17 +55,21 @@ function clearByEscape(): () => void {
 }
 
 function AnswerPart() {
-  const shown = answer.value;
-  const isNothing = shown?.rows.length === 0 && view.value !== "json";
+  const stated = table.value;
+  const rows = stated ?? answer.value?.rows;
+  const isNothing = rows?.length === 0 && view.value !== "json" && view.value !== "plan";
   return (
     <>
       <AnswerBar />
       <div class="answer">
         {isNothing && <Nothing />}
-        {!isNothing && view.value === "table" && <Table />}
-        {view.value === "json" && shown && (
+        {!isNothing &&
+          view.value === "table" &&
+          (stated ? <CypherTable table={stated} /> : <Table />)}
+        {view.value === "plan" && stated?.plan && <Plan plan={stated.plan} />}
+        {view.value === "json" && rows && (
           <pre class="json" tabIndex={0} aria-label="The answer as JSON">
-            {textOf(shown.rows)}
+            {textOf(rows)}
           </pre>
         )}
         {/* Stays while others are looked at: it has places that somebody knows by now. */}
@@ -78,11 +84,12 @@ function AnswerPart() {
 
 function Summary() {
   const { nodes, edges } = drawing.value;
-  const shown = answer.value;
-  const total = shown?.rows.length ?? 0;
+  const shown = table.value ?? answer.value;
+  const total = (table.value ?? answer.value?.rows)?.length ?? 0;
+  const changes = table.value && changesOf(table.value);
   return (
     <p class="summary" role="status">
-      {written.value ? "Written. " : ""}
+      {written.value ? "Written. " : changes ? `${changes}. ` : ""}
       {view.value === "picture"
         ? `${number(nodes.size)} ${total > DRAWN_MAX ? `of ${number(total)} ` : ""}nodes, ${number(edges.size)} edges`
         : `${number(total)} ${total === 1 ? "row" : "rows"}`}
@@ -97,6 +104,14 @@ function Summary() {
 }
 
 function Nothing() {
+  if (table.value?.columns.length === 0) {
+    return (
+      <div class="nothing">
+        <h2>Done</h2>
+        <p>{changesOf(table.value) || "Nothing was changed"}.</p>
+      </div>
+    );
+  }
   const query = answer.value?.query;
   const labels = query && "labels" in query ? (query.labels ?? []) : [];
   const [label] = labels;

@@ -4,11 +4,13 @@ import { useSignal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import { DownIcon, WarningIcon } from "../icons.js";
 import { Menu } from "../parts.js";
-import { ask, asking, mistakes, question, run, text, type View, view } from "./asking.js";
+import { ask, asking, mistakes, question, run, table, text, type View, view } from "./asking.js";
 import { nodeLabels } from "./contents.js";
+import { cypherTokensOf, isCypher } from "./cypher.js";
 import { forgetHistory, history } from "./history.js";
 import { tokensOf } from "./json.js";
 import { questions } from "./questions.js";
+import { type Example, examples } from "./statements.js";
 
 export function QueryBox() {
   const isOpen = useSignal(false);
@@ -38,10 +40,15 @@ export function QueryBox() {
         </button>
         <div class="editor">
           <pre ref={colours} aria-hidden="true">
-            <Coloured json={text.value} />
+            {isCypher(text.value) ? (
+              <Statement text={text.value} />
+            ) : (
+              <Coloured json={text.value} />
+            )}
           </pre>
           <textarea
-            aria-label="Query, as JSON"
+            aria-label="Query, in Cypher or as JSON"
+            placeholder="MATCH (n) RETURN n LIMIT 25"
             aria-invalid={isWrong}
             aria-describedby="mistakes"
             spellcheck={false}
@@ -51,6 +58,7 @@ export function QueryBox() {
             onInput={(event) => {
               text.value = event.currentTarget.value;
               question.value = undefined;
+              mistakes.value = mistakes.value.map((one) => ({ ...one, place: undefined }));
             }}
             onKeyDown={press}
             onScroll={(event) => colours.current?.scrollTo(0, event.currentTarget.scrollTop)}
@@ -88,9 +96,45 @@ function Coloured({ json }: { json: string }) {
   );
 }
 
+/** As that; the word at which a mistake is has a line below it. */
+function Statement({ text }: { text: string }) {
+  const place = mistakes.value[0]?.place;
+  const wrong = place && offsetOf(text, place.line, place.column);
+  let end = 0;
+  return (
+    <>
+      {cypherTokensOf(text).map(({ kind, text }, i) => {
+        const start = end;
+        end += text.length;
+        const isWrong = wrong !== undefined && start <= wrong && wrong < end;
+        return (
+          <span key={i} class={isWrong ? `${kind} at-fault` : kind}>
+            {text}
+          </span>
+        );
+      })}{" "}
+    </>
+  );
+}
+
+/** A column counts characters, of which some take two places in a string. */
+function offsetOf(text: string, line: number, column: number): number {
+  const lines = text.split("\n");
+  const before = [...(lines[line - 1] ?? "")].slice(0, column - 1).join("");
+  return Math.min([...lines.slice(0, line - 1), before].join("\n").length, text.length - 1);
+}
+
+function take({ words, statement, writes }: Example): void {
+  if (!writes) return void ask(statement, words);
+  text.value = statement;
+  question.value = words;
+  mistakes.value = [];
+}
+
 const VIEWS: readonly (readonly [View, string])[] = [
   ["picture", "Picture"],
   ["table", "Table"],
+  ["plan", "Plan"],
   ["json", "JSON"],
 ];
 
@@ -98,7 +142,7 @@ export function AnswerBar() {
   return (
     <div class="answer-bar">
       <div class="views" role="group" aria-label="Show the answer as">
-        {VIEWS.map(([name, title]) => (
+        {VIEWS.filter(([name]) => name !== "plan" || table.value?.plan).map(([name, title]) => (
           <button
             key={name}
             type="button"
@@ -117,6 +161,13 @@ export function AnswerBar() {
           </button>
         ))}
       </div>
+      <Menu title="Cypher">
+        {examples.value.map((example) => (
+          <button key={example.words} type="button" class="example" onClick={() => take(example)}>
+            {example.words} <code>{example.statement}</code>
+          </button>
+        ))}
+      </Menu>
       <Menu title="History">
         {history.value.map((query) => (
           <button

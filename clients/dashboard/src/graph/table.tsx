@@ -22,7 +22,7 @@ import { isEdge, nameOf, namingOf, shortCid } from "./names.js";
 
 const COLUMNS_MAX = 8;
 /** At a time. */
-const ROWS = 500;
+export const ROWS = 500;
 
 export function Table() {
   const shown = answer.value;
@@ -56,7 +56,7 @@ export function Table() {
   );
 }
 
-function More({ shown, onMore }: { shown: number; onMore: () => Promise<void> }) {
+export function More({ shown, onMore }: { shown: number; onMore: () => Promise<void> }) {
   const isBusy = useSignal(false);
   const load = async (): Promise<void> => {
     isBusy.value = true;

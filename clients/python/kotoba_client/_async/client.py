@@ -17,6 +17,7 @@ from kotoba_client._async.connection import AsyncConnection, Tls
 from kotoba_client._async.rows import ROWS_MAX, AsyncFound, AsyncRows, AsyncTraversal
 from kotoba_client._async.world import Source
 from kotoba_client.conditions import Condition, Where
+from kotoba_client.cypher import Table, parameter_to_json
 from kotoba_client.errors import KotobaError, NotFound
 from kotoba_client.feed import Event
 from kotoba_client.models import (
@@ -131,6 +132,27 @@ class AsyncClient:
         other._reading = {**self._reading, **{k: v for k, v in given.items() if v is not None}}
         other._timeout_s = self._timeout_s if timeout_s is None else timeout_s
         return other
+
+    async def cypher(
+        self,
+        statement: str,
+        parameters: Mapping[str, Any] | None = None,
+        *,
+        idempotency_key: str | None = None,
+    ) -> Table:
+        """Run a statement of Cypher, as one transaction; ``$name`` in it stands for a parameter.
+        One that writes does so once, however often it is sent.
+
+        A mistake in it is an InvalidRequest, whose ``problem.cypher`` says where."""
+        given = {name: parameter_to_json(value) for name, value in (parameters or {}).items()}
+        request = Request(
+            method="POST",
+            path="/v1/cypher",
+            body={"statement": statement, "parameters": given, **self._reading},
+            idempotency_key=idempotency_key or new_key(),
+            repeatable=True,
+        )
+        return await self._answer(request, Table)
 
     # Writing
 

@@ -1,0 +1,302 @@
+"""Answers the messages of one client, one after the other, by asking the database.
+
+Who may do what is decided where it is for HTTP (:mod:`app.gateway.access`), and anew for each
+message: so a key that is revoked does nothing more, and commits nothing that it has begun.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import asynccontextmanager
+from secrets import token_hex
+from time import perf_counter
+from typing import TYPE_CHECKING, Any, Final
+
+from app.bolt import messages
+from app.bolt.failures import Interrupted, NoDatabase, OnlyReads, failure_of
+from app.bolt.framing import Version, Violation, chunked
+from app.bolt.messages import Options, Request, Token
+from app.bolt.packstream import Structure, unpack, writer
+from app.bolt.session import Session
+from app.bolt.summaries import (
+    DATABASE,
+    bookmark_of,
+    greeting,
+    routing_table,
+    session_in,
+    summary_of,
+)
+from app.bolt.values import revive, structure_of
+from app.gateway.access import READ
+from app.gateway.main import Gateway
+from app.gateway.nested import write_nested
+from app.gateway.pace import Pace
+from app.gateway.problems import Forbidden, Unauthorized, presentable
+from cluster_core.errors import KotobaError, TooLarge
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import CypherResult, CypherTransaction
+
+__all__ = ["Conversation"]
+
+VALUES_MAX: Final = 200_000
+"""In one message: ten thousand rows of twenty fields."""
+
+_write: Final = writer(structure_of)
+_COUNTED: Final = ("RUN", "COMMIT")
+"""Among the requests of the metrics; so is whatever fails."""
+
+
+class Conversation:
+    """See the module. Answers gather in ``out``. ``client``: host and port."""
+
+    def __init__(self, gateway: Gateway, version: Version, client: tuple[str, int]) -> None:
+        self.session: Final = Session(version)
+        self.out: Final = bytearray()
+        self._database = gateway.database
+        self._access = gateway.access
+        self._metrics = gateway.metrics
+        self._pace = Pace(gateway.turns)
+        self._scope: dict[str, Any] = {
+            "type": "bolt",
+            "method": "BOLT",
+            "path": "HELLO",
+            "client": client,
+            "headers": [],
+            "state": {},
+        }
+        """What access and the audit log know of a request of HTTP."""
+        self._is_admitted = False
+        """Then it has one of its key's places for reads: from BEGIN or RUN to the end of that."""
+        self._transaction: CypherTransaction | None = None
+        self._only_reads = False
+        self._commits = False
+        """Whether the message at hand may have committed something by now."""
+        self._patience: asyncio.Timeout | None = None
+
+    async def answer(self, data: bytes) -> None:
+        """Do what the message ``data`` asks for, and say how it went."""
+        started, before, name = perf_counter(), len(self.out), "UNREAD"
+        was_ignoring, self._commits = self.session.ignores, False
+        try:
+            request = await self._read(data)
+            name = self._scope["path"] = request.name
+            if isinstance(request, messages.Goodbye):
+                self.end()
+            elif self.session.admits(request):
+                metadata = await self._do(request)
+                self.session.succeed(request)
+                self._say(messages.success(metadata))
+                if name in _COUNTED:
+                    self._metrics.observe("bolt", name, 200, perf_counter() - started)
+            else:
+                self._say(messages.IGNORED)
+        except Exception as exception:
+            del self.out[before:]
+            error = presentable(exception, doing=f"answering {name} of Bolt")
+            self._fail(error, is_ignored=was_ignoring)
+            self._metrics.observe("bolt", name, error.status, perf_counter() - started)
+        if self.session.is_known:
+            self._access.answered(self._scope, len(self.out) - before)
+        if not self.session.holds:
+            self._let_go()
+
+    def receives(self, size: int, *, may_refuse: bool) -> None:
+        """So many bytes have come. Raises RateLimited, if it may, where the key sends too much."""
+        if not self.session.is_known:
+            return
+        if may_refuse:
+            self._access.require_bytes(self._scope)
+        self._access.answered(self._scope, size)
+
+    def interrupt(self) -> None:
+        """Nobody waits for what is under way any more: give it up, unless it commits."""
+        self.session.interrupt()
+        if self._patience is not None and not self._patience.expired():
+            self._patience.reschedule(0)
+
+    def refuse(self, error: KotobaError) -> None:
+        """Say why the connection ends."""
+        self._access.note_refusal(self._scope, error)
+        self._say(messages.failure(failure_of(error, self.session.version, commits=False)))
+        self.end()
+
+    def end(self) -> None:
+        self.session.fail(for_good=True)
+        self._let_go()
+
+    async def _read(self, data: bytes) -> Request:
+        reading = unpack(data, revive, VALUES_MAX)
+        try:
+            while True:
+                next(reading)
+                await self._pace.turn()
+        except StopIteration as read:
+            return messages.request_of(read.value)
+
+    async def _do(self, request: Request) -> dict[str, Any]:
+        match request:
+            case messages.Run():
+                return await self._run(request)
+            case messages.Pull(wanted) | messages.Discard(wanted):
+                return await self._take(wanted, sends=isinstance(request, messages.Pull))
+            case messages.Begin(options):
+                self._begin(options)
+            case messages.Commit():
+                return await self._commit()
+            case messages.Route():
+                return self._route(request)
+            case messages.Hello(token):
+                if not self.session.has_logon:
+                    self._log_on(token)
+                return greeting(f"bolt-{token_hex(4)}")
+            case messages.Logon(token):
+                self._log_on(token)
+        return {}
+
+    # Who it is.
+
+    def _log_on(self, token: Token) -> None:
+        """The key is the password, whatever the name of the user; or a bearer token."""
+        key = token.credentials
+        self._scope["headers"] = [(b"authorization", f"Bearer {key}".encode())] if key else []
+        self._scope["state"] = {}
+        self._admit()
+
+    def _admit(self) -> None:
+        """One more request of this key."""
+        with self._access.noting_refusals(self._scope):
+            if self._is_admitted:
+                self._access.admit_more(self._scope)
+            else:
+                self._access.admit(self._scope, READ)
+                self._is_admitted = True
+            self._access.require_bytes(self._scope)
+
+    def _check(self) -> None:
+        with self._access.noting_refusals(self._scope):
+            self._access.check(self._scope)
+
+    def _let_go(self) -> None:
+        if self._transaction is not None:
+            self._transaction.rollback()
+            self._transaction = None
+        if self._is_admitted:
+            self._access.leave(self._scope)
+            self._is_admitted = False
+
+    # Statements and transactions.
+
+    def _begin(self, options: Options) -> None:
+        self._admit()
+        self._take_up(options)
+        self._transaction = self._database.begin_cypher(
+            read_only=self._only_reads,
+            session=session_in(options.bookmarks or ()),
+            timeout_ms=self._timeout_of(options),
+        )
+
+    async def _run(self, run: messages.Run) -> dict[str, Any]:
+        self._admit()
+        if self._transaction is None:
+            self._take_up(run.options)
+        result = await self._execute(run)
+        if result.bound is not None:
+            raise TooLarge(
+                f"The answer is larger than a node gives at once ({result.bound}): ask for less, "
+                "with WHERE and LIMIT"
+            )
+        summary = summary_of(result)
+        if self._transaction is None:
+            summary["bookmark"] = bookmark_of(result.session)
+        number = self.session.open(result.rows, summary)
+        return {"fields": list(result.columns), "t_first": round(result.elapsed_ms), "qid": number}
+
+    async def _execute(self, run: messages.Run) -> CypherResult:
+        kind = await self._database.cypher_access(run.statement)
+        with self._access.stating(self._scope, kind):
+            if kind != "read" and self._only_reads:
+                raise OnlyReads("This session or transaction only reads, and the statement writes")
+            if self._transaction is not None:
+                self._commits = kind == "schema"
+                async with self._while_wanted():
+                    return await self._transaction.run(run.statement, run.parameters)
+            session = session_in(run.options.bookmarks or ())
+            self._commits = kind != "read"
+            async with self._while_wanted():
+                return await self._database.execute_cypher(
+                    run.statement,
+                    run.parameters,
+                    session=session,
+                    timeout_ms=self._timeout_of(run.options),
+                )
+
+    async def _commit(self) -> dict[str, Any]:
+        assert self._transaction is not None
+        self._check()
+        self._commits = not self._only_reads
+        return {"bookmark": bookmark_of(await self._transaction.commit())}
+
+    async def _take(self, wanted: messages.Wanted, *, sends: bool) -> dict[str, Any]:
+        self._check()
+        rows, summary = self.session.take(wanted)
+        if sends:
+            for _ in write_nested(self._framed(map(messages.record, rows)), self.out, _write):
+                await self._pace.turn()
+        return {"has_more": True} if summary is None else summary
+
+    def _route(self, route: messages.Route) -> dict[str, Any]:
+        self._admit()
+        self._take_up(route.options or Options())
+        return routing_table(self._database.bolt_addresses())
+
+    def _take_up(self, options: Options) -> None:
+        if options.db and options.db.lower() != DATABASE:
+            raise NoDatabase(f"A cluster has one database: call it {DATABASE}, or name none")
+        if options.imp_user:
+            raise Forbidden("Nobody can act as another user here: log on with that one's API key")
+        self._only_reads = options.mode == "r"
+
+    def _timeout_of(self, options: Options) -> int | None:
+        longest = self._database.config.limits.timeout_ms_max
+        return None if options.tx_timeout is None else min(options.tx_timeout or longest, longest)
+
+    @asynccontextmanager
+    async def _while_wanted(self) -> AsyncIterator[None]:
+        """Raises Interrupted after :meth:`interrupt`. What commits is left to come to its end."""
+        if self.session.ignores:
+            raise Interrupted("The statement was not begun, as the client asked")
+        patience = asyncio.timeout(None)
+        try:
+            async with patience:
+                self._patience = None if self._commits else patience
+                yield
+        except TimeoutError:
+            if patience.expired():
+                raise Interrupted("The statement was given up, as the client asked") from None
+            raise
+        finally:
+            self._patience = None
+
+    # Answers.
+
+    def _fail(self, error: KotobaError, *, is_ignored: bool) -> None:
+        is_final = isinstance(error, Violation | Unauthorized)
+        if is_ignored and not is_final:
+            self._say(messages.IGNORED)
+        else:
+            said = failure_of(error, self.session.version, commits=self._commits)
+            self._say(messages.failure(said))
+        self.session.fail(for_good=is_final)
+
+    def _say(self, message: Structure) -> None:
+        for _ in write_nested(self._framed((message,)), self.out, _write):
+            pass  # it is short
+
+    def _framed(self, said: Iterable[Structure]) -> Iterator[Structure]:
+        """Each message, and when it has been written its chunks in its place."""
+        for message in said:
+            start = len(self.out)
+            yield message
+            self.out[start:] = chunked(self.out[start:])

@@ -1,0 +1,85 @@
+"""What SUCCESS says: of this server, of a result, of the cluster. And bookmarks. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from app.bolt.failures import BadBookmark
+from app.version import package_version
+from cluster_core.errors import InvalidRequest
+from cluster_core.hlc import format_timestamp, parse_timestamp
+from cluster_core.types import Timestamp
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import CypherResult, PlanStep
+
+__all__ = ["DATABASE", "bookmark_of", "greeting", "routing_table", "session_in", "summary_of"]
+
+DATABASE: Final = "neo4j"
+"""A cluster has one graph. This is what programs call theirs unless they were told otherwise."""
+
+ROUTING_TTL_S: Final = 10
+"""After so long a driver asks again, and so learns of nodes that have come, or come back."""
+
+_BOOKMARK: Final = "kotoba:"
+
+
+def greeting(connection_id: str) -> dict[str, Any]:
+    """Some drivers hang up on a server whose name does not begin as this one does."""
+    agent = f"Neo4j/5.26.0 compatible (Kotoba {package_version()})"
+    return {"server": agent, "connection_id": connection_id, "hints": {}}
+
+
+def routing_table(addresses: Sequence[str]) -> dict[str, Any]:
+    """Any node takes any request."""
+    servers = [{"role": role, "addresses": addresses} for role in ("ROUTE", "READ", "WRITE")]
+    return {"rt": {"ttl": ROUTING_TTL_S, "db": DATABASE, "servers": servers}}
+
+
+def bookmark_of(session: Timestamp) -> str:
+    return _BOOKMARK + format_timestamp(session)
+
+
+def session_in(bookmarks: Iterable[str]) -> Timestamp | None:
+    """The latest of them. Raises BadBookmark."""
+    try:
+        return max(
+            (parse_timestamp(text.removeprefix(_BOOKMARK), where="") for text in bookmarks),
+            default=None,
+        )
+    except InvalidRequest:
+        raise BadBookmark("This is no bookmark of this database") from None
+
+
+def summary_of(result: CypherResult) -> dict[str, Any]:
+    """What comes with the last row."""
+    writes = "rw" if result.columns else "w"
+    summary: dict[str, Any] = {
+        "type": {"read": "r", "write": writes, "schema": "s"}[result.access],
+        "t_last": 0,
+        "db": DATABASE,
+    }
+    counts = msgspec.structs.asdict(result.effects).items()
+    if counters := {name.replace("_", "-"): count for name, count in counts if count}:
+        summary["stats"] = {**counters, "contains-updates": True}
+    if result.plan is not None:
+        summary["plan" if result.plan.rows is None else "profile"] = _operator(result.plan)
+    return summary
+
+
+def _operator(step: PlanStep) -> dict[str, Any]:
+    arguments: dict[str, Any] = {"Details": step.details}
+    if step.estimated_rows is not None:
+        arguments["EstimatedRows"] = float(step.estimated_rows)
+    operator = {
+        "operatorType": step.name,
+        "identifiers": list(step.variables),
+        "args": arguments,
+        "children": [_operator(child) for child in step.children],
+    }
+    if step.rows is None:
+        return operator
+    return {**operator, "rows": step.rows, "dbHits": step.scanned or 0}

@@ -1,0 +1,48 @@
+"""Writes values that are in each other, however deep and long, a piece at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+from cluster_core.errors import TooLarge
+
+__all__ = ["ANSWER_BYTES_MAX", "Write", "write_nested"]
+
+VALUES_PER_TURN: Final = 4_000
+"""At about a microsecond each."""
+BYTES_PER_TURN: Final = 128 << 10
+"""Of nodes, which take ten times as long."""
+ANSWER_BYTES_MAX: Final = 128 << 20
+"""A node that is in memory once may be in a million rows."""
+
+Write = Callable[[Any, bytearray], Iterator[Any] | None]
+"""Writes a value, or only its beginning: then it returns what is in it."""
+
+
+def write_nested(values: Iterator[Any], out: bytearray, write: Write) -> Iterator[None]:
+    """Append ``values`` to ``out``; yields when a turn's work is done. Raises TooLarge."""
+    stack = [values]
+    left, pause_at = VALUES_PER_TURN, len(out) + BYTES_PER_TURN
+    while stack:
+        for value in stack[-1]:
+            left -= 1
+            if not left or len(out) > pause_at:
+                _check_size(len(out))
+                yield
+                left, pause_at = VALUES_PER_TURN, len(out) + BYTES_PER_TURN
+            inner = write(value, out)
+            if inner is not None:
+                stack.append(inner)
+                break
+        else:
+            stack.pop()
+
+
+def _check_size(size: int) -> None:
+    if size > ANSWER_BYTES_MAX:
+        raise TooLarge(
+            f"The statement was executed, but its answer has more than {ANSWER_BYTES_MAX} bytes: "
+            "return less",
+            limit=ANSWER_BYTES_MAX,
+        )

@@ -1,0 +1,59 @@
+/** Cypher for people: which text is some, its colours, and what is in its answer. */
+
+import { type Entity, isEdge, isNode, isPath, type Table } from "kotoba-client";
+import type { Token } from "./json.js";
+
+/** No statement begins as JSON does. */
+export function isCypher(text: string): boolean {
+  return /^\s*[^\s{["]/.test(text);
+}
+
+const TOKEN = /\/\/.*|'(?:[^'\\]|\\.)*'?|"(?:[^"\\]|\\.)*"?|[:.$]?(?:`[^`]*`?|[\p{L}\d_]+)|[^]/gu;
+const KEYWORDS = new Set(
+  `all and as asc by call case constraint contains create delete desc detach distinct drop else end
+  ends exists explain for foreach in index is limit match merge not null on optional or order profile
+  remove require return set show skip starts then union unique unwind when where with xor yield`.split(
+    /\s+/,
+  ),
+);
+
+export function cypherTokensOf(statement: string): Token[] {
+  return [...statement.matchAll(TOKEN)].map(([text]) => ({ kind: kindOf(text), text }));
+}
+
+function kindOf(token: string): Token["kind"] {
+  if (token.startsWith("//")) return "name";
+  if (/^['"]/.test(token)) return "text";
+  if (/^:[^\d]/.test(token)) return "label";
+  return KEYWORDS.has(token.toLowerCase()) ? "keyword" : "other";
+}
+
+/** A label, a type or a property, as it may stand in a statement. */
+export function quoted(name: string): string {
+  return /^[\p{L}_][\p{L}\d_]*$/u.test(name) ? name : `\`${name.replaceAll("`", "``")}\``;
+}
+
+/** The nodes and edges in these values, however deep in lists and maps; each once. */
+export function entitiesIn(values: readonly unknown[]): Entity[] {
+  const found = new Map<string, Entity>();
+  const look = (value: unknown): void => {
+    if (isNode(value) || isEdge(value)) found.set(value.cid, value);
+    else if (isPath(value)) [...value.nodes, ...value.edges].forEach(look);
+    else if (typeof value === "object" && value && !(value instanceof Uint8Array))
+      Object.values(value).forEach(look);
+  };
+  values.forEach(look);
+  return [...found.values()];
+}
+
+/** `2 nodes created, 1 property set`; empty where nothing was changed. */
+export function changesOf({ statistics }: Table): string {
+  const { scanned, elapsed_ms, consistency, ...changes } = statistics;
+  return Object.entries(changes)
+    .filter(([, count]) => count > 0)
+    .map(([name, count]) => {
+      const words = count === 1 ? name.replace("ies_", "y_").replace(/(?:(?<=x)e)?s_/, "_") : name;
+      return `${count.toLocaleString("en")} ${words.replace("_", " ")}`;
+    })
+    .join(", ");
+}

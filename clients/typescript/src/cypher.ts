@@ -1,0 +1,83 @@
+/** What a Cypher statement answers, and its parameters as the API wants them. */
+
+import type { CypherAnswer, Edge, Node } from "./schema.js";
+
+/** In the order walked: edge *i* joins nodes *i* and *i* + 1, in either direction. */
+export interface Path {
+  readonly nodes: Node[];
+  readonly edges: Edge[];
+}
+
+/** The rows, each by the names of the columns, and what else the answer says. */
+export type Table<Row = Record<string, unknown>> = Row[] & Readonly<Omit<CypherAnswer, "rows">>;
+
+/** What came as a part of the graph: a map may have the same keys. */
+const kinds = new WeakMap<object, string>();
+
+export function isNode(value: unknown): value is Node {
+  return kinds.get(value as object) === "node";
+}
+
+export function isEdge(value: unknown): value is Edge {
+  return kinds.get(value as object) === "edge";
+}
+
+export function isPath(value: unknown): value is Path {
+  return kinds.get(value as object) === "path";
+}
+
+export function tableOf<Row>({ rows, ...rest }: CypherAnswer): Table<Row> {
+  const named = rows.map((row) =>
+    Object.fromEntries(rest.columns.map((column, i) => [column, valueOf(row[i])])),
+  );
+  // Not enumerable, so that a table is compared and printed as its rows are.
+  for (const [name, value] of Object.entries(rest)) Object.defineProperty(named, name, { value });
+  return named as Table<Row>;
+}
+
+function valueOf(json: unknown): unknown {
+  if (Array.isArray(json)) return json.map(valueOf);
+  if (!isMap(json)) return json;
+  if (!looksTyped(json)) return mapped(json, valueOf);
+  const [kind, content] = (isMap(json["/"]) && Object.entries(json["/"])[0]) || [];
+  switch (kind) {
+    case "float":
+      return Number(content);
+    case "map":
+      return mapped(content as object, valueOf);
+    case "path":
+      for (const node of (content as Path).nodes) kinds.set(node, "node");
+      for (const edge of (content as Path).edges) kinds.set(edge, "edge");
+      return known(content as object, kind);
+    case "node":
+    case "edge":
+      return known(content as object, kind);
+    default:
+      return json;
+  }
+}
+
+function known(part: object, kind: string): object {
+  kinds.set(part, kind);
+  return part;
+}
+
+/** With the form that only Cypher has: a number that is not finite. The rest is as in a property. */
+export function parameterOf(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(parameterOf);
+  if (isMap(value)) return mapped(value, parameterOf);
+  const isFinite = typeof value !== "number" || Number.isFinite(value);
+  return isFinite ? value : { "/": { float: String(value) } };
+}
+
+function isMap(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && !!value && Object.getPrototypeOf(value) === Object.prototype;
+}
+
+function looksTyped(map: object): boolean {
+  return "/" in map && Object.keys(map).length === 1;
+}
+
+function mapped(map: object, change: (value: unknown) => unknown): object {
+  return Object.fromEntries(Object.entries(map).map(([key, value]) => [key, change(value)]));
+}

@@ -1,0 +1,38 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Client, isEdge, isNode, isPath, type Path } from "kotoba-client";
+import { cluster, lost, ok } from "./cluster.js";
+
+const node = { cid: "a", labels: [], properties: {} };
+const typed = (kind: string, content: unknown) => ({ "/": { [kind]: content } });
+
+test("rows have the names of their columns, and parts of the graph are told from maps", async () => {
+  const path = typed("path", { nodes: [node], edges: [] });
+  const row = [[typed("node", node), node], path, typed("float", "NaN"), typed("map", { "/": 1 })];
+  const { fetch } = cluster(ok({ columns: ["two", "p", "nan", "map"], rows: [row], bound: null }));
+  const table = await new Client("a:1", { fetch }).cypher<{ two: object[]; p: Path }>("RETURN");
+  assert.deepEqual(table, [
+    { two: [node, node], p: { nodes: [node], edges: [] }, nan: NaN, map: { "/": 1 } },
+  ]);
+  const [{ two, p }] = table;
+  assert.deepEqual(
+    [two.map(isNode), two.map(isEdge)],
+    [
+      [true, false],
+      [false, false],
+    ],
+  );
+  assert.ok(isPath(p) && isNode(p.nodes[0]) && table.bound === null);
+});
+
+test("a statement is sent again under the same key", async () => {
+  const { fetch, asked } = cluster(lost, ok({ columns: [], rows: [] }));
+  const parameters = { a: [-Infinity, 2n ** 60n], b: Uint8Array.of(0) };
+  await new Client(["a:1", "b:1"], { fetch }).cypher("CREATE ()", parameters);
+  const [first, second] = asked.map(({ headers }) => headers.get("Idempotency-Key"));
+  assert.ok(first && first === second);
+  assert.match(
+    asked[1].body,
+    /"a":\[{"\/":{"float":"-Infinity"}},1152921504606846976\],"b":{"\/":{"bytes":"AA"}}/,
+  );
+});

@@ -1,0 +1,34 @@
+// What a program does with Neo4j's driver for JavaScript. Its arguments: a URL and a password.
+
+import assert from "node:assert/strict";
+import neo4j from "neo4j-driver";
+
+const [url, password] = process.argv.slice(1);
+const driver = neo4j.driver(url, neo4j.auth.basic("neo4j", password));
+
+const born = new neo4j.types.Date(1815, 12, 10);
+const { records, summary } = await driver.executeQuery(
+  "CREATE p = (:Poet {name: $name, born: $born})-[:WROTE]->(:Note {lines: $lines}) RETURN p",
+  { name: "Ada", born, lines: neo4j.int("9007199254740993") },
+);
+const { start, end, segments } = records[0].get("p");
+assert.equal(start.properties.born.toString(), "1815-12-10");
+assert.equal(end.properties.lines.toString(), "9007199254740993");
+assert.equal(segments[0].relationship.startNodeElementId, start.elementId);
+assert.equal(summary.counters.updates().nodesCreated, 2);
+
+const session = driver.session({ fetchSize: 100 });
+await session.executeWrite(async (transaction) => {
+  await transaction.run("MATCH (p:Poet) SET p.seen = datetime('2026-07-01T12:00[Europe/Berlin]')");
+  const seen = await transaction.run("MATCH (p:Poet) RETURN p.seen");
+  assert.equal(seen.records[0].get(0).toStandardDate().toISOString(), "2026-07-01T10:00:00.000Z");
+});
+let sum = 0;
+for await (const record of session.run("UNWIND range(1, 1000) AS n RETURN n")) {
+  sum += record.get("n").toNumber();
+}
+assert.equal(sum, 500_500);
+await assert.rejects(session.run("RETURN m"), { code: "Neo.ClientError.Statement.SyntaxError" });
+assert.ok((await session.run("PROFILE MATCH (p:Poet) RETURN p")).summary.profile.operatorType);
+await session.close();
+await driver.close();

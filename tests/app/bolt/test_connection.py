@@ -1,0 +1,287 @@
+"""Bolt at a socket, before a database that does as it is told."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+from app.audit import AUDIT_LOG
+from app.bolt.connection import GREETING_BYTES_MAX, HELD_S_MAX
+from app.bolt.framing import MAGIC, NO_VERSION
+from app.bolt.packstream import Structure
+from app.gateway.main import Gateway, create_app
+from app.peers.connections import HEAD_S_MAX, IDLE_S_MAX, IDLE_S_MIN
+from cluster_core import errors
+from cluster_core.config import LimitConfig
+from tests.app.bolt.wire import (
+    ALL,
+    BEGIN,
+    COMMIT,
+    HELLO,
+    LOGOFF,
+    RESET,
+    ROUTE,
+    RUN,
+    Message,
+    Port,
+    framed,
+    greeting,
+    handshake,
+    run,
+    serving_bolt,
+)
+from tests.app.fake_database import TIMESTAMP, FakeDatabase
+from tests.app.gateway.test_access import ROLES_OF_KEYS, add_key
+
+OK, IGNORED = "SUCCESS", "IGNORED"
+INVALID = "ClientError.Request.Invalid"
+UNAUTHORIZED = "ClientError.Security.Unauthorized"
+BUSY = "TransientError.Request.NoThreadsAvailable"
+IN_DOUBT = "DatabaseError.Transaction.TransactionCommitFailed"
+
+
+@pytest.fixture
+def database(database: FakeDatabase) -> FakeDatabase:
+    """With a key for each role, of the role's name."""
+    for role in ROLES_OF_KEYS:
+        add_key(database, role, role)
+    return database
+
+
+@pytest.fixture
+async def port(gateway: Gateway) -> AsyncIterator[Port]:
+    async with serving_bolt(gateway) as served:
+        yield served
+
+
+def limited(**limits: int) -> Gateway:
+    database = FakeDatabase(LimitConfig(**limits))
+    add_key(database, "writer", "writer")
+    return create_app(database)
+
+
+def asked(database: FakeDatabase) -> list[Any]:
+    return [what for what, _ in database.calls]
+
+
+async def until_asked(database: FakeDatabase, what: str) -> None:
+    async with asyncio.timeout(10):
+        while what not in asked(database):  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+
+
+async def pass_time(port: Port, seconds: float) -> None:
+    await port.server.connections.end_late_ones(asyncio.get_running_loop().time() + seconds)
+
+
+async def test_who_speaks_something_else_is_told_so(port: Port) -> None:
+    assert await (await port.open(MAGIC + bytes((0, 0, 4, 4)) * 4)).reader.read() == NO_VERSION
+    assert b"is for Bolt" in await (await port.open(b"GET / HTTP/1.1\r\n\r\n")).reader.read()
+    assert await (await port.open(b"\x16\x03\x01")).reader.read() == b""
+
+
+async def test_all_may_be_sent_at_once_or_byte_by_byte(port: Port) -> None:
+    data = handshake() + framed(*greeting("reader"), run("RETURN", a=[1.5, "é"]), ALL)
+    slow = await port.open()
+    for byte in data:
+        slow.writer.write(bytes([byte]))
+        await asyncio.sleep(0)
+    for wire in (slow, await port.open(data)):
+        await wire.reader.readexactly(4)
+        answers = [await wire.next() for _ in range(5)]
+        assert answers[3] == ("RECORD", [[1.5, "é"]])
+        assert answers[4][1]["bookmark"].startswith("kotoba:")
+
+
+async def test_the_first_version_has_the_key_in_hello_and_plain_codes(port: Port) -> None:
+    wire = await port.stranger(minor=0)
+    wire.say((HELLO, {"scheme": "basic", "credentials": "reader"}), run("CREATE"))
+    assert (await wire.next())[0] == OK
+    assert (await wire.next())[1]["code"] == "Neo.ClientError.Security.Forbidden"
+
+
+@pytest.mark.parametrize("key", ["", "unknown"])
+async def test_without_a_key_nothing_is_done(
+    port: Port, database: FakeDatabase, key: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    with caplog.at_level(logging.INFO, AUDIT_LOG):
+        outcomes = await (await port.stranger()).ask(*greeting(key), (RESET,), run("RETURN"))
+    assert outcomes == [OK, UNAUTHORIZED, "END", "END"]
+    assert [(one.method, one.outcome) for one in caplog.records] == [("BOLT", "unauthorized")]  # type: ignore[attr-defined]
+    assert await (await port.stranger()).ask(greeting(key)[0], run("RETURN")) == [OK, INVALID]
+    assert await (await port.client("admin")).ask((LOGOFF,), run("RETURN")) == [OK, INVALID]
+    assert not database.calls
+
+
+@pytest.mark.parametrize("begin", [(), ((BEGIN, {}),)], ids=["by itself", "in a transaction"])
+async def test_a_statement_needs_the_role_of_what_it_does(
+    port: Port, begin: tuple[Message, ...], caplog: pytest.LogCaptureFixture
+) -> None:
+    with caplog.at_level(logging.INFO, AUDIT_LOG):
+        for rank, role in enumerate(ROLES_OF_KEYS):
+            for needed, statement in enumerate(("RETURN", "CREATE", "DROP")):
+                *_, outcome = await (await port.client(role)).ask(*begin, run(statement))
+                assert outcome == (OK if rank >= needed else "ClientError.Security.Forbidden")
+    assert [one.message for one in caplog.records] == ["refused"] * 3 + ["administration"]
+
+
+async def test_a_key_that_is_revoked_commits_nothing(port: Port, database: FakeDatabase) -> None:
+    wire = await port.client("writer")
+    assert await wire.ask((BEGIN, {}), run("CREATE"), ALL) == [OK] * 3
+    database.api_keys = {d: key for d, key in database.api_keys.items() if key.role != "writer"}
+    assert await wire.ask((COMMIT,), run("RETURN")) == [UNAUTHORIZED, "END"]
+    assert "commit" not in asked(database)
+
+
+async def test_a_key_has_the_same_limits_as_over_http() -> None:
+    async with serving_bolt(limited(key_reads_max=1)) as port:
+        first, second = await port.client("writer"), await port.client("writer")
+        assert await first.ask((BEGIN, {}), run("RETURN"), ALL) == [OK] * 3
+        assert await second.ask(run("RETURN"), ALL) == [BUSY, IGNORED]
+        assert await first.ask((COMMIT,)) == [OK]
+        assert await second.ask((RESET,)) + await second.ask(run("RETURN")) == [OK, OK]
+    async with serving_bolt(limited(key_requests_per_s_max=1)) as port:
+        assert BUSY in await (await port.client("writer")).ask(*[run("RETURN"), ALL] * 30)
+    async with serving_bolt(limited(key_bytes_per_s_max=1_024)) as port:
+        assert await (await port.client("writer")).ask(run("x" * 50_000)) == [BUSY]
+
+
+@pytest.mark.parametrize(
+    ("error", "of_a_commit", "else_"),
+    [
+        (errors.Conflict, "TransientError.Transaction.Outdated", None),
+        (errors.NoLeader, "TransientError.Cluster.NoLeaderAvailable", None),
+        (errors.Unavailable, "TransientError.General.DatabaseUnavailable", None),
+        (errors.Overloaded, BUSY, None),
+        (errors.AlreadyExists, "ClientError.Schema.ConstraintValidationFailed", None),
+        (errors.OutcomeUnknown, IN_DOUBT, "ClientError.Transaction.TransactionTimedOut"),
+        (errors.Unreachable, IN_DOUBT, "TransientError.General.DatabaseUnavailable"),
+        (ZeroDivisionError, IN_DOUBT, "DatabaseError.General.UnknownError"),
+    ],
+)
+async def test_drivers_are_told_to_retry_only_what_is_certainly_not_committed(
+    port: Port, database: FakeDatabase, error: type[Exception], of_a_commit: str, else_: str | None
+) -> None:
+    wires = [await port.client("writer") for _ in range(4)]
+    for wire in wires[:2]:
+        assert await wire.ask((BEGIN, {})) == [OK]
+    database.failure = error("as it was told")
+    assert await wires[0].ask((COMMIT,)) == [of_a_commit]
+    assert await wires[1].ask(run("CREATE"), (COMMIT,)) == [else_ or of_a_commit, IGNORED]
+    assert await wires[2].ask(run("CREATE")) == [of_a_commit]
+    assert await wires[3].ask(run("RETURN")) == [else_ or of_a_commit]
+
+
+@pytest.mark.parametrize(
+    ("message", "code"),
+    [
+        ((RUN, "CREATE", {}, {"mode": "r"}), "Statement.AccessMode"),
+        ((BEGIN, {"db": "other"}), "Database.DatabaseNotFound"),
+        ((ROUTE, {}, [], {"db": "other"}), "Database.DatabaseNotFound"),
+        ((BEGIN, {"imp_user": "admin"}), "Security.Forbidden"),
+        ((BEGIN, {"bookmarks": ["FB:kcwQ"]}), "Transaction.InvalidBookmark"),
+        (run("RETURN", a=Structure(ord("X"), (1, 1.0, 2.0))), "Statement.TypeError"),
+        (run("RETURN", a=Structure(ord("t"), (-1,))), "Statement.ArgumentError"),
+        (run("RETURN", a=Structure(ord("i"), (0, 0, "../x"))), "Statement.ArgumentError"),
+    ],
+)
+async def test_what_cannot_be_done_is_refused_and_the_connection_goes_on(
+    port: Port, database: FakeDatabase, message: Message, code: str
+) -> None:
+    wire = await port.client("admin")
+    assert await wire.ask(message, message) == [f"ClientError.{code}", IGNORED]
+    assert not database.calls
+    assert await wire.ask((RESET,), run("RETURN")) == [OK, OK]
+
+
+async def test_bookmarks_are_sessions_and_time_outs_are_ours(
+    port: Port, database: FakeDatabase
+) -> None:
+    wire = await port.client("writer")
+    wire.say(run("CREATE"), ALL)
+    *_, (_, summary) = [await wire.next() for _ in range(3)]
+    bookmarks = ["kotoba:1.00000", summary["bookmark"]]
+    await wire.ask((BEGIN, {"bookmarks": bookmarks, "tx_timeout": 1 << 40, "db": "neo4j"}))
+    assert database.calls[-1][1] == {"read_only": False, "session": TIMESTAMP, "timeout_ms": 60_000}
+
+
+async def test_a_reset_ends_a_read_at_once_and_waits_for_a_write(
+    port: Port, database: FakeDatabase
+) -> None:
+    database.cypher_may_end.clear()
+    reader, writer = await port.client("reader"), await port.client("writer")
+    for wire, statement in ((writer, "CREATE"), (reader, "RETURN")):
+        wire.say(run(statement), ALL)
+        await until_asked(database, statement)
+        wire.say((RESET,))
+    assert [(await reader.next())[0] for _ in range(3)] == ["FAILURE", IGNORED, OK]
+    database.cypher_may_end.set()
+    assert [(await writer.next())[0] for _ in range(3)] == [OK, IGNORED, OK]
+
+
+async def test_who_is_gone_has_his_transaction_rolled_back(
+    port: Port, database: FakeDatabase
+) -> None:
+    wire = await port.client("writer")
+    await wire.ask((BEGIN, {}), run("CREATE"))
+    wire.writer.close()
+    await until_asked(database, "rollback")
+
+
+async def test_a_stranger_gets_short_messages_and_a_client_those_of_the_setting(port: Port) -> None:
+    stranger, client = await port.stranger(), await port.client("reader")
+    stranger.writer.write((GREETING_BYTES_MAX + 1).to_bytes(2))
+    assert "may have 4096 bytes" in (await stranger.next())[1]["message"]
+    assert await client.ask(run("RETURN"), ALL, run("x" * 5_000), ALL) == [OK, OK, INVALID, "END"]
+
+
+async def test_each_may_keep_the_node_waiting_for_his_own_time(port: Port) -> None:
+    silent, stranger = await port.open(), await port.stranger()
+    pooled, holding = await port.client("reader"), await port.client("reader")
+    await holding.ask((BEGIN, {}))
+    await pass_time(port, HEAD_S_MAX + 1)
+    assert [await wire.next() for wire in (silent, stranger)] == [("END", None)] * 2
+    await pass_time(port, IDLE_S_MAX + 1)
+    assert await holding.ask(run("RETURN")) == [OK]
+    await pass_time(port, HELD_S_MAX + 1)
+    assert await holding.next() == ("END", None)
+    assert await pooled.ask(run("RETURN")) == [OK]
+
+
+async def test_where_places_are_short_strangers_go_first_and_transactions_stay(
+    gateway: Gateway,
+) -> None:
+    async with serving_bolt(gateway, places=3) as port:
+        holding, pooled = await port.client("reader"), await port.client("reader")
+        await holding.ask((BEGIN, {}))
+        for wire in (await port.stranger(), pooled):
+            await asyncio.sleep(1.5 * IDLE_S_MIN)
+            await (await port.client("reader")).ask((BEGIN, {}))
+            assert await wire.next() == ("END", None)
+        assert await holding.ask((COMMIT,)) == [OK]
+
+
+async def test_who_does_not_read_his_answers_gets_no_more_of_them() -> None:
+    gateway = limited(key_bytes_per_s_max=1 << 40)
+    async with serving_bolt(gateway) as port:
+        wire = await port.client("writer")
+        wire.writer.write(framed(run("RETURN", a=bytes(500_000)), ALL) * 100)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(wire.writer.drain(), 0.3)
+        assert isinstance(gateway.database, FakeDatabase)
+        assert len(gateway.database.calls) < 60
+        wire.writer.transport.abort()
+
+
+async def test_a_node_that_stops_lets_a_transaction_commit(port: Port) -> None:
+    pooled, holding = await port.client("writer"), await port.client("writer")
+    await holding.ask((BEGIN, {}), run("CREATE"), ALL)
+    draining = asyncio.ensure_future(port.server.drain(lambda: 0))
+    assert await pooled.next() == ("END", None)
+    assert await holding.ask((COMMIT,)) == [OK]
+    assert await holding.next() == ("END", None)
+    await draining

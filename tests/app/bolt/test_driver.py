@@ -1,0 +1,144 @@
+"""Neo4j's own driver for Python, unchanged, before a whole node."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+import pytz
+from neo4j import AsyncDriver, AsyncGraphDatabase, AsyncManagedTransaction, RoutingControl
+from neo4j.exceptions import (
+    AuthError,
+    ClientError,
+    ConstraintError,
+    CypherSyntaxError,
+    TransientError,
+)
+from neo4j.time import Date, DateTime, Duration, Time
+
+from tests.fuzz.runs import KEY, serving
+
+BERLIN = pytz.timezone("Europe/Berlin")
+VALUES: list[Any] = [
+    *(None, True, -(1 << 63), 1.0, float("inf"), "é", b"\0", [[1], {"a": {}}]),
+    *(Date(1, 2, 3), Time(1, 2, 3, 4), Time(1, 2, 3, 4, tzinfo=pytz.FixedOffset(-90))),
+    *(DateTime(1969, 2, 3, 4, 5, 6, 7), DateTime(2026, 1, 1, tzinfo=pytz.FixedOffset(60))),
+    BERLIN.localize(DateTime(2026, 10, 25, 2, 30), is_dst=False),
+    Duration(months=1, days=-2, seconds=3, nanoseconds=4),
+]
+
+
+@pytest.fixture
+async def url() -> AsyncIterator[str]:
+    async with serving(keys=True) as (cluster, _):
+        yield f"neo4j://{cluster.bolt_addresses()[0]}"
+
+
+@pytest.fixture
+async def driver(url: str) -> AsyncIterator[AsyncDriver]:
+    async with AsyncGraphDatabase.driver(url, auth=("anybody", KEY)) as opened:
+        yield opened
+
+
+async def value_of(driver: AsyncDriver, statement: str, **parameters: Any) -> Any:
+    ((value,),) = (await driver.execute_query(statement, parameters)).records
+    return value
+
+
+async def test_the_password_is_the_api_key(url: str, driver: AsyncDriver) -> None:
+    assert "Kotoba" in (await driver.get_server_info()).agent
+    assert not await driver.verify_authentication(("anybody", "guessed"))
+    async with AsyncGraphDatabase.driver(url) as without:
+        with pytest.raises(AuthError):
+            await without.verify_connectivity()
+
+
+async def test_values_come_back_as_they_went_and_mean_the_same(driver: AsyncDriver) -> None:
+    assert await value_of(driver, "RETURN $all", all=VALUES) == VALUES
+    assert await value_of(driver, "RETURN [one IN $all | toString(one)]", all=VALUES[8:]) == [
+        "0001-02-03",
+        "01:02:03.000000004",
+        "01:02:03.000000004-01:30",
+        "1969-02-03T04:05:06.000000007",
+        "2026-01-01T00:00+01:00",
+        "2026-10-25T02:30+01:00[Europe/Berlin]",
+        "P1M-2DT3.000000004S",
+    ]
+
+
+async def test_nodes_relationships_and_paths_are_the_drivers_own(driver: AsyncDriver) -> None:
+    ((path,),), summary, _ = await driver.execute_query(
+        "CREATE p = (a:Person {name: 'Ada'})-[:KNOWS {since: 1}]->(b)<-[:LIKES]-(a) RETURN p"
+    )
+    ada, other, again = path.nodes
+    assert (ada, ada.labels, ada["name"]) == (again, {"Person"}, "Ada")
+    assert [(one.type, one.nodes) for one in path] == [
+        ("KNOWS", (ada, other)),
+        ("LIKES", (ada, other)),
+    ]
+    assert (summary.counters.nodes_created, summary.counters.relationships_created) == (2, 2)
+    knows = await value_of(
+        driver, "MATCH (a)-[r:KNOWS]->() WHERE elementId(a) = $id RETURN r", id=ada.element_id
+    )
+    assert (knows.element_id, knows["since"]) == (path.relationships[0].element_id, 1)
+    assert knows.end_node.element_id == other.element_id
+
+
+async def test_a_transaction_sees_its_own_changes_and_shows_them_at_its_commit(
+    driver: AsyncDriver,
+) -> None:
+    count = "MATCH (n:Draft) RETURN count(n)"
+    async with driver.session() as session:
+        for commits in (False, True):
+            transaction = await session.begin_transaction()
+            await transaction.run("CREATE (:Draft)")
+            assert await (await transaction.run(count)).value() == [1]
+            assert await value_of(driver, count) == 0
+            await (transaction.commit() if commits else transaction.rollback())
+        assert await value_of(driver, count) == 1
+        assert await session.last_bookmarks()
+
+
+async def test_of_two_that_change_what_both_have_read_one_is_told_to_try_again(
+    driver: AsyncDriver,
+) -> None:
+    await driver.execute_query("CREATE (:Counter {n: 0})")
+    raising = "MATCH (c:Counter) SET c.n = c.n + 1 RETURN c.n"
+    async with driver.session() as session:
+        transaction = await session.begin_transaction()
+        assert await (await transaction.run(raising)).value() == [1]
+        assert await value_of(driver, raising) == 1
+        with pytest.raises(TransientError) as lost:
+            await transaction.commit()
+    assert lost.value.is_retryable()
+
+
+async def test_long_results_come_in_portions_side_by_side(driver: AsyncDriver) -> None:
+    async def both(transaction: AsyncManagedTransaction) -> list[list[int]]:
+        results = [await transaction.run("UNWIND range(1, $n) AS n RETURN n", n=n) for n in (7, 9)]
+        return [await result.value() for result in results]
+
+    async with driver.session(fetch_size=2) as session:
+        assert await session.execute_read(both) == [list(range(1, 8)), list(range(1, 10))]
+
+
+async def test_errors_are_of_the_drivers_classes(driver: AsyncDriver) -> None:
+    with pytest.raises(CypherSyntaxError, match="line 1, column 8"):
+        await driver.execute_query("RETURN m")
+    with pytest.raises(ClientError, match="AccessMode"):
+        await driver.execute_query("CREATE ()", routing_=RoutingControl.READ)
+    made = await driver.execute_query("CREATE CONSTRAINT FOR (p:Person) REQUIRE p.name IS UNIQUE")
+    assert (made.summary.query_type, made.summary.counters.constraints_added) == ("s", 1)
+    await driver.execute_query("CREATE (:Person {name: 'Ada'})")
+    with pytest.raises(ConstraintError):
+        await driver.execute_query("CREATE (:Person {name: 'Ada'})")
+
+
+async def test_plans_are_in_the_summary(driver: AsyncDriver) -> None:
+    explained = (await driver.execute_query("EXPLAIN MATCH (n) RETURN n")).summary
+    profiled = (await driver.execute_query("PROFILE UNWIND [1, 2] AS n RETURN n")).summary
+    assert explained.plan is not None
+    assert explained.plan["operatorType"]
+    assert profiled.profile is not None
+    assert profiled.profile["rows"] == 2

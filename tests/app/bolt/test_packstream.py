@@ -1,0 +1,85 @@
+"""PackStream, held against the codec of Neo4j's own driver."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import Any
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from neo4j._codec.packstream.v1 import Packer
+
+from app.bolt.framing import Violation
+from app.bolt.packstream import DEPTH_MAX, Structure
+from cluster_core.errors import TooLarge
+from tests.app.bolt.wire import packed, unpacked, unpacking
+
+EDGES = [sign * (1 << bits) + by for sign in (1, -1) for bits in (4, 7, 15, 31) for by in (-1, 0)]
+VALUES = st.recursive(
+    st.none()
+    | st.booleans()
+    | st.integers(-(1 << 63), (1 << 63) - 1)
+    | st.floats(allow_nan=False)
+    | st.text()
+    | st.binary(),
+    lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner),
+    max_leaves=10,
+)
+
+
+def as_the_driver_packs(value: Any) -> bytes:
+    buffer = Packer.new_packable_buffer()  # type: ignore[no-untyped-call]
+    Packer(buffer).pack(value)  # type: ignore[no-untyped-call]
+    return bytes(buffer.data)
+
+
+def check(value: Any) -> None:
+    assert packed(value) == as_the_driver_packs(value)
+    assert repr(unpacked(packed(Structure(1, [value]))).fields) == repr([value])
+
+
+@settings(max_examples=50)
+@given(VALUES)
+def test_values_are_written_as_the_driver_does_and_read_again(value: Any) -> None:
+    check(value)
+
+
+@pytest.mark.parametrize("size", [15, 16, 255, 256, 65_535, 65_536])
+def test_each_width_of_a_size_and_of_an_integer(size: int) -> None:
+    check(["a" * size, b"a" * size, *EDGES])
+    check([[None] * min(size, 256), {str(key): 1 for key in range(min(size, 256))}])
+
+
+@pytest.mark.parametrize(
+    ("data", "why"),
+    [
+        (b"\x01", "must be a structure"),
+        (b"\xb1\x01", "ends in the middle"),
+        (b"\xb1\x01\xd2\xff\xff\xff\xffabc", "ends in the middle"),
+        (b"\xb1\x01\xcb\x00", "ends in the middle"),
+        (b"\xb0\x01\x00", "after its end"),
+        (b"\xb1\x01\xc7", "byte C7"),
+        (b"\xb1\x01\x81\xff", "UTF-8"),
+        (b"\xb1\x01\xa1\x90\x01", "must be strings"),
+    ],
+)
+def test_what_is_no_message_is_refused(data: bytes, why: str) -> None:
+    with pytest.raises(Violation, match=why):
+        unpacked(data)
+
+
+def test_a_size_is_refused_before_anything_is_made_of_it() -> None:
+    with pytest.raises(TooLarge, match="values"):
+        unpacked(b"\xb1\x01\xd6\xff\xff\xff\xff")
+    with pytest.raises(TooLarge, match="nested"):
+        unpacked(b"\xb1\x01" + b"\x91" * DEPTH_MAX + b"\x01")
+
+
+def test_long_values_are_read_with_pauses_and_deep_ones_written_without_recursion() -> None:
+    reading: Generator[None, None, Structure] = unpacking(packed(Structure(1, [[0] * 20_000])))
+    assert len(list(reading)) == 10
+    deep: list[Any] = []
+    for _ in range(5_000):
+        deep = [deep]
+    assert packed(deep) == b"\x91" * 5_000 + b"\x90"

@@ -1,0 +1,84 @@
+from __future__ import annotations
+
+import pytest
+
+from app.bolt.framing import Version, Violation
+from app.bolt.messages import (
+    Begin,
+    Commit,
+    Hello,
+    Logoff,
+    Logon,
+    Options,
+    Pull,
+    Request,
+    Reset,
+    Run,
+    Token,
+    Wanted,
+)
+from app.bolt.session import OPEN_RESULTS_MAX, Session, State
+from cluster_core.errors import TooLarge
+
+RUN, BEGIN, PULL = Run("", {}, Options()), Begin(Options()), Pull(Wanted(-1))
+GREETING = (Hello(Token()), Logon(Token()))
+
+
+def after(*requests: Request, minor: int = 8) -> Session:
+    session = Session(Version(5, minor))
+    for request in requests:
+        assert session.admits(request)
+        if isinstance(request, Run):
+            session.open([[1], [2], [3]], {"type": "r"})
+        if isinstance(request, Pull):
+            session.take(request.wanted)
+        session.succeed(request)
+    return session
+
+
+@pytest.mark.parametrize("early", [RUN, BEGIN, PULL, Reset(), Commit(), Logoff()])
+def test_nothing_is_done_for_who_has_not_said_who_he_is(early: Request) -> None:
+    for session in after(), after(GREETING[0]), after(*GREETING, Logoff()):
+        session.interrupt()
+        with pytest.raises(Violation):
+            session.admits(early)
+        session.fail()
+        assert session.state is State.DEFUNCT
+
+
+def test_in_the_first_version_hello_says_who_it_is() -> None:
+    assert after(GREETING[0], minor=0).state is State.READY
+
+
+def test_a_statement_by_itself_is_over_with_its_last_row() -> None:
+    assert after(*GREETING, RUN, Pull(Wanted(2))).state is State.STREAMING
+    assert after(*GREETING, RUN, Pull(Wanted(2)), Pull(Wanted(1))).state is State.READY
+
+
+def test_a_commit_behind_what_failed_is_ignored() -> None:
+    session = after(*GREETING, BEGIN)
+    session.fail()
+    assert not session.admits(Commit())
+    assert session.admits(Reset())
+    session.succeed(Reset())
+    assert session.state is State.READY
+
+
+def test_a_reset_overtakes_what_waits() -> None:
+    session = after(*GREETING, BEGIN, RUN)
+    session.interrupt()
+    assert not session.admits(Commit())
+    assert session.admits(Reset())
+    session.succeed(Reset())
+    assert session.admits(RUN)
+
+
+def test_a_transaction_has_several_results_open_but_not_many() -> None:
+    session = after(*GREETING, BEGIN, *[RUN] * OPEN_RESULTS_MAX)
+    with pytest.raises(TooLarge):
+        session.admits(RUN)
+    assert session.take(Wanted(1, qid=0)) == ([[1]], None)
+    assert session.take(Wanted(5, qid=0)) == ([[2], [3]], {"type": "r"})
+    with pytest.raises(Violation):
+        session.take(Wanted(1, qid=0))
+    assert session.admits(RUN)

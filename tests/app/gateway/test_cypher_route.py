@@ -1,0 +1,115 @@
+"""``POST /v1/cypher`` before a database that answers with the parameters."""
+
+from __future__ import annotations
+
+import json
+import logging
+from typing import Any
+
+import httpx
+import pytest
+
+from app.audit import AUDIT_LOG
+from app.gateway import nested
+from app.gateway.cypher_answers import cypher_answer
+from app.gateway.pace import Pace
+from app.gateway.schemas.cypher import DEPTH_MAX, CypherAnswer
+from app.gateway.schemas.values import CID_EXAMPLE
+from cluster_core.cypher.errors import syntax_error
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.errors import TooLarge
+from tests.app.asgi import while_others_run
+from tests.app.fake_database import FakeDatabase
+from tests.app.gateway.test_access import ROLES_OF_KEYS, add_key, bearer
+
+PATH = "/v1/cypher"
+VALUES: dict[str, Any] = {
+    "plain": [None, True, -(1 << 63), 1.0, 1e300, "é\n"],
+    "maps": {"a": {"b": [[], {}]}, "/": 1},
+    "a map that looks typed": {"/": {"map": {"/": {"bytes": "no bytes"}}}},
+    "no numbers": [{"/": {"float": name}} for name in ("NaN", "Infinity", "-Infinity")],
+    "of properties": [{"/": {"bytes": "AAE"}}, {"/": CID_EXAMPLE}, {"/": {"date": "1984-10-11"}}],
+}
+
+
+async def test_values_come_back_as_they_were_given(client: httpx.AsyncClient) -> None:
+    answer = await client.post(PATH, json={"statement": "RETURN", "parameters": VALUES})
+    table = CypherAnswer.model_validate_json(answer.content)
+    assert repr(dict(zip(table.columns, table.rows[0], strict=True))) == repr(VALUES)
+    assert answer.headers["kotoba-session"] == table.timestamp
+
+
+async def test_the_answer_comes_in_lines_on_request(client: httpx.AsyncClient) -> None:
+    asked = {"statement": "RETURN", "parameters": {"a": "1\n2"}}
+    answer = await client.post(PATH, json=asked, headers={"accept": "application/x-ndjson"})
+    columns, row, rest = map(json.loads, answer.text.splitlines())
+    assert answer.headers["content-type"] == "application/x-ndjson"
+    assert {**columns, "rows": [row], **rest} == (await client.post(PATH, json=asked)).json()
+
+
+@pytest.mark.parametrize(
+    ("value", "why"),
+    [
+        (str(1 << 63), "outside of 64 bits"),
+        ("[NaN]", "not finite"),
+        ('{"/": {"float": "1"}}', "parameters.a"),
+        ('{"/": {"node": {}}}', "is no parameter"),
+        ('{"b": 1, "b": 2}', "stands twice"),
+        ("[" * (DEPTH_MAX + 1) + "]" * (DEPTH_MAX + 1), "nested"),
+    ],
+)
+async def test_what_is_no_parameter_is_refused(
+    client: httpx.AsyncClient, database: FakeDatabase, value: str, why: str
+) -> None:
+    body = f'{{"statement": "RETURN", "parameters": {{"a": {value}}}}}'
+    answer = await client.post(PATH, content=body, headers={"content-type": "application/json"})
+    assert (answer.status_code, database.calls) == (422, [])
+    assert why in answer.json()["detail"]
+
+
+async def test_a_mistake_in_the_statement_says_where_it_is(
+    client: httpx.AsyncClient, database: FakeDatabase
+) -> None:
+    database.failure = syntax_error("UndefinedVariable", "`m` is not defined", 7).locate("RETURN m")
+    problem = (await client.post(PATH, json={"statement": "RETURN m"})).json()
+    assert (problem["status"], problem["code"]) == (422, "invalid_request")
+    assert (problem["cypher"]["detail"], problem["cypher"]["column"]) == ("UndefinedVariable", 8)
+
+
+async def test_a_statement_needs_the_role_of_what_it_does(
+    client: httpx.AsyncClient, database: FakeDatabase, caplog: pytest.LogCaptureFixture
+) -> None:
+    with caplog.at_level(logging.INFO, AUDIT_LOG):
+        for rank, role in enumerate(ROLES_OF_KEYS):
+            add_key(database, role, role)
+            for needed, statement in enumerate(("RETURN", "CREATE", "DROP")):
+                database.calls.clear()
+                answer = await client.post(
+                    PATH, json={"statement": statement}, headers=bearer(role)
+                )
+                wanted = (200, 1) if rank >= needed else (403, 0)
+                assert (answer.status_code, len(database.calls)) == wanted
+    assert [one.message for one in caplog.records] == ["refused"] * 3 + ["administration"]
+
+
+async def test_only_what_writes_is_remembered_under_its_key(
+    client: httpx.AsyncClient, database: FakeDatabase
+) -> None:
+    add_key(database, "secret", "writer", name="shop")
+    headers = {**bearer("secret"), "idempotency-key": "once"}
+    for statement, key in (("CREATE", "once"), ("RETURN", None)):
+        await client.post(PATH, json={"statement": statement}, headers=headers)
+        how = database.calls[-1][1]
+        assert (how["idempotency_key"], how["principal"]) == (key, "shop")
+
+
+async def test_an_answer_is_written_in_pauses_and_has_an_end(
+    gateway: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    doubled: list[Any] = ["a"]
+    for _ in range(1_000):
+        doubled = [doubled, doubled]
+    result = CypherResult(columns=["a"], rows=[[doubled]], access="read", timestamp=1)
+    monkeypatch.setattr(nested, "ANSWER_BYTES_MAX", 100_000)
+    with pytest.raises(TooLarge, match="was executed"):
+        await while_others_run(cypher_answer(result, Pace(gateway.turns), as_lines=False))
