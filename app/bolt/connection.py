@@ -35,6 +35,8 @@ OUT_BYTES: Final = 64 << 10
 """Answers leave together, when nothing more is asked or they are so long."""
 HELD_S_MAX: Final = 600.0
 """For so long a client that says nothing keeps its transaction, or the rest of a result."""
+LINGER_S: Final = 1.0
+"""Who is still sending when the connection is closed may never read why."""
 
 _NO_HTTP: Final = (
     b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n"
@@ -173,7 +175,7 @@ class BoltConnection(asyncio.Protocol):
     def _read_on(self) -> None:
         if self.transport.is_closing():
             return
-        if self._has_room():
+        if self._has_room() or self._refused is not None:  # then what comes is dropped
             self.transport.resume_reading()
         else:
             self.transport.pause_reading()
@@ -240,4 +242,9 @@ class BoltConnection(asyncio.Protocol):
 
     def _hang_up(self, last: bytes) -> None:
         self.transport.write_whole(last)
-        self.transport.close()
+        if self._refused is None or self.transport.is_closing():
+            self.transport.close()
+            return
+        if self.transport.can_write_eof():
+            self.transport.write_eof()
+        self._loop.call_later(LINGER_S, self.transport.abort)

@@ -42,6 +42,8 @@ __all__ = ["Conversation"]
 
 VALUES_MAX: Final = 200_000
 """In one message: ten thousand rows of twenty fields."""
+GREETING_VALUES_MAX: Final = 200
+"""The same of who has shown no key."""
 
 _write: Final = writer(structure_of)
 _COUNTED: Final = ("RUN", "COMMIT")
@@ -127,7 +129,7 @@ class Conversation:
         self._let_go()
 
     async def _read(self, data: bytes) -> Request:
-        reading = unpack(data, revive, VALUES_MAX)
+        reading = unpack(data, revive, VALUES_MAX if self.session.is_known else GREETING_VALUES_MAX)
         try:
             while True:
                 next(reading)
@@ -143,6 +145,7 @@ class Conversation:
                 return await self._take(wanted, sends=isinstance(request, messages.Pull))
             case messages.Begin(options):
                 self._begin(options)
+                return {"db": DATABASE}
             case messages.Commit():
                 return await self._commit()
             case messages.Route():
@@ -211,7 +214,8 @@ class Conversation:
         if self._transaction is None:
             summary["bookmark"] = bookmark_of(result.session)
         number = self.session.open(result.rows, summary)
-        return {"fields": list(result.columns), "t_first": round(result.elapsed_ms), "qid": number}
+        took_ms = round(result.elapsed_ms)
+        return {"fields": list(result.columns), "t_first": took_ms, "qid": number, "db": DATABASE}
 
     async def _execute(self, run: messages.Run) -> CypherResult:
         kind = await self._database.cypher_access(run.statement)
@@ -249,7 +253,7 @@ class Conversation:
     def _route(self, route: messages.Route) -> dict[str, Any]:
         self._admit()
         self._take_up(route.options or Options())
-        return routing_table(self._database.bolt_addresses())
+        return routing_table(self._database.bolt_addresses(), route.context.get("address"))
 
     def _take_up(self, options: Options) -> None:
         if options.db and options.db.lower() != DATABASE:

@@ -25,7 +25,7 @@ NO_VERSION: Final = bytes(4)
 CHUNK_BYTES_MAX: Final = 0xFFFF
 CHUNKS_AT_ONCE_MAX: Final = 1_000
 """That may have come together and end no message. Drivers fill theirs with 1,400 bytes or more, and
-one read has 256 KiB at most."""
+one read has 256 KiB at most. Where messages must be short it is fewer."""
 
 
 class Violation(RequestError):
@@ -84,7 +84,7 @@ class Chunks:
         """The next message; None until all of it has come. Raises TooLarge as soon as a chunk says
         that it will be longer than ``bytes_max``, and Violation for a flood of tiny ones."""
         come, message = self._come, self._message
-        for _ in range(CHUNKS_AT_ONCE_MAX):
+        for _ in range(min(CHUNKS_AT_ONCE_MAX, 16 + bytes_max // 1_000)):
             if len(come) < 2:
                 return None
             size = come[0] << 8 | come[1]

@@ -28,13 +28,16 @@ _BOOKMARK: Final = "kotoba:"
 
 
 def greeting(connection_id: str) -> dict[str, Any]:
-    """Some drivers hang up on a server whose name does not begin as this one does."""
+    """Some drivers hang up on a server whose name does not begin as this one does. The hint says
+    that any node takes any request, which saves a driver a routing table for each session."""
     agent = f"Neo4j/5.26.0 compatible (Kotoba {package_version()})"
-    return {"server": agent, "connection_id": connection_id, "hints": {}}
+    return {"server": agent, "connection_id": connection_id, "hints": {"ssr.enabled": True}}
 
 
-def routing_table(addresses: Sequence[str]) -> dict[str, Any]:
-    """Any node takes any request."""
+def routing_table(advertised: Sequence[str], dialled: object) -> dict[str, Any]:
+    """A node by itself may listen everywhere and know no name: it is where it was ``dialled``."""
+    is_nameless = all(one.startswith(("0.0.0.0:", "[::]:")) for one in advertised)
+    addresses = [dialled] if is_nameless and isinstance(dialled, str) else advertised
     servers = [{"role": role, "addresses": addresses} for role in ("ROUTE", "READ", "WRITE")]
     return {"rt": {"ttl": ROUTING_TTL_S, "db": DATABASE, "servers": servers}}
 

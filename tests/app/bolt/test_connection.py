@@ -236,7 +236,18 @@ async def test_a_stranger_gets_short_messages_and_a_client_those_of_the_setting(
     stranger, client = await port.stranger(), await port.client("reader")
     stranger.writer.write((GREETING_BYTES_MAX + 1).to_bytes(2))
     assert "may have 4096 bytes" in (await stranger.next())[1]["message"]
-    assert await client.ask(run("RETURN"), ALL, run("x" * 5_000), ALL) == [OK, OK, INVALID, "END"]
+    assert await (await port.stranger()).ask((HELLO, {"a": [0] * 200}), ALL) == [INVALID, "END"]
+    assert await client.ask(run("RETURN"), ALL, run("x" * (5 << 20)), ALL) == [OK, OK, INVALID, "END"]
+
+
+@pytest.mark.parametrize(("own", "told"), [("node1:7687", "node1:7687"), ("0.0.0.0:1", "db:2")])
+async def test_the_routing_table_has_addresses_that_can_be_reached(
+    port: Port, database: FakeDatabase, monkeypatch: pytest.MonkeyPatch, own: str, told: str
+) -> None:
+    monkeypatch.setattr(database, "bolt_addresses", lambda: [own])
+    wire = await port.client("reader")
+    wire.say((ROUTE, {"address": "db:2"}, [], {}))
+    assert [one["addresses"] for one in (await wire.next())[1]["rt"]["servers"]] == [[told]] * 3
 
 
 async def test_each_may_keep_the_node_waiting_for_his_own_time(port: Port) -> None:
