@@ -33,5 +33,7 @@ def test_the_terminal_shows_what_the_document_does(tmp_path: Path, ports: dict[i
 
 
 def test_the_program_for_neo4j_prints_what_is_shown(tmp_path: Path, ports: dict[int, int]) -> None:
-    (program,), (printed,) = (blocks_of(DOCUMENT, one, under="Drivers") for one in ("python", "text"))
+    (program,), (printed,) = (
+        blocks_of(DOCUMENT, one, under="Drivers") for one in ("python", "text")
+    )
     assert run_program(program, tmp_path, ports) == printed

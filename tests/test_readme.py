@@ -63,7 +63,9 @@ def test_a_program_prints_what_is_shown(
     assert run_program(program, tmp_path, ports) == printed
 
 
-def test_own_data_are_loaded_by_one_command_and_asked_in_cypher(tmp_path: Path, ports: dict[int, int]) -> None:
+def test_own_data_are_loaded_by_one_command_and_asked_in_cypher(
+    tmp_path: Path, ports: dict[int, int]
+) -> None:
     for name, rows in zip(("people.csv", "knows.csv"), blocks_of(README, "csv"), strict=True):
         (tmp_path / name).write_text(rows)
     (load,) = (block for block in blocks_of(README, "bash") if "kotoba import" in block)

@@ -22,7 +22,9 @@ def state(page: Any, statement: str) -> None:
 def test_statements_write_ask_fail_and_are_explained(visitor: Visitor) -> None:
     page = visitor.open()
     expect(page.get_by_role("heading", name="Put something in")).to_be_visible()
-    state(page, "CREATE (:P {name: 'Ada'})-[:KNOWS]->(:P {name: 'Bob'})-[:KNOWS]->(:P {name: 'Cy'})")
+    state(
+        page, "CREATE (:P {name: 'Ada'})-[:KNOWS]->(:P {name: 'Bob'})-[:KNOWS]->(:P {name: 'Cy'})"
+    )
     expect(page.get_by_role("heading", name="Done")).to_be_visible()
     expect(page.get_by_role("status").filter(has_text="3 nodes created")).to_be_visible()
 

@@ -20,6 +20,9 @@ __all__ = [
     "ClusterStatus",
     "ClusterStatusMode",
     "Counted",
+    "CypherFault",
+    "CypherStatistics",
+    "CypherStatisticsConsistency",
     "Edge",
     "Entity",
     "Graph",
@@ -35,6 +38,7 @@ __all__ = [
     "OperationAnswer",
     "PartitionCounts",
     "PathRow",
+    "PlanStep",
     "Problem",
     "ProblemCode",
     "Replication",
@@ -70,6 +74,9 @@ if TYPE_CHECKING:
         "CertificateRefused",
     ]
     ClusterStatusMode: TypeAlias = Literal["open", "restoring", "following", "fenced"]
+    CypherStatisticsConsistency: TypeAlias = Literal[
+        "strong", "read_your_writes", "eventual", "as_of"
+    ]
     HeardState: TypeAlias = Literal["active", "suspected", "failed"]
     IndexState: TypeAlias = Literal["building", "conflicted", "ready", "dropping", "gone"]
     MemberRole: TypeAlias = Literal["voter", "witness"]
@@ -105,6 +112,7 @@ else:  # a newer database may say more
     ChangeOp = str
     ClusterEventType = str
     ClusterStatusMode = str
+    CypherStatisticsConsistency = str
     HeardState = str
     IndexState = str
     MemberRole = str
@@ -179,6 +187,38 @@ class Counted(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def __post_init__(self) -> None:
         force_setattr(self, "group", value_from_json(self.group))
+
+
+class CypherFault(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What is wrong with a statement, in the words of the openCypher TCK, and where."""
+
+    type: str
+    phase: str
+    """``compile time`` or ``runtime``."""
+    detail: str
+    line: int | None = None
+    """From 1, as the column."""
+    column: int | None = None
+
+
+class CypherStatistics(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What the statement changed in the end, and what it cost."""
+
+    nodes_created: int
+    nodes_deleted: int
+    relationships_created: int
+    relationships_deleted: int
+    properties_set: int
+    labels_added: int
+    labels_removed: int
+    indexes_added: int
+    indexes_removed: int
+    constraints_added: int
+    constraints_removed: int
+    scanned: int
+    elapsed_ms: float
+    consistency: CypherStatisticsConsistency
+    """What was given; it may be more than was asked for."""
 
 
 class Edge(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -302,6 +342,20 @@ class PathRow(Struct, frozen=True, kw_only=True, omit_defaults=True):
     length: float
 
 
+class PlanStep(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An operator of a plan, and those that feed it."""
+
+    name: str
+    details: str
+    variables: list[str]
+    estimated_rows: float | None
+    rows: int | None
+    """That it gave, of ``PROFILE``."""
+    scanned: int | None
+    """Entries that it read, of ``PROFILE``."""
+    children: list[PlanStep]
+
+
 class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Every error of the API (RFC 9457). Which of the later fields are there depends on ``code``;
     there may be others."""
@@ -314,6 +368,8 @@ class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Later versions may know more of them."""
     errors: list[Mistake] | None = None
     """``invalid_request``."""
+    cypher: CypherFault | None = None
+    """Of a Cypher statement."""
     leader: Leader | None = None
     """``not_leader``: ask there."""
     cid: str | None = None

@@ -237,7 +237,12 @@ async def test_a_stranger_gets_short_messages_and_a_client_those_of_the_setting(
     stranger.writer.write((GREETING_BYTES_MAX + 1).to_bytes(2))
     assert "may have 4096 bytes" in (await stranger.next())[1]["message"]
     assert await (await port.stranger()).ask((HELLO, {"a": [0] * 200}), ALL) == [INVALID, "END"]
-    assert await client.ask(run("RETURN"), ALL, run("x" * (5 << 20)), ALL) == [OK, OK, INVALID, "END"]
+    assert await client.ask(run("RETURN"), ALL, run("x" * (5 << 20)), ALL) == [
+        OK,
+        OK,
+        INVALID,
+        "END",
+    ]
 
 
 @pytest.mark.parametrize(("own", "told"), [("node1:7687", "node1:7687"), ("0.0.0.0:1", "db:2")])

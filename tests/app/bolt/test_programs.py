@@ -101,7 +101,9 @@ def test_a_bank_loses_and_doubles_nothing_while_a_node_is_killed(
     cluster: LocalCluster, driver: Driver
 ) -> None:
     driver.execute_query("CREATE CONSTRAINT FOR (a:Account) REQUIRE a.id IS UNIQUE")
-    driver.execute_query("UNWIND range(1, $n) AS id CREATE (:Account {id: id, balance: 0})", n=ACCOUNTS)
+    driver.execute_query(
+        "UNWIND range(1, $n) AS id CREATE (:Account {id: id, balance: 0})", n=ACCOUNTS
+    )
     numbers, done, in_doubt, over = itertools.count(), set[int](), set[int](), Event()
 
     def work() -> None:
@@ -132,7 +134,9 @@ def test_a_bank_loses_and_doubles_nothing_while_a_node_is_killed(
     for worker in workers:
         worker.result()
 
-    paid = [number for (number,) in driver.execute_query("MATCH ()-[p:PAID]->() RETURN p.number")[0]]
+    paid = [
+        number for (number,) in driver.execute_query("MATCH ()-[p:PAID]->() RETURN p.number")[0]
+    ]
     assert len(paid) == len(set(paid))
     assert done <= set(paid) <= done | in_doubt
     assert len(in_doubt) <= 2 * len(workers)

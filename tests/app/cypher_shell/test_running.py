@@ -26,7 +26,11 @@ from kotoba_client import Client
 URL = "http://127.0.0.1:8080"
 NAMES = {"labels": ["Person", "Pet shop"], "relationshipTypes": ["PAID"], "propertyKeys": ["price"]}
 MISTAKE = {
-    **{"type": "", "title": "", "status": 422, "code": "invalid_request", "detail": "no\x1b m"},
+    "type": "",
+    "title": "",
+    "status": 422,
+    "code": "invalid_request",
+    "detail": "no\x1b m",
     "cypher": {"type": "SyntaxError", "phase": "", "detail": "", "line": 2, "column": 3},
 }
 
@@ -66,7 +70,9 @@ def test_a_script_ends_at_its_first_mistake_and_points_at_it(
 
 def test_a_parameter_is_json_or_else_a_string(asked: list[Any]) -> None:
     given = ["a=1", "b=Ada = 1", 'c=[1.0, "2"]', "d="]
-    assert run(client_app, "kotoba", ["cypher", "RETURN", *(f"--param={one}" for one in given)]) == 0
+    assert (
+        run(client_app, "kotoba", ["cypher", "RETURN", *(f"--param={one}" for one in given)]) == 0
+    )
     assert asked[0]["parameters"] == {"a": 1, "b": "Ada = 1", "c": [1.0, "2"], "d": ""}
     for wrong in ("a", "a=[1,", f"a={1 << 63}"):
         assert run(client_app, "kotoba", ["cypher", "RETURN", "--param", wrong]) == 2
