@@ -17,9 +17,9 @@ SECONDS ?= 60
 
 # With COMPILED=1 these targets run over a compiled copy of the sources, which is renewed first.
 COPY := $(CURDIR)/.venv/compiled
-OVER_EITHER := demo test test-operations sim sim-ci fuzz soak bench bench-graph
+OVER_EITHER := demo test test-operations sim sim-ci fuzz tck soak bench bench-graph
 
-.PHONY: help compiled demo test test-compiled test-operations lint sim sim-ci sim-mutants fuzz soak bench bench-graph clients dashboard screenshots clean
+.PHONY: help compiled demo test test-compiled test-operations lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
 
 help:
 	@echo "make demo    three nodes, a real graph, a killed leader: see it work (under 3 minutes)"
@@ -31,6 +31,7 @@ help:
 	@echo "make sim-ci  a minute of it with fresh seeds, and every seed that failed once"
 	@echo "make sim-mutants   each rule of safety broken on purpose: who notices, how soon"
 	@echo "make fuzz    what peers and clients should never send, to a real node: SECONDS=60 FIRST=0"
+	@echo "make tck     the scenarios of openCypher, strictly: TCK=<its folder> ONLY=clauses/match"
 	@echo "make soak    real processes killed, stopped and cut off for a minute each"
 	@echo "make bench   writes/s, reads/s, failover; beside etcd where it is installed"
 	@echo "make bench-graph   100,000 vertices and 500,000 edges: loading, traversals, look-ups"
@@ -107,6 +108,9 @@ sim-mutants: $(READY)
 fuzz: $(READY)
 	KOTOBA_FUZZ_SECONDS=$(SECONDS) KOTOBA_FUZZ_FIRST=$(patsubst 0,now,$(FIRST)) \
 	  $(BIN)/python -m pytest -q -s --timeout 0 tests/fuzz
+
+tck: $(READY)
+	@$(BIN)/python -m tests.tck "$(or $(TCK),$(error say TCK=<the folder tck of openCypher>))" '$(value ONLY)'
 
 soak: $(READY)
 	KOTOBA_SOAK_SECONDS=60 $(BIN)/python -m pytest -s tests/process

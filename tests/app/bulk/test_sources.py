@@ -126,7 +126,7 @@ def test_a_file_without_a_header_gets_one(tmp_path: Path) -> None:
         (":ID\n", "edges", ":ID does not belong into a file of edges"),
         (":START_ID,:TYPE\n", "edges", "no :END_ID"),
         (":START_ID,:END_ID\n", "edges", "no :TYPE"),
-        ("a:date\n", "nodes", "is no type"),
+        ("a:point\n", "nodes", "is no type"),
     ],
 )
 def test_a_header_that_makes_no_rows_is_refused(

@@ -191,7 +191,7 @@ def test_twins_are_told_before_anything_is_written(node: FakeNode, folder: Folde
     assert not node.merged
 
 
-@pytest.mark.parametrize("key", ["Person", "=id", "Person=", "Person=:ID", "Person=id:date"])
+@pytest.mark.parametrize("key", ["Person", "=id", "Person=", "Person=:ID", "Person=id:point"])
 def test_a_key_that_is_none_is_refused(node: FakeNode, folder: Folder, key: str) -> None:
     with pytest.raises(CommandFailed, match="--node-key"):
         update(node, folder, node_keys=[key])

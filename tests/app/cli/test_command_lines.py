@@ -127,7 +127,7 @@ def test_the_help_of_the_client_teaches(command: str, capsys: pytest.CaptureFixt
         (["import", f"--nodes={__file__}"], "say --format"),
         (["import", "--edges=A:B=/nowhere.csv"], "an edge has one label"),
         (["import", "--nodes=x", "--map=a:int"], "--map: 'a:int' is not like"),
-        (["import", "--nodes=x", "--map=a=b:date"], "--map: 'b:date'"),
+        (["import", "--nodes=x", "--map=a=b:point"], "--map: 'b:point'"),
         (["import", "--format=xml"], "--format"),
         (["export"], "nothing to export"),
     ],

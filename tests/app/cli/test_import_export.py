@@ -107,9 +107,9 @@ def test_who_loads_corrected_rows_is_told_of_these(
 def test_a_header_that_makes_no_sense_is_exit_code_2(
     node: FakeNode, people: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    people.write_text("born:date\nx\n")
+    people.write_text("born:point\nx\n")
     assert kotoba(node, "import", f"--nodes={people}") == 2
-    assert "'date' is no type" in capsys.readouterr().err
+    assert "'point' is no type" in capsys.readouterr().err
     assert node.keys == []
 
 

@@ -1,0 +1,92 @@
+"""The openCypher TCK against a node in this process: ``make tck TCK=<folder> [ONLY=<pattern>]``.
+
+A scenario passes only if columns, rows and side effects are as it says, or the type, phase and
+detail of its error. Time is virtual, so nothing waits, and nothing times out on a busy machine.
+Those that are known to fail are named in ``failing.txt``; any other that fails is a regression, and
+so is a name there that passes.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import random
+import sys
+import traceback
+from collections import Counter
+from pathlib import Path
+from typing import Final
+from unittest.mock import patch
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.config import ClusterConfig
+from cluster_core.cypher import engine
+from tests.simulation.harness.clock import SimClock
+from tests.simulation.harness.loop import SimLoop
+from tests.tck.scenarios import Scenario, scenarios_in
+from tests.tck.trial import Trial
+
+__all__ = ["main"]
+
+FAILING: Final = Path(__file__).with_name("failing.txt")
+CONFIG: Final = ClusterConfig(partition_count=4)
+
+
+async def _started() -> KotobaCluster:
+    clock = SimClock(asyncio.get_running_loop())
+    node = KotobaCluster("node1", CONFIG, clock=clock, random=random.Random(0))
+    await node.start("node1:1")
+    await node.ready()
+    return node
+
+
+async def _failures(folder: Path, scenarios: list[Scenario]) -> dict[str, str]:
+    """Why each failed."""
+    failures = {}
+    node = await _started()
+    for scenario in scenarios:
+        trial = Trial(node, folder)
+        try:
+            await trial.run(scenario)
+        except Exception as error:
+            is_told = isinstance(error, AssertionError) and error.args
+            failures[scenario.name] = str(error) if is_told else traceback.format_exc(limit=-2)
+        if not trial.left_empty:
+            await node.stop()
+            node = await _started()
+    await node.stop()
+    return failures
+
+
+def _table(scenarios: list[Scenario], failures: dict[str, str]) -> str:
+    counted = Counter(one.area for one in scenarios)
+    passed = Counter(one.area for one in scenarios if one.name not in failures)
+    rows = [(area, count, passed[area]) for area, count in counted.items()]
+    rows.append(("**all**", counted.total(), passed.total()))
+    lines = ["| area | scenarios | pass |", "| --- | ---: | ---: |"]
+    return "\n".join(lines + [f"| {area} | {count} | {good} |" for area, count, good in rows])
+
+
+def main(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser("python -m tests.tck", description=__doc__)
+    parser.add_argument("folder", type=Path, help="has features/ and graphs/")
+    parser.add_argument("only", nargs="?", default="", help="like clauses/set, or 'Match1:7$'")
+    asked = parser.parse_args(arguments)
+    scenarios = list(scenarios_in(asked.folder, asked.only))
+    if not scenarios:
+        parser.error(f"there is no such scenario in {asked.folder / 'features'}")
+    no_thread = patch.object(engine, "LONG_CHARACTERS", sys.maxsize)  # virtual time has none
+    with no_thread, asyncio.Runner(loop_factory=SimLoop) as runner:
+        failures = runner.run(_failures(asked.folder, scenarios))
+    known = {line.partition("#")[0].strip() for line in FAILING.read_text().splitlines()}
+    surprises = [one for one in scenarios if (one.name in failures) != (one.name in known)]
+    for one in surprises:
+        statement = next(step.statement for step in one.steps if step.text == "executing query:")
+        why = failures.get(one.name, f"passes: take it out of {FAILING.name}")
+        print(f"{one.name}\n  {' '.join(statement.split())[:300]}\n  {why[:600]}")
+    print(_table(scenarios, failures))
+    return 1 if surprises else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

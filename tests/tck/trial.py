@@ -1,0 +1,128 @@
+"""One scenario, step by step, against a node.
+
+Side effects are counted by JSON queries before and after, not by what the statement says of itself.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Hashable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, Final
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.errors import KotobaError
+from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.query.plan import FindEdges, FindNodes
+from tests.tck.notation import canonical, read
+from tests.tck.procedures import declared
+from tests.tck.scenarios import Scenario, Step
+
+__all__ = ["Trial"]
+
+Contents = dict[str, set[Hashable]]
+
+_KINDS: Final = ("nodes", "relationships", "properties", "labels")
+_RAISED: Final = re.compile(r"an? (\w+) should be raised at (.+): (\S+)")
+
+
+class Trial:
+    """``node`` has an empty graph; ``folder`` is that of the TCK."""
+
+    def __init__(self, node: KotobaCluster, folder: Path) -> None:
+        self._node = node
+        self._folder = folder
+        self._parameters: dict[str, Any] = {}
+        self._outcome: CypherResult | KotobaError | None = None
+        self._effects: dict[str, int] = {}
+        self.left_empty = False
+        """Whether the node can serve the next one."""
+
+    async def run(self, scenario: Scenario) -> None:
+        """Raises AssertionError with what is other than the scenario says."""
+        with ExitStack() as procedures:
+            for step in scenario.steps:
+                if step.text.startswith("there exists a procedure"):
+                    procedures.enter_context(declared(step))
+                elif "should be" in step.text or step.text == "no side effects":
+                    self._compare(step)
+                else:
+                    await self._do(step)
+
+    async def _do(self, step: Step) -> None:
+        if step.text == "having executed:":
+            await self._node.execute_cypher(step.statement)
+        elif step.text == "parameters are:":
+            self._parameters = {name: read(value) for name, value in step.table}
+        elif step.text == "executing query:":
+            await self._execute(step.statement)
+        elif step.text == "executing control query:":
+            self._outcome = await self._node.execute_cypher(step.statement)
+        elif graph := re.fullmatch(r"the (\S+) graph", step.text):
+            script = self._folder / "graphs" / graph[1] / f"{graph[1]}.cypher"
+            await self._node.execute_cypher(script.read_text())
+        else:
+            assert step.text in ("any graph", "an empty graph"), f"unknown step: {step.text}"
+
+    async def _execute(self, statement: str) -> None:
+        before = await self._contents()
+        try:
+            self._outcome = await self._node.execute_cypher(statement, self._parameters)
+        except KotobaError as error:
+            self._outcome = error
+        after = await self._contents()
+        self.left_empty = not after["nodes"]
+        for kind in _KINDS:
+            self._effects[f"+{kind}"] = len(after[kind] - before[kind])
+            self._effects[f"-{kind}"] = len(before[kind] - after[kind])
+
+    async def _contents(self) -> Contents:
+        contents: Contents = {kind: set() for kind in _KINDS}
+        for kind, query in (("nodes", FindNodes), ("relationships", FindEdges)):
+            result = await self._node.execute_query(query(limit=10_000))
+            assert result.cursor is None
+            for entity in result.rows:
+                assert isinstance(entity, Vertex | Edge)
+                contents[kind].add(entity.digest)
+                contents["labels"].update(entity.labels if isinstance(entity, Vertex) else ())
+                pairs = entity.properties.items()
+                contents["properties"].update((entity.digest, repr(pair)) for pair in pairs)
+            if not result.rows:
+                break
+        return contents
+
+    def _compare(self, step: Step) -> None:
+        if raised := _RAISED.fullmatch(step.text):
+            self._compare_error(*raised.groups())
+            self._compare_effects([])
+        elif "side effects" in step.text:
+            self._compare_effects(step.table)
+        else:
+            self._compare_rows(step)
+
+    def _compare_error(self, type: str, phase: str, detail: str) -> None:
+        wanted = f"{type} at {phase}: {detail}"
+        assert isinstance(self._outcome, KotobaError), f"no error, instead of {wanted}"
+        got = self._outcome.extra.get("cypher", {})
+        said = f"{got.get('type')} at {got.get('phase')}: {got.get('detail')} ({self._outcome})"
+        fits = type == got.get("type") and phase in (got["phase"], "any time")
+        assert fits and detail in (got["detail"], "*"), f"{said}, instead of {wanted}"  # noqa: PT018
+
+    def _compare_effects(self, table: list[list[str]]) -> None:
+        wanted = {name: int(count) for name, count in table if int(count)}
+        got = {name: count for name, count in self._effects.items() if count}
+        assert got == wanted, f"side effects {got}, instead of {wanted}"
+
+    def _compare_rows(self, step: Step) -> None:
+        result = self._outcome
+        assert isinstance(result, CypherResult), f"{result!r} {getattr(result, 'extra', '')}"
+        columns, *rows = step.table or [list(result.columns)]
+        assert list(result.columns) == columns, f"columns {result.columns}, instead of {columns}"
+        loose = "ignoring element order" in step.text
+        got = [[canonical(value, sort_lists=loose) for value in row] for row in result.rows]
+        wanted = [[canonical(read(cell), sort_lists=loose) for cell in row] for row in rows]
+        if "in order" not in step.text:
+            got, wanted = sorted(got), sorted(wanted)
+        assert got == wanted, f"rows {got}, instead of {wanted}"

@@ -1,0 +1,34 @@
+"""``docs/cypher-values.md`` names every function, and its examples are true."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.config import ClusterConfig
+from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
+from tests.documents import ROOT
+from tests.tck.notation import canonical, read
+
+TEXT: Final = (ROOT / "docs" / "cypher-values.md").read_text()
+
+
+def test_every_function_is_named() -> None:
+    named = set(re.findall(r"([\w.]+)\(", TEXT))
+    for each in (*FUNCTIONS.values(), *AGGREGATES.values()):
+        assert {each.name, f".{each.name.rpartition('.')[2]}"} & named, each.name
+
+
+async def test_the_examples_are_true() -> None:
+    examples = re.findall(r"^\| `([^`]+)` \| `([^`]+)` \|", TEXT, re.MULTILINE)
+    assert len(examples) > 20
+    node = KotobaCluster("node1", ClusterConfig(partition_count=1))
+    await node.start("node1:1")
+    try:
+        await node.ready()
+        for expression, shown in examples:
+            result = await node.execute_cypher(f"RETURN {expression}")
+            assert canonical(result.rows[0][0]) == canonical(read(shown)), expression
+    finally:
+        await node.stop()
