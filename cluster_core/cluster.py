@@ -41,6 +41,8 @@ from cluster_core.issues import Issue, Surroundings, issues_in
 from cluster_core.life import Life
 from cluster_core.measures import Measures
 from cluster_core.membership.members import Member
+from cluster_core.node.backups.backups import ArchivePage
+from cluster_core.node.backups.jobs import Wish
 from cluster_core.node.clearing import Cleared
 from cluster_core.node.events.bus import Subscription
 from cluster_core.node.measuring import measures_of
@@ -65,6 +67,7 @@ from cluster_core.query.plan import FindEdges, FindNodes, Query
 from cluster_core.query.planner import Explanation
 from cluster_core.query.results import QueryResult
 from cluster_core.status import (
+    BackupJobStatus,
     ClusterStatus,
     HealthStatus,
     IndexStatus,
@@ -72,6 +75,7 @@ from cluster_core.status import (
     MembersStatus,
     Obstacle,
     PartitionStatus,
+    PinStatus,
     ReadyStatus,
     RebalancingStatus,
     RestoreStatus,
@@ -689,6 +693,64 @@ class KotobaCluster:
         """
         await self.change_member(node_id, given_up=True, timeout_ms=timeout_ms)
         return await self.change_rebalancing(timeout_ms=timeout_ms)
+
+    # Backups.
+
+    async def back_up(
+        self,
+        target: str,
+        *,
+        full: bool = False,
+        after: Timestamp | None = None,
+        every_s: int | None = None,
+        full_every_s: int | None = None,
+        share: float | None = None,
+    ) -> BackupJobStatus:
+        """Let the cluster write a backup to ``target``, a folder or a bucket that its settings
+        allow: an increment where it can go on from its last one there, else a ``full`` one; or
+        what has changed ``after`` a time. With ``every_s`` again and again.
+
+        Returns when that is decided: it is the first of the job's ``backups``. Raises
+        InvalidRequest, and AlreadyExists while another one that was asked for is not over.
+        """
+        wish = Wish(target, full, after, every_s, full_every_s, share)
+        return await self.node.backups.ask(wish, self._deadline(None))
+
+    async def backup_jobs(self) -> list[BackupJobStatus]:
+        """One for each target."""
+        return await self.node.backups.all(self._deadline(None))
+
+    async def stop_backup_job(self, id: str) -> BackupJobStatus:
+        """End its schedule, its pin, and what it is at; what it has written stays. Raises
+        NotFound."""
+        return await self.node.backups.stop(id, self._deadline(None))
+
+    async def pins(self) -> list[PinStatus]:
+        return await self.node.backups.pins.all(self._deadline(None))
+
+    async def put_pin(
+        self, name: str, timestamp: Timestamp | None = None, *, lease_s: int | None = None
+    ) -> PinStatus:
+        """Keep history from ``timestamp`` on, or from now on, for ``lease_s`` or a day; or move
+        that pin forward. Raises InvalidRequest, and HistoryCollected where it is too late."""
+        return await self.node.backups.pins.put(name, timestamp, lease_s, self._deadline(None))
+
+    async def remove_pin(self, name: str) -> PinStatus:
+        """Raises NotFound."""
+        return await self.node.backups.pins.remove(name, self._deadline(None))
+
+    async def archive_page(
+        self,
+        partition: int,
+        *,
+        after: Timestamp | None = None,
+        upto: Timestamp | None = None,
+        cursor: bytes = b"",
+    ) -> ArchivePage:
+        """A page of what ``partition`` had at ``upto``, or of its changes ``after`` a time until
+        then. ``upto`` must be closed in all partitions, and is by default the latest that is.
+        Raises NotFound, InvalidRequest, HistoryCollected, Unavailable."""
+        return await self.node.backups.page(partition, after, upto, cursor, self._deadline(None))
 
     # Observing.
 

@@ -197,6 +197,12 @@ class BackupConfig:
 
     targets: tuple[str, ...] = ()
     """Folders and buckets below which this node may write and read backups."""
+    page_rows: int = 2_000
+    """A page is encoded in one turn of the event loop: some 5 ms."""
+    patience_ms: int = 60_000
+    """A backup whose target fails in the middle is given up after so long."""
+    lease_ms: int = 86_400_000
+    """A pin that is not renewed lasts so long; that of a job three of its intervals, if longer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -54,6 +54,8 @@ class EventType(StrEnum):
         "CertificateRefused",
         "The new certificate of `node_id` is no good: it goes on with the old one",
     )
+    BACKUP_FINISHED = "BackupFinished", "`node_id` has finished a backup: `detail` says which"
+    BACKUP_FAILED = "BackupFailed", "`node_id` has given up a backup: `detail` says which"
 
 
 class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):

@@ -17,7 +17,13 @@ from typing import Final, Literal, NamedTuple, get_args
 
 import msgspec
 
-from cluster_core.status import IndexStatus, ListedMember, RebalancingStatus
+from cluster_core.status import (
+    BackupJobStatus,
+    IndexStatus,
+    ListedMember,
+    PinStatus,
+    RebalancingStatus,
+)
 from cluster_core.types import NodeId, NodeName, name_of, title_of
 
 __all__ = [
@@ -55,6 +61,10 @@ Code = Literal[
     "removal_waits",
     "rebalancing_paused",
     "index_conflicted",
+    "backup_failed",
+    "backup_late",
+    "backups_differ",
+    "pin_old",
     "insecure",
     "keys_bypassed",
     "certificate_expires",
@@ -72,6 +82,10 @@ SLOW_SYNC_MS: Final = 100.0
 """A write waits for it. A hard disk takes some 10 ms, an SSD less than 2."""
 BEHIND_MS: Final = 15_000.0
 """A copy that lacks what was written so long ago does not catch up by itself soon."""
+LATE_INTERVALS: Final = 3
+LATE_S: Final = 900
+"""A schedule is late after so many of its intervals and so long: a full backup takes its time."""
+PIN_OLD_S: Final = 2 * 86_400
 
 
 class Issue(msgspec.Struct, kw_only=True, frozen=True):
@@ -163,6 +177,9 @@ class Facts:
     rebalancing: RebalancingStatus | None = None
     """None where nobody could say."""
     indexes: Sequence[IndexStatus] = ()
+    backups: Sequence[BackupJobStatus] = ()
+    pins: Sequence[PinStatus] = ()
+    history_retention_s: float = 86_400
 
     @property
     def serving(self) -> list[ListedMember]:
@@ -517,6 +534,52 @@ def _index_conflicted(facts: Facts) -> Iterator[Issue]:
             )
 
 
+# Backups. Every reader sees these: they name no target.
+
+
+def _backups(facts: Facts) -> Iterator[Issue]:
+    for job in facts.backups:
+        saved = "nothing is saved there"
+        if job.age_s is not None:
+            saved = f"what is saved there is {_duration(job.age_s)} old"
+        if job.has_failed:
+            yield Issue(
+                code="backup_failed",
+                severity="warning",
+                summary=f"the last backup of the job {job.id} failed; {saved}",
+                action="See why; mend its target, or stop the job",
+                command="kotoba backups",
+            )
+        elif job.every_s and (job.age_s or 0) > LATE_INTERVALS * job.every_s + LATE_S:
+            yield Issue(
+                code="backup_late",
+                severity="warning",
+                summary=f"the job {job.id} does not keep to its schedule; {saved}",
+                action="See what it waits for; if it is only slow, give it a larger --share",
+                command="kotoba backups",
+            )
+        if job.doubt is not None:
+            yield Issue(
+                code="backups_differ",
+                severity="warning",
+                summary=f"of the job {job.id}, {job.doubt}",
+                action="Rely on the full one and what follows it; check the others before any use",
+                command="kotoba verify TARGET --as-of TIME",
+            )
+
+
+def _pin_old(facts: Facts) -> Iterator[Issue]:
+    for pin in facts.pins:
+        if pin.age_s > max(2 * facts.history_retention_s, PIN_OLD_S):
+            yield Issue(
+                code="pin_old",
+                severity="notice",
+                summary=f"the pin {pin.name} keeps {_duration(pin.age_s)} of history on the disks",
+                action=f"Let its owner go on, or remove it; else it ends at {pin.ends_at}",
+                command="kotoba backups",
+            )
+
+
 # What stands around the nodes.
 
 
@@ -616,6 +679,8 @@ _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
     _disk_nearly_full,
     _disk_slow,
     _index_conflicted,
+    _backups,
+    _pin_old,
     _certificates,
     _insecure,
     _keys_bypassed,

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
+
+from cluster_core.status import BackupJobStatus
 
 __all__ = ["BUCKETS_S", "Durations", "Measures"]
 
@@ -50,3 +52,4 @@ class Measures(NamedTuple):
     warm_misses: int
     """Records and lists of edges for which the store was asked."""
     warm_bytes: int
+    backups: Sequence[BackupJobStatus] = ()

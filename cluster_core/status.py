@@ -12,6 +12,8 @@ from cluster_core.types import Digest, NodeId, NodeName, Timestamp
 
 __all__ = [
     "VERSION",
+    "BackupJobStatus",
+    "BackupStatus",
     "ClusterStatus",
     "HealthStatus",
     "IndexStatus",
@@ -23,6 +25,7 @@ __all__ = [
     "Obstacle",
     "PartitionStatus",
     "PartitionsStatus",
+    "PinStatus",
     "ReadyStatus",
     "RebalancingStatus",
     "ReplicaStatus",
@@ -113,6 +116,57 @@ class StorageStatus(msgspec.Struct, kw_only=True):
     disk_free_bytes: int
 
 
+class PinStatus(msgspec.Struct, kw_only=True):
+    """History is kept from ``timestamp`` on, whatever the retention."""
+
+    name: str
+    timestamp: str
+    age_s: int
+    ends_at: str
+    """Unless it is renewed."""
+
+
+class BackupStatus(msgspec.Struct, kw_only=True):
+    """One backup. What it is, and up to when, is known once it is ``copying``."""
+
+    number: int
+    state: Literal["queued", "starting", "copying", "done", "failed"]
+    kind: Literal["full", "increment"] | None
+    after: str | None
+    upto: str | None
+    asked_at: str
+    ended_at: str | None
+    partitions_done: int
+    partition_count: int
+    rows: int
+    bytes: int
+    detail: str | None
+    """What it waits for, or why it failed."""
+
+
+class BackupJobStatus(msgspec.Struct, kw_only=True):
+    """The backups to one target."""
+
+    id: str
+    target: str
+    every_s: int | None
+    full_every_s: int | None
+    share: float
+    next_at: str | None
+    upto: str | None
+    age_s: int | None
+    """Of the newest moment that was saved there."""
+    doubt: str | None
+    """Set where increments did not add up to the full backup that followed them."""
+    backups: list[BackupStatus]
+    """The last ones, newest first."""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the last one that has ended did."""
+        return next((one.state for one in self.backups if one.ended_at), None) == "failed"
+
+
 class ClusterStatus(msgspec.Struct, kw_only=True):
     cluster_id: str | None
     node_id: NodeName
@@ -126,6 +180,7 @@ class ClusterStatus(msgspec.Struct, kw_only=True):
     storage: StorageStatus
     mode: str = "open"
     """open, restoring, following or fenced."""
+    pins: list[PinStatus] = []
 
 
 class HealthStatus(msgspec.Struct, kw_only=True):

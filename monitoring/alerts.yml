@@ -182,3 +182,18 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} lets go readers of events that do not keep up"
+
+      - alert: KotobaBackupFails
+        expr: max by (backup) (kotoba_backup_failed) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The backups of job {{ $labels.backup }} fail"
+
+      - alert: KotobaBackupLate
+        expr: >-
+          min by (backup) (kotoba_backup_age_seconds)
+          > 3 * max by (backup) (kotoba_backup_interval_seconds) + 3600
+        labels: {severity: ticket}
+        annotations:
+          summary: "The newest backup of job {{ $labels.backup }} is {{ $value | humanizeDuration }} old"

@@ -8,6 +8,7 @@ from typing import Annotated, Final
 import typer
 
 from app.cli.anywhere import OptionsAnywhere
+from app.cli.backups import backup, backups, verify
 from app.cli.bulk import export, import_
 from app.cli.completion import completion
 from app.cli.cypher import cypher
@@ -288,4 +289,7 @@ client_app.command("delete")(delete)
 client_app.command("import")(import_)
 client_app.command("export")(export)
 client_app.command("restore")(restore)
+client_app.command("backup")(backup)
+client_app.command("backups")(backups)
+client_app.command("verify")(verify)
 client_app.command("completion")(completion)

@@ -258,6 +258,8 @@ _EVENT_STYLE: Final = {
     "ReplicaRebuilt": "green",
     "RestoreChanged": "yellow",
     "CertificateRefused": "red",
+    "BackupFinished": "green",
+    "BackupFailed": "red",
 }
 
 

@@ -67,9 +67,11 @@ from app.gateway.requests import (
     parameters_of,
     read_body,
     session_of,
+    time_of,
     while_connected,
 )
 from app.gateway.schemas.cypher import CYPHER_REQUEST, CypherRequest
+from app.gateway.schemas.backups import BACKUP_REQUEST, PIN_REQUEST
 from app.gateway.schemas.indexes import INDEX_REQUEST
 from app.gateway.schemas.keys import KEY_REQUEST
 from app.gateway.schemas.members import MEMBER_CHANGE, REBALANCING_CHANGE, MemberChange
@@ -98,6 +100,7 @@ from cluster_core.tracing import is_traced
 from cluster_core.types import Timestamp
 
 __all__ = [
+    "BACKUPS_PATH",
     "BATCH_PATH",
     "BLOCKS_PATH",
     "CYPHER_PATH",
@@ -111,6 +114,7 @@ __all__ = [
     "MEMBER_PATH",
     "NODE_PREFIX",
     "OPERATIONS_PATH",
+    "PIN_PATH",
     "QUERY_PATH",
     "REBALANCE_PATH",
     "RESTORE_PATH",
@@ -138,6 +142,8 @@ RESTORE_PATH: Final = "/v1/restore"
 INSIST_PATH: Final = "/v1/restore/insist"
 LOAD_PAGES_PATH: Final = "/v1/loads/{initial}/pages"
 LOAD_FINISH_PATH: Final = "/v1/loads/{initial}/finish"
+BACKUPS_PATH: Final = "/v1/backups"
+PIN_PATH: Final = "/v1/pins/{name}"
 NODE_PREFIX: Final = "/v1/nodes/"
 _NODE_PATH: Final = NODE_PREFIX + "{cid}"
 
@@ -161,6 +167,7 @@ INDEX_BYTES_MAX: Final = 16 << 10
 LEADER_BYTES_MAX: Final = 1 << 10
 MEMBER_BYTES_MAX: Final = 1 << 10
 REBALANCE_BYTES_MAX: Final = 1 << 10
+BACKUP_BYTES_MAX: Final = 4 << 10
 KEY_REQUEST_BYTES_MAX: Final = 1 << 10
 RESTORE_BYTES_MAX: Final = 4 << 10
 REMEMBERED_BYTES_MAX: Final = 100
@@ -201,6 +208,8 @@ class HotPath:
             for path, answering in {
                 **hot,
                 KEYS_PATH: self._key,
+                BACKUPS_PATH: self._backup,
+                PIN_PATH: self._pin,
                 LEADER_PATH: self._leader,
                 MEMBER_PATH: self._member,
                 REBALANCE_PATH: self._rebalance,
@@ -441,6 +450,27 @@ class HotPath:
             expires_at=None if expires is None else parse_timestamp(expires, where="expires_at"),
         )
         return json_answer({**key_json(made), "key": text}, status=201)
+
+    async def _backup(self, scope: Scope, receive: Receive) -> Answer:
+        headers = headers_of(scope)
+        request = await self._request(scope, receive, headers, BACKUP_REQUEST, BACKUP_BYTES_MAX)
+        job = await self._database.back_up(
+            request.target,
+            full=request.full,
+            after=time_of(request.after, "after"),
+            every_s=request.every_s,
+            full_every_s=request.full_every_s,
+            share=request.share,
+        )
+        return json_answer(msgspec.to_builtins(job), status=202)
+
+    async def _pin(self, scope: Scope, receive: Receive) -> Answer:
+        headers = headers_of(scope)
+        request = await self._request(scope, receive, headers, PIN_REQUEST, BACKUP_BYTES_MAX)
+        timestamp = time_of(request.timestamp, "timestamp")
+        name: str = scope["path_params"]["name"]
+        pin = await self._database.put_pin(name, timestamp, lease_s=request.lease_s)
+        return json_answer(msgspec.to_builtins(pin))
 
     async def _leader(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)

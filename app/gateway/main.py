@@ -41,6 +41,7 @@ from app.gateway.problems import (
 )
 from app.gateway.rendering import NO_STORE, as_response, json_answer
 from app.gateway.routes import (
+    backups,
     clearing,
     cypher,
     distribution,
@@ -181,6 +182,8 @@ def create_api() -> FastAPI:
         distribution.router,
         partitions.hot_router,
         partitions.router,
+        backups.hot_router,
+        backups.router,
         events.router,
     ):
         api.include_router(router)

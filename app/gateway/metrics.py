@@ -9,7 +9,7 @@ Which of these numbers should worry whom is in ``docs/alerts.md``.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
@@ -22,7 +22,7 @@ from prometheus_client.core import (
 )
 
 from cluster_core.measures import BUCKETS_S, Durations, Measures
-from cluster_core.status import ClusterStatus, HealthStatus
+from cluster_core.status import BackupJobStatus, ClusterStatus, HealthStatus
 
 __all__ = ["Metrics", "Seen"]
 
@@ -176,6 +176,11 @@ def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
     yield _gauge(
         "kotoba_storage_free_bytes", "Bytes that the disk has left.", storage.disk_free_bytes
     )
+    yield _gauge(
+        "kotoba_pinned_seconds",
+        "The age of the oldest pin: so much history is kept at least. 0 without any.",
+        max((pin.age_s for pin in status.pins), default=0),
+    )
 
 
 def _of_work(measures: Measures) -> Iterator[Metric]:
@@ -237,6 +242,28 @@ def _of_work(measures: Measures) -> Iterator[Metric]:
         measures.warm_misses,
     )
     yield _gauge("kotoba_warm_bytes", "Memory taken of warm_bytes_max.", measures.warm_bytes)
+    yield from _of_backups(measures.backups)
+
+
+def _of_backups(jobs: Sequence[BackupJobStatus]) -> Iterator[Metric]:
+    yield _gauges(
+        "kotoba_backup_age_seconds",
+        "The age of the newest moment that a job of backups has saved.",
+        "backup",
+        {job.id: job.age_s for job in jobs if job.age_s is not None},
+    )
+    yield _gauges(
+        "kotoba_backup_interval_seconds",
+        "How often a job is to make a backup, where it has a schedule.",
+        "backup",
+        {job.id: job.every_s for job in jobs if job.every_s is not None},
+    )
+    yield _gauges(
+        "kotoba_backup_failed",
+        "1 where the last backup of a job failed, or its sums did not agree; else 0.",
+        "backup",
+        {job.id: job.has_failed or job.doubt is not None for job in jobs},
+    )
 
 
 def _gauge(name: str, documentation: str, value: float) -> Metric:

@@ -17,6 +17,7 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.issues import Issue
 from cluster_core.measures import Measures
+from cluster_core.node.backups.backups import ArchivePage
 from cluster_core.node.clearing import Cleared
 from cluster_core.node.meta.api_keys import ApiKey, Role
 from cluster_core.placement.distribution import DistributionStats
@@ -25,6 +26,7 @@ from cluster_core.query.plan import Query
 from cluster_core.query.planner import Explanation
 from cluster_core.query.results import QueryResult
 from cluster_core.status import (
+    BackupJobStatus,
     ClusterStatus,
     HealthStatus,
     IndexStatus,
@@ -32,6 +34,7 @@ from cluster_core.status import (
     MembersStatus,
     Obstacle,
     PartitionStatus,
+    PinStatus,
     ReadyStatus,
     RebalancingStatus,
     RestoreStatus,
@@ -222,6 +225,32 @@ class Database(Protocol):
     async def change_rebalancing(
         self, *, paused: bool | None = None, leader_zones: Sequence[str] | None = None
     ) -> RebalancingStatus: ...
+
+    async def back_up(
+        self,
+        target: str,
+        *,
+        full: bool = False,
+        after: Timestamp | None = None,
+        every_s: int | None = None,
+        full_every_s: int | None = None,
+        share: float | None = None,
+    ) -> BackupJobStatus: ...
+    async def backup_jobs(self) -> list[BackupJobStatus]: ...
+    async def stop_backup_job(self, id: str) -> BackupJobStatus: ...
+    async def pins(self) -> list[PinStatus]: ...
+    async def put_pin(
+        self, name: str, timestamp: Timestamp | None = None, *, lease_s: int | None = None
+    ) -> PinStatus: ...
+    async def remove_pin(self, name: str) -> PinStatus: ...
+    async def archive_page(
+        self,
+        partition: int,
+        *,
+        after: Timestamp | None = None,
+        upto: Timestamp | None = None,
+        cursor: bytes = b"",
+    ) -> ArchivePage: ...
 
     async def get_distribution_stats(self) -> DistributionStats: ...
     async def get_status(self) -> ClusterStatus: ...

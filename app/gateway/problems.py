@@ -21,6 +21,7 @@ from app.request_ids import REQUEST_ID, request_id_of
 from app.settings import NodeSettings, option_of
 from cluster_core.errors import (
     AlreadyExists,
+    BackupDamaged,
     Conflict,
     DependencyFailed,
     HasEdges,
@@ -41,6 +42,7 @@ from cluster_core.errors import (
     RetryError,
     StorageFailed,
     StorageFull,
+    TargetFailed,
     TooLarge,
     Unavailable,
 )
@@ -130,6 +132,8 @@ ERRORS_BY_CODE: Final[dict[str, type[KotobaError]]] = {
         StorageFull,
         HistoryCollected,
         HistoryLost,
+        TargetFailed,
+        BackupDamaged,
         MethodNotAllowed,
         UnsupportedMediaType,
         RateLimited,

@@ -31,6 +31,7 @@ __all__ = [
     "parameters_of",
     "read_body",
     "session_of",
+    "time_of",
     "while_connected",
 ]
 
@@ -211,3 +212,8 @@ def session_of(headers: Headers) -> Timestamp | None:
     if raw is None:
         return None
     return parse_timestamp(raw.decode("latin-1"), where="header.kotoba-session")
+
+
+def time_of(text: str | None, where: str) -> Timestamp | None:
+    """Of a field that may be left out."""
+    return None if text is None else parse_timestamp(text, where=where)

@@ -32,7 +32,7 @@ WANTED: Final = (
     *("Statistics", "OperationAnswer", "Problem"),
     *("CypherStatistics", "PlanStep"),
     *("Change", "Resolved", "ClusterEvent"),
-    *("ClusterStatus", "Index"),
+    *("ClusterStatus", "Index", "BackupJob"),
 )
 """With all that these refer to. What is sent is written by hand: ``operations.py``."""
 

@@ -11,10 +11,10 @@ from typing import NamedTuple
 from cluster_core.archive.manifests import Manifest, Span
 from cluster_core.archive.rows import added
 from cluster_core.errors import InvalidRequest, NotFound
-from cluster_core.hlc import format_timestamp, rfc3339
+from cluster_core.hlc import format_timestamp, last_of_ms, rfc3339, wall_of
 from cluster_core.types import Timestamp
 
-__all__ = ["Chain", "chain_to", "expired", "links", "of_cluster", "sums_of"]
+__all__ = ["Chain", "chain_to", "expired", "links", "of_cluster", "stretches", "sums_of"]
 
 
 class Chain(NamedTuple):
@@ -26,9 +26,9 @@ class Chain(NamedTuple):
 
 
 def of_cluster(backups: Iterable[Manifest], cluster: str | None) -> list[Manifest]:
-    """Those of one cluster, which has to be named where there are several. Raises NotFound and
-    InvalidRequest."""
-    found = [one for one in backups if cluster in (None, one.span.cluster)]
+    """Those of one cluster, which has to be named where there are several: by its id, or how that
+    begins. Raises NotFound and InvalidRequest."""
+    found = [one for one in backups if one.span.cluster.startswith(cluster or "")]
     if not found:
         raise NotFound("there is no backup" + (f" of cluster {cluster[:64]}" if cluster else ""))
     newest = {one.span.cluster: one.span.upto for one in sorted(found, key=_order)}
@@ -58,7 +58,7 @@ def chain_to(backups: Sequence[Manifest], as_of: Timestamp | None = None) -> Cha
     """The shortest chain that has ``as_of``, among the backups of one cluster. Without a time, that
     of the newest backup: an older moment is never taken in its place. Raises NotFound."""
     linked = links(backups)
-    moment = max(one.span.upto for one in backups) if as_of is None else as_of
+    moment = max(one.span.upto for one in backups) if as_of is None else _meant(as_of, backups)
     having = sorted((one for one in backups if _has(one.span, moment)), key=_order, reverse=True)
     last = next((one for one in _full_first(having) if one.span in linked), None)
     if last is None:
@@ -67,6 +67,17 @@ def chain_to(backups: Sequence[Manifest], as_of: Timestamp | None = None) -> Cha
     while (base := linked[chain[-1].span]) is not None:
         chain.append(base)
     return Chain(tuple(reversed(chain)), moment)
+
+
+def stretches(backups: Sequence[Manifest]) -> list[list[Manifest]]:
+    """Each full backup, with the increments that build on it."""
+    linked = links(backups)
+    found: dict[Span, list[Manifest]] = {}
+    for backup in sorted((one for one in backups if one.span in linked), key=_order):
+        base = linked[backup.span]
+        stretch = found[backup.span] = [] if base is None else found[base.span]
+        stretch.append(backup)
+    return [stretch for span, stretch in found.items() if span.after is None]
 
 
 def sums_of(backups: Sequence[Manifest]) -> tuple[int, ...]:
@@ -89,6 +100,15 @@ def expired(backups: Sequence[Manifest], before: Timestamp) -> list[Manifest]:
 
 def _order(backup: Manifest) -> tuple[Timestamp, bool]:
     return backup.span.upto, backup.span.after is None
+
+
+def _meant(moment: Timestamp, backups: Sequence[Manifest]) -> Timestamp:
+    """People are shown when a backup ends to the millisecond, and a time that they say means the
+    end of its millisecond: where no backup has that, they mean the one that they saw."""
+    if moment != last_of_ms(wall_of(moment)) or any(_has(one.span, moment) for one in backups):
+        return moment
+    ends = (one.span.upto for one in backups)
+    return max((end for end in ends if wall_of(end) == wall_of(moment)), default=moment)
 
 
 def _full_first(backups: list[Manifest]) -> list[Manifest]:

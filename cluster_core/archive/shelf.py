@@ -14,6 +14,7 @@ import asyncio
 import re
 from typing import Final, NamedTuple
 
+from cluster_core.archive.chains import Chain, chain_to, expired, of_cluster
 from cluster_core.archive.manifests import (
     CLUSTER_PATTERN,
     MANIFEST_BYTES_MAX,
@@ -26,7 +27,7 @@ from cluster_core.archive.manifests import (
 from cluster_core.archive.pages import PACKED_BYTES_MAX, Page, decode_page
 from cluster_core.errors import BackupDamaged, TargetFailed
 from cluster_core.graph.cid import cid_text
-from cluster_core.hlc import COUNTER_MAX, parse_timestamp
+from cluster_core.hlc import COUNTER_BITS, COUNTER_MAX, parse_timestamp
 from cluster_core.ports import Target
 from cluster_core.types import Digest, Timestamp
 
@@ -37,6 +38,9 @@ MANIFEST: Final = "backup.json"
 
 AT_ONCE: Final = 16
 """Manifests that are asked for together."""
+
+UNFINISHED_KEPT: Final = 7 * 86_400_000 << COUNTER_BITS
+"""A week: until then a backup may be under way, and must not lose its pages."""
 
 _FOLDER: Final = re.compile(r"[0-9]{13}\.([0-9]{5})-(full|increment)")
 
@@ -50,6 +54,23 @@ class Catalogue(NamedTuple):
     damaged: dict[str, str]
     """Folders whose ``backup.json`` cannot be read, and why."""
 
+    def chain(self, as_of: Timestamp | None = None) -> Chain:
+        """See :func:`~cluster_core.archive.chains.chain_to`; where the newest backup is damaged, an
+        older one is not taken for it. Raises BackupDamaged, NotFound, InvalidRequest."""
+        newest = max((one.span.upto for one in self.backups), default=0)
+        for folder, why in self.damaged.items():
+            if not self.backups or (as_of is None and time_of(folder) > newest):
+                raise BackupDamaged(f"in {folder}, {why}")
+        return chain_to(of_cluster(self.backups, None), as_of)
+
+    def expired(self, before: Timestamp, now: Timestamp) -> list[str]:
+        """The folders that no moment from ``before`` on needs, in the order in which they may go.
+        Raises BackupDamaged: nobody knows what a backup needs that cannot be read."""
+        for folder, why in self.damaged.items():
+            raise BackupDamaged(f"nothing expires while {folder} is there: {why}")
+        given_up = [one for one in self.unfinished if time_of(one) < now - UNFINISHED_KEPT]
+        return [one.span.folder for one in expired(self.backups, before)] + given_up
+
 
 class Shelf:
     """See the module. All methods raise TargetFailed."""
@@ -60,11 +81,11 @@ class Shelf:
     # Reading.
 
     async def catalogue(self, cluster: str | None = None) -> Catalogue:
-        """Of one cluster, or of all. What else lies in the target is passed over."""
+        """Of the clusters whose ids begin so, or of all. Other files are passed over."""
         folders = [
             f"{name}/{folder}"
             for name in await self.target.folders("")
-            if cluster in (None, name) and re.match(CLUSTER_PATTERN, name)
+            if name.startswith(cluster or "") and re.match(CLUSTER_PATTERN, name)
             for folder in await self.target.folders(name)
             if (match := _FOLDER.fullmatch(folder)) and int(match[1]) <= COUNTER_MAX
         ]

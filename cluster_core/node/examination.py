@@ -80,6 +80,9 @@ class Examination:
             timekeepers=node.acquaintances.members.timekeepers,
             rebalancing=rebalancing,
             indexes=indexes or (),
+            backups=node.backups.known(),
+            pins=node.backups.pins.known(),
+            history_retention_s=node.config.replication.history_retention_ms / 1000,
         )
 
     async def _indexes(self, deadline: float) -> list[IndexStatus]:

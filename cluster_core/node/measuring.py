@@ -23,4 +23,5 @@ def measures_of(node: ClusterNode) -> Measures:
         warm_hits=node.host.warm.hits,
         warm_misses=node.host.warm.misses,
         warm_bytes=node.host.warm.size,
+        backups=node.backups.known(),
     )

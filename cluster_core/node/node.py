@@ -23,6 +23,7 @@ from cluster_core.membership.detector import Transition
 from cluster_core.membership.forming import Founding
 from cluster_core.node.acquaintances import Acquaintances, Place
 from cluster_core.node.arrival import Arrival
+from cluster_core.node.backups.backups import Backups
 from cluster_core.node.clearing import Clearing
 from cluster_core.node.clock_watch import BelievedWall, ClockWatch
 from cluster_core.node.events.bus import EventBus
@@ -325,7 +326,7 @@ class ClusterNode:
         self._on_storage_full = on_storage_full
         self._on_removed = on_removed
         self.storage = StorageWatch(
-            engine, self.host, self.mesh, self._publish_storage, was_full=storage_was_full
+            engine, self.host, self.mesh, self._publish_detail, was_full=storage_was_full
         )
         self.rebalancer = Rebalancer(
             meta,
@@ -348,6 +349,20 @@ class ClusterNode:
             founding.replication_factor,
         )
         self.feed = Feed(self.router, self.closed, engine, clock, config, bus, self._require_kept)
+        self.backups = Backups(
+            founding=founding,
+            meta=meta,
+            router=self.router,
+            closed=self.closed,
+            engine=engine,
+            targets=targets,
+            clock=clock,
+            config=config,
+            steady_s=wall.steady_s,
+            api_keys=self.api_keys.list,
+            is_full=lambda: "full" in self.storage.states().values(),
+            publish=self._publish_detail,
+        )
         self._retention = Retention(self.host, self.closed, engine, clock, config)
         self._sweep = Sweep(self.router, recovery, clock, config)
         self.mending = Mending(self.router, engine, clock, config, count, founding.cluster_id)
@@ -407,6 +422,7 @@ class ClusterNode:
         work = (
             self._sweep.run(),
             self._retention.run(),
+            self.backups.run(),
             self.feed.run(),
             self.indexes.run(),
             self.api_keys.run(),
@@ -609,7 +625,7 @@ class ClusterNode:
         if isinstance(error, StorageFull):
             self._on_storage_full()
 
-    def _publish_storage(self, type_: EventType, node: NodeId, detail: str) -> None:
+    def _publish_detail(self, type_: EventType, node: NodeId, detail: str) -> None:
         self._publish(type_, node, detail=detail)
 
     def _report_transition(self, seen: Transition) -> None:

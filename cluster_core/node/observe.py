@@ -98,6 +98,7 @@ def status_of(cluster: Observed) -> ClusterStatus:
         replication=_replication(node),
         storage=_storage(cluster),
         mode=node.mode().name,
+        pins=node.backups.pins.known(),
     )
 
 

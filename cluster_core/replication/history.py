@@ -7,6 +7,7 @@ horizon or later can see. A read below the horizon is refused, by whoever has ap
 
 - A horizon is never above what is closed and applied at its leader, so no version at or below an
   applied horizon is ever added: what this replica decides to collect stays decided.
+- Nor is it above the lowest *pin* that the partition's log has (``node/backups/pins.py``).
 - Each replica collects on its own, in steps that are short, and only below a horizon that it has
   applied. A read looks at the horizon once more when it has read everything: if it had been
   overtaken by a collection, it finds out there.
@@ -22,6 +23,8 @@ from collections.abc import Iterator
 from struct import Struct
 from typing import Final
 
+import msgspec
+
 from cluster_core.config import ClusterConfig
 from cluster_core.deadlines import Looks, within
 from cluster_core.errors import KotobaError
@@ -29,13 +32,14 @@ from cluster_core.graph.records import is_first_version, record_version
 from cluster_core.hlc import COUNTER_BITS, HybridClock
 from cluster_core.ports import DATA, RAFT, Batch, Engine
 from cluster_core.replication.closed import ClosedTimestamps
+from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
 from cluster_core.types import META_GROUP, Digest, GroupId, Timestamp
 
-__all__ = ["Collection", "KeptSieve", "Retention", "Sieve", "kept_pairs"]
+__all__ = ["Collection", "KeptSieve", "Pinned", "Retention", "Sieve", "kept_pairs", "pin", "pinned"]
 
 log = logging.getLogger("kotoba.history")
 
@@ -57,6 +61,24 @@ LOOK_EVERY_S: Final = 0.5
 
 _U64: Final = Struct(">Q")
 _AFTER_VERSION: Final = b"\0"
+_PINNED: Final = b"pinned"
+
+
+class Pinned(msgspec.Struct, array_like=True, frozen=True):
+    """The lowest of all pins, as of a version of their table; None: there is none."""
+
+    version: int = 0
+    floor: Timestamp | None = None
+
+
+def pinned(evaluation: Evaluation) -> Pinned:
+    """What the log of a partition has, in flight or applied."""
+    value = evaluation.plain(keys.state(evaluation.group, _PINNED))
+    return Pinned() if value is None else msgspec.msgpack.decode(value, type=Pinned)
+
+
+def pin(draft: Draft, group: GroupId, lowest: Pinned) -> None:
+    draft.put(keys.state(group, _PINNED), msgspec.msgpack.encode(lowest))
 
 
 class Sieve:
@@ -257,7 +279,10 @@ class Retention:
         if evaluation is None or not evaluation.mode.collects:
             return
         wanted = min(self._clock.latest - self._retention, self._closed.of(replica.group).timestamp)
-        if wanted <= evaluation.horizon + self._retention // ADVANCES:
+        worthwhile = evaluation.horizon + self._retention // ADVANCES
+        if wanted > worthwhile and (floor := pinned(evaluation).floor) is not None:
+            wanted = min(wanted, floor)
+        if wanted <= worthwhile:
             return
         draft = replica.draft()
         draft.advance(self._clock.now())

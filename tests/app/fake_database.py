@@ -25,6 +25,7 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.issues import Issue
 from cluster_core.measures import Durations, Measures
+from cluster_core.node.backups.backups import ArchivePage
 from cluster_core.node.clearing import Cleared
 from cluster_core.node.meta.api_keys import ANYBODY, ApiKey, Role
 from cluster_core.node.restoring.job import Job
@@ -34,6 +35,8 @@ from cluster_core.query.plan import Blocks, Get, Query
 from cluster_core.query.planner import Explanation, explain
 from cluster_core.query.results import BlockRow, QueryResult, Row, Statistics
 from cluster_core.status import (
+    BackupJobStatus,
+    BackupStatus,
     ClusterStatus,
     HealthStatus,
     IndexStatus,
@@ -44,6 +47,7 @@ from cluster_core.status import (
     MoveStatus,
     PartitionsStatus,
     PartitionStatus,
+    PinStatus,
     ReadyStatus,
     RebalancingStatus,
     ReplicaStatus,
@@ -77,6 +81,38 @@ def edge(name: str, source: str, target: str, **properties: Any) -> Edge:
         TIMESTAMP,
         TIMESTAMP,
     )
+
+
+PIN = PinStatus(
+    name="audit", timestamp="1800000000000.00001", age_s=9, ends_at="2027-01-16T08:00:00.000Z"
+)
+BACKUP_JOB = BackupJobStatus(
+    id="5f0c9a1e",
+    target="/var/backups",
+    every_s=60,
+    full_every_s=None,
+    share=0.2,
+    next_at=None,
+    upto=PIN.timestamp,
+    age_s=9,
+    doubt=None,
+    backups=[
+        BackupStatus(
+            number=1,
+            state="done",
+            kind="full",
+            after=None,
+            upto=PIN.timestamp,
+            asked_at="2027-01-15T08:00:00.000Z",
+            ended_at="2027-01-15T08:00:01.000Z",
+            partitions_done=64,
+            partition_count=64,
+            rows=1_000,
+            bytes=90_000,
+            detail=None,
+        )
+    ],
+)
 
 
 class FakeSubscription:
@@ -343,6 +379,33 @@ class FakeDatabase:
 
     async def finish_load(self, initial: str, total: int) -> RestoreStatus:
         return self._restore(("finish_load", initial, total))
+    async def back_up(self, target: str, **how: Any) -> BackupJobStatus:
+        self._note(("back_up", target), **how)
+        return BACKUP_JOB
+
+    async def backup_jobs(self) -> list[BackupJobStatus]:
+        self._note("backup_jobs")
+        return [BACKUP_JOB]
+
+    async def stop_backup_job(self, id: str) -> BackupJobStatus:
+        self._note(("stop_backup_job", id))
+        return BACKUP_JOB
+
+    async def pins(self) -> list[PinStatus]:
+        self._note("pins")
+        return [PIN]
+
+    async def put_pin(self, name: str, timestamp: int | None = None, **how: Any) -> PinStatus:
+        self._note(("put_pin", name, timestamp), **how)
+        return PIN
+
+    async def remove_pin(self, name: str) -> PinStatus:
+        self._note(("remove_pin", name))
+        return PIN
+
+    async def archive_page(self, partition: int, **how: Any) -> ArchivePage:
+        self._note(("archive_page", partition), **how)
+        return ArchivePage(b"a page", "c1", TIMESTAMP, TIMESTAMP, b"E1")
 
     def addresses(self) -> list[str]:
         return [member.address for member in self.listed.values()]
@@ -448,6 +511,7 @@ class FakeDatabase:
         syncs = Durations()
         syncs.add(0.003)
         return Measures(
+            backups=[BACKUP_JOB],
             syncs=syncs,
             flushes=Durations(),
             delays=Durations(),

@@ -10,6 +10,7 @@ from typing import Any, Final, get_args
 import msgspec
 import pytest
 import typer
+from msgspec.structs import replace as changed
 
 from app.cli.client import client_app
 from app.cli.server import server_app
@@ -24,6 +25,7 @@ from cluster_core.issues import (
     issues_in,
 )
 from cluster_core.status import IndexStatus, ListedMember, RebalancingStatus
+from tests.app.fake_database import BACKUP_JOB, PIN
 
 GIB: Final = 1 << 30
 NODES: Final = ("node1", "node2", "node3")
@@ -97,6 +99,10 @@ def with_member(name: str, **changes: Any) -> Facts:
     members = [member(one, **changes) if one == name else member(one) for one in NODES]
     told = {one: report() for one in NODES if one != name or changes.get("heard") is None}
     return replace(WELL, members=members, reports=told)
+
+
+def with_job(**fields: Any) -> Facts:
+    return replace(WELL, backups=[changed(BACKUP_JOB, **fields)])
 
 
 def with_report(name: str, **changes: Any) -> Facts:
@@ -236,6 +242,18 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     (
         replace(WELL, indexes=[*WELL.indexes, TWINS]),
         [("warning", "index_conflicted", "Person.(country, number) is to be unique")],
+    ),
+    (replace(WELL, backups=[BACKUP_JOB], pins=[PIN]), []),
+    (
+        with_job(backups=[changed(BACKUP_JOB.backups[0], state="failed")]),
+        [("warning", "backup_failed", "the last backup of the job 5f0c9a1e failed")],
+    ),
+    (with_job(age_s=7_200), [("warning", "backup_late", "the job 5f0c9a1e does not keep to")]),
+    (with_job(age_s=7_200, every_s=None), []),
+    (with_job(doubt="some differ"), [("warning", "backups_differ", "of the job 5f0c9a1e, some")]),
+    (
+        replace(WELL, pins=[changed(PIN, age_s=3 * 86_400)]),
+        [("notice", "pin_old", "the pin audit keeps 3 days of history")],
     ),
     (
         around("node1", ["TLS", "keys"]),

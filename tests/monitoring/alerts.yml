@@ -169,3 +169,21 @@ tests:
         eval_time: 30h
         exp_samples:
           - {labels: '{alertname="KotobaVersionsDiffer"}', value: 1}
+
+  - name: a target is gone, and another is well
+    interval: 1m
+    input_series:
+      - {series: 'kotoba_backup_failed{instance="a", backup="gone"}', values: 1x90}
+      - {series: 'kotoba_backup_age_seconds{instance="a", backup="gone"}', values: 0+60x90}
+      - {series: 'kotoba_backup_interval_seconds{instance="a", backup="gone"}', values: 60x90}
+      - {series: 'kotoba_backup_failed{instance="a", backup="well"}', values: 0x90}
+      - {series: 'kotoba_backup_age_seconds{instance="a", backup="well"}', values: 0+60x90}
+      - {series: 'kotoba_backup_interval_seconds{instance="a", backup="well"}', values: 86400x90}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="KotobaBackupFails"}', value: 1}
+          - {labels: '{alertname="KotobaBackupLate"}', value: 1}

@@ -8,7 +8,13 @@ from typing import Annotated, Final, Literal
 from pydantic import Field, TypeAdapter
 from typing_extensions import TypeAliasType
 
-from app.gateway.schemas.values import AnswerModel, CidText, RequestModel
+from app.gateway.schemas.values import (
+    AnswerModel,
+    CidText,
+    InstantText,
+    RequestModel,
+    TimestampText,
+)
 
 __all__ = [
     "LEADER_REQUEST",
@@ -22,6 +28,7 @@ __all__ = [
     "Partition",
     "PartitionOfKey",
     "PartitionsAnswer",
+    "Pin",
     "Ready",
     "Root",
     "ScrapeTargets",
@@ -74,6 +81,15 @@ class Storage(AnswerModel):
     disk_free_bytes: int
 
 
+class Pin(AnswerModel):
+    """History is kept from `timestamp` on, whatever the retention."""
+
+    name: Annotated[str, Field(description="That of a job of backups is `backup-<id>`.")]
+    timestamp: TimestampText
+    age_s: Annotated[int, Field(description="Of `timestamp`.")]
+    ends_at: Annotated[InstantText, Field(description="Unless it is renewed.")]
+
+
 class ClusterStatus(AnswerModel):
     """The cluster as this node sees it."""
 
@@ -90,6 +106,7 @@ class ClusterStatus(AnswerModel):
         Literal["open", "restoring", "following", "fenced"],
         Field(description="Only an open cluster takes writes; see `GET /v1/restore`."),
     ]
+    pins: list[Pin] = Field(default_factory=list)
     cautions: Annotated[
         list[str],
         Field(

@@ -10,6 +10,7 @@
         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed
         ├── Unauthorized, Forbidden
         ├── HistoryCollected, HistoryLost
+        ├── TargetFailed, BackupDamaged
         ├── MethodNotAllowed, UnsupportedMediaType, Internal
         └── RetryError            it was tried again, until there was no time left
             ├── Conflict, StorageFull, RateLimited, Overloaded
@@ -35,6 +36,8 @@ __all__ = [
     "HeadersTooLarge",
     "HistoryCollected",
     "HistoryLost",
+    "TargetFailed",
+    "BackupDamaged",
     "IdempotencyKeyReused",
     "Internal",
     "InvalidRequest",
@@ -194,6 +197,18 @@ class HistoryLost(ProblemError):
     """The cluster was recovered after a loss, and what this client saw may be gone: begin anew."""
 
     code = "history_lost"
+
+
+class TargetFailed(ProblemError):
+    """The folder or the bucket of backups is full, gone, or does not let the nodes in."""
+
+    code = "target_failed"
+
+
+class BackupDamaged(ProblemError):
+    """What a target has is not what was written to it."""
+
+    code = "backup_damaged"
 
 
 class Internal(ProblemError):

@@ -26,6 +26,8 @@ import {
 } from "./queries.js";
 import { type AskPage, Found, Rows, Traversal } from "./rows.js";
 import type {
+  BackupJob,
+  BackupJobsAnswer,
   ClusterStatus,
   Consistency,
   CypherAnswer,
@@ -545,11 +547,41 @@ export class Client {
   }
 
   /**
+   * Lets the cluster write a backup, and with `everyS` again and again. Resolves when that is decided: it
+   * is the first of `backups`, and {@link backupJobs} says how far it is.
+   */
+  async backUp(
+    target: string,
+    {
+      full,
+      everyS,
+      fullEveryS,
+      share,
+    }: {
+      readonly full?: boolean;
+      readonly everyS?: number;
+      readonly fullEveryS?: number;
+      readonly share?: number;
+    } = {},
+  ): Promise<BackupJob> {
+    const body = { target, full, every_s: everyS, full_every_s: fullEveryS, share };
+    return (await this.request("POST", "/v1/backups", { body })) as BackupJob;
+  }
+
+  async backupJobs(): Promise<readonly BackupJob[]> {
+    return ((await this.request("GET", "/v1/backups")) as BackupJobsAnswer).jobs;
+  }
+
+  async stopBackupJob(id: string): Promise<void> {
+    await this.request("DELETE", `/v1/backups/${encodeURIComponent(id)}`);
+  }
+
+  /**
    * Anything else of the HTTP API: what it answers. Its types are exported by the names that its document
    * has. A POST is not repeated where it may have been executed.
    */
   request(
-    method: "GET" | "POST" | "PATCH" | "DELETE",
+    method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE",
     path: string,
     { body, parameters }: { readonly body?: object; readonly parameters?: Parameters } = {},
   ): Promise<unknown> {

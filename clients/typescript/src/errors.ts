@@ -10,6 +10,7 @@
  *         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed
  *         ├── Unauthorized, Forbidden
  *         ├── HistoryCollected, HistoryLost
+ *         ├── TargetFailed, BackupDamaged
  *         ├── Internal
  *         └── RetryError            was tried again until there was no time left
  *             ├── Conflict, NotLeader, NoLeader, Unavailable, Overloaded, RateLimited, StorageFull
@@ -100,6 +101,12 @@ export class HistoryCollected extends ProblemError {}
 
 /** The cluster was recovered, and what was seen before may be lost: begin anew. */
 export class HistoryLost extends ProblemError {}
+
+/** The folder or the bucket of backups is full, gone, or does not let the nodes in. */
+export class TargetFailed extends ProblemError {}
+
+/** What a target has is not what was written to it. */
+export class BackupDamaged extends ProblemError {}
 
 /** A bug of the database; `problem.id` stands in its log. */
 export class Internal extends ProblemError {}

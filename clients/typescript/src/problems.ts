@@ -2,6 +2,7 @@
 
 import {
   AlreadyExists,
+  BackupDamaged,
   Conflict,
   DependencyFailed,
   Forbidden,
@@ -21,6 +22,7 @@ import {
   ProblemError,
   RateLimited,
   StorageFull,
+  TargetFailed,
   Timeout,
   TooLarge,
   Unauthorized,
@@ -31,6 +33,7 @@ import type { Problem, ProblemCode } from "./schema.js";
 
 const CLASSES = {
   already_exists: AlreadyExists,
+  backup_damaged: BackupDamaged,
   conflict: Conflict,
   dependency_failed: DependencyFailed,
   forbidden: Forbidden,
@@ -49,6 +52,7 @@ const CLASSES = {
   precondition_failed: PreconditionFailed,
   rate_limited: RateLimited,
   storage_full: StorageFull,
+  target_failed: TargetFailed,
   timeout: Timeout,
   too_large: TooLarge,
   unauthorized: Unauthorized,

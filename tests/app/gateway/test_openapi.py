@@ -258,6 +258,8 @@ def test_the_codes_of_the_contract_have_their_statuses() -> None:
         "storage_full": 507,
         "history_collected": 410,
         "history_lost": 410,
+        "target_failed": 502,
+        "backup_damaged": 422,
         "method_not_allowed": 405,
         "unsupported_media_type": 415,
         "rate_limited": 429,

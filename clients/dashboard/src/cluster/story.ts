@@ -30,6 +30,8 @@ const SENTENCES: Readonly<Record<ClusterEventType, (event: ClusterEvent) => stri
   ReplicaRebuilt: ({ node_id, partition }) =>
     `The copy of partition ${partition} at ${node_id} is good again`,
   CertificateRefused: ({ node_id }) => `The new certificate of ${node_id} is no good`,
+  BackupFinished: () => "A backup is whole",
+  BackupFailed: () => "A backup failed",
 };
 
 const TROUBLE: readonly ClusterEventType[] = [
@@ -38,6 +40,7 @@ const TROUBLE: readonly ClusterEventType[] = [
   "StorageFull",
   "ReplicaDiverged",
   "CertificateRefused",
+  "BackupFailed",
 ];
 
 /** Newest first, as `events` are. */

@@ -21,6 +21,7 @@ from kotoba_client.cypher import Table, parameter_to_json
 from kotoba_client.errors import KotobaError, NotFound
 from kotoba_client.feed import Event
 from kotoba_client.models import (
+    BackupJob,
     ClusterStatus,
     Edge,
     Entity,
@@ -485,6 +486,27 @@ class AsyncClient:
         path = f"/v1/indexes/{quote(label, safe='')}/{names}"
         await self.request("DELETE", path, parameters=parameters)
 
+    async def back_up(
+        self,
+        target: str,
+        *,
+        full: bool = False,
+        every_s: int | None = None,
+        full_every_s: int | None = None,
+        share: float | None = None,
+    ) -> BackupJob:
+        """Let the cluster write a backup, and with ``every_s`` again and again. Returns when that
+        is decided: it is the first of ``backups``, and :meth:`backup_jobs` says how far it is."""
+        schedule = {"every_s": every_s, "full_every_s": full_every_s}
+        body = {"target": target, "full": full, "share": share, **schedule}
+        return await self._answer(_plain("POST", "/v1/backups", body), BackupJob)
+
+    async def backup_jobs(self) -> list[BackupJob]:
+        return (await self._answer(_plain("GET", "/v1/backups"), _BackupJobs)).jobs
+
+    async def stop_backup_job(self, id: str) -> None:
+        await self.request("DELETE", f"/v1/backups/{quote(id, safe='')}")
+
     async def request(
         self,
         method: str,
@@ -535,6 +557,10 @@ class AsyncClient:
 
 class _Transaction(msgspec.Struct):
     results: list[OperationAnswer]
+
+
+class _BackupJobs(msgspec.Struct):
+    jobs: list[BackupJob]
 
 
 class _Indexes(msgspec.Struct):

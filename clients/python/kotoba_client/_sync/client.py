@@ -23,6 +23,7 @@ from kotoba_client.cypher import Table, parameter_to_json
 from kotoba_client.errors import KotobaError, NotFound
 from kotoba_client.feed import Event
 from kotoba_client.models import (
+    BackupJob,
     ClusterStatus,
     Edge,
     Entity,
@@ -483,6 +484,27 @@ class Client:
         path = f"/v1/indexes/{quote(label, safe='')}/{names}"
         self.request("DELETE", path, parameters=parameters)
 
+    def back_up(
+        self,
+        target: str,
+        *,
+        full: bool = False,
+        every_s: int | None = None,
+        full_every_s: int | None = None,
+        share: float | None = None,
+    ) -> BackupJob:
+        """Let the cluster write a backup, and with ``every_s`` again and again. Returns when that
+        is decided: it is the first of ``backups``, and :meth:`backup_jobs` says how far it is."""
+        schedule = {"every_s": every_s, "full_every_s": full_every_s}
+        body = {"target": target, "full": full, "share": share, **schedule}
+        return self._answer(_plain("POST", "/v1/backups", body), BackupJob)
+
+    def backup_jobs(self) -> list[BackupJob]:
+        return (self._answer(_plain("GET", "/v1/backups"), _BackupJobs)).jobs
+
+    def stop_backup_job(self, id: str) -> None:
+        self.request("DELETE", f"/v1/backups/{quote(id, safe='')}")
+
     def request(
         self,
         method: str,
@@ -531,6 +553,10 @@ class Client:
 
 class _Transaction(msgspec.Struct):
     results: list[OperationAnswer]
+
+
+class _BackupJobs(msgspec.Struct):
+    jobs: list[BackupJob]
 
 
 class _Indexes(msgspec.Struct):

@@ -1,0 +1,44 @@
+"""Work that takes no more than its share of a core: short turns, and rests between them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Annotated, Final
+
+from msgspec import Meta
+
+__all__ = ["SHARE_MIN", "Pace", "Share"]
+
+TURN_S: Final = 0.002
+"""So long a request may wait for it, as for a query."""
+
+REST_S_MAX: Final = 1.0
+"""A turn in which the process stood still was no work."""
+
+SHARE_MIN: Final = 0.01
+
+Share = Annotated[float, Meta(ge=SHARE_MIN, le=1.0)]
+
+
+class Pace:
+    """All who take turns at one have the share together."""
+
+    def __init__(self, steady_s: Callable[[], float]) -> None:
+        self._steady_s = steady_s
+        self._lock = asyncio.Lock()
+        self._owed_s = 0.0
+
+    @asynccontextmanager
+    async def turn(self, share: float) -> AsyncIterator[Callable[[], bool]]:
+        """For work that awaits nothing; it is given what says when it is time to stop."""
+        async with self._lock:
+            rested = self._steady_s()
+            await asyncio.sleep(self._owed_s if self._owed_s >= TURN_S else 0)
+            began = self._steady_s()
+            self._owed_s = max(0.0, self._owed_s - (began - rested))
+            try:
+                yield lambda: self._steady_s() >= began + TURN_S
+            finally:
+                self._owed_s += min((self._steady_s() - began) * (1 / share - 1), REST_S_MAX)
