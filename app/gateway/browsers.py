@@ -112,7 +112,7 @@ class MemberPages(CORSMiddleware):
     def __init__(self, app: ASGIApp, browsers: Browsers) -> None:
         super().__init__(
             app,
-            allow_methods=("GET", "POST", "PATCH", "DELETE"),
+            allow_methods=("GET", "POST", "PUT", "PATCH", "DELETE"),
             allow_headers=("Authorization", "Idempotency-Key", "If-Match", "Kotoba-Session"),
             expose_headers=("ETag", "Kotoba-Session", "Kotoba-Consistency", "Retry-After"),
         )

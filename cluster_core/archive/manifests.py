@@ -68,6 +68,7 @@ class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
     label: _Name
     property: _Name
     unique: tuple[_Name, ...] = ()
+    name: Annotated[str, Meta(max_length=4096)] = ""
 
 
 class ArchivedKey(msgspec.Struct, frozen=True):

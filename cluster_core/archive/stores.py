@@ -115,7 +115,7 @@ class Folder(Bucket):
             store = await asyncio.to_thread(self._open)
             try:
                 await obstore.put_async(store, draft, content, use_multipart=False)
-                await asyncio.to_thread(_sync, Path(self.url, draft))
+                await asyncio.to_thread(_seal, Path(self.url, draft))
                 await obstore.rename_async(store, draft, name, overwrite=overwrite)
             except (BaseError, OSError) as error:
                 await self.delete(draft)
@@ -124,6 +124,13 @@ class Folder(Bucket):
                 raise
             await asyncio.to_thread(_sync, *(self.url / above for above in Path(name).parents))
             return True
+
+
+def _seal(file: Path) -> None:
+    """It has the graph: not every user of the machine may read it, where a disk knows of users."""
+    with suppress(PermissionError):
+        file.chmod(0o640)
+    _sync(file)
 
 
 def _sync(*paths: Path) -> None:

@@ -52,6 +52,10 @@ class Targets:
 
     def open(self, url: str) -> Target:
         """Raises InvalidRequest."""
+        return self._opener(self.permit(url))
+
+    def permit(self, url: str) -> str:
+        """Its one spelling. Raises InvalidRequest where it may not be used."""
         url = canonical(url)
         if not any(f"{url}/".startswith(f"{root.rstrip('/')}/") for root in self.allowed):
             raise _invalid(
@@ -59,7 +63,7 @@ class Targets:
                 if self.allowed
                 else "is not allowed: start the nodes with --backup-targets, which says what is"
             )
-        return self._opener(url)
+        return url
 
 
 def _invalid(why: str) -> InvalidRequest:

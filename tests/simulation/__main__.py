@@ -45,6 +45,7 @@ def parser() -> argparse.ArgumentParser:
     add("--weavers", type=int, default=usual.weavers, help="edges in bundles (weaver.py)")
     add("--impatient", action="store_true", help="decide at once for silent coordinators")
     add("--turnover", action="store_true", help="members come and go")
+    add("--backups", action="store_true", help="backups are made all the while")
     add("--ids", type=int, default=usual.ids, help="so few, that CIDs meet which begin alike")
     add("--only", default="", help="the kinds of faults wanted, with commas: crash,pause")
     return made
@@ -63,6 +64,7 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         impatient=options.impatient,
         ids=options.ids,
         turnover=options.turnover,
+        backups=options.backups,
         only=tuple(kind for kind in options.only.split(",") if kind),
     )
 

@@ -13,6 +13,7 @@ from tests.simulation.checks.linearizability import check
 from tests.simulation.checks.models import EntityModel
 from tests.simulation.checks.past import compare_past
 from tests.simulation.checks.watch import Watch
+from tests.simulation.clients.archivist import Archivist
 from tests.simulation.clients.bank import Bank, Teller
 from tests.simulation.clients.feed_reader import FeedReader
 from tests.simulation.clients.hubs import HUB_LIMITS, Hubs, Surveyor
@@ -56,6 +57,7 @@ class Plan:
     impatient: bool = False
     ids: int = 0
     turnover: bool = False
+    backups: bool = False
     only: tuple[str, ...] = ()
 
     def command(self, seed: int) -> str:
@@ -71,6 +73,7 @@ class Plan:
         ]
         words += [" --impatient"] if self.impatient else []
         words += [" --turnover"] if self.turnover else []
+        words += [" --backups"] if self.backups else []
         only = f" --only {','.join(self.only)}" if self.only else ""
         return f"python -m tests.simulation --first {seed}{''.join(words)}{only}"
 
@@ -115,6 +118,7 @@ def run(
     impatient: bool = False,
     ids: int = 0,
     turnover: bool = False,
+    backups: bool = False,
     only: Collection[str] = (),
 ) -> Run:
     """Run ``seed``. Raises an AssertionError that begins with the seed when anything is wrong.
@@ -126,7 +130,7 @@ def run(
     by their unique keys (``registrar.py``). With ``ids`` there are no more
     different ones, so that entities meet whose CIDs begin alike (``namesakes.py``). With
     ``turnover`` members come and go (``turnover.py``). ``weavers`` send batches of edges
-    (``weaver.py``).
+    (``weaver.py``). With ``backups`` some are made all the while (``archivist.py``).
     """
     plan = Plan(
         nodes=nodes,
@@ -141,6 +145,7 @@ def run(
         impatient=impatient,
         ids=ids,
         turnover=turnover,
+        backups=backups,
         only=tuple(only),
     )
     config = _config(seed, impatient=impatient)
@@ -165,6 +170,7 @@ def run(
             Weaver(loom, world, history, f"weaver{number}", home=world.nodes[number % nodes])
             for number in range(1, weavers + 1)
         ]
+        workers += [Archivist(world, history, "archivist")] if backups else []
         registering = [
             Registrar(world, registry, f"registrar{number}", home=world.nodes[number % nodes])
             for number in range(1, registrars + 1)
@@ -181,6 +187,8 @@ def run(
         )
         if weavers:
             await Weaver(loom, world, history, "inspector", attempts=30).audit()
+        if backups:
+            await Archivist(world, history, "examiner").audit(watches[0].closed.versions)
 
     try:
         with few_ids(ids):

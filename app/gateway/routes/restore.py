@@ -48,7 +48,7 @@ def _answer(status: RestoreStatus, code: int = 202) -> Response:
     summary="Restore a backup",
     response_model=schemas.Restore,
     status_code=202,
-    responses=problems("already_exists", *_BODY, *_ALWAYS),
+    responses=problems("already_exists", "backup_damaged", "target_failed", *_BODY, *_ALWAYS),
 )
 async def restore(
     request: Annotated[schemas.RestoreRequest, Body(openapi_examples=schemas.EXAMPLES)],

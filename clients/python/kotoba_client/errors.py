@@ -29,6 +29,7 @@ from kotoba_client.models import Problem
 
 __all__ = [
     "AlreadyExists",
+    "BackupDamaged",
     "Conflict",
     "DependencyFailed",
     "Forbidden",
@@ -36,8 +37,6 @@ __all__ = [
     "HeadersTooLarge",
     "HistoryCollected",
     "HistoryLost",
-    "TargetFailed",
-    "BackupDamaged",
     "IdempotencyKeyReused",
     "Internal",
     "InvalidRequest",
@@ -52,6 +51,7 @@ __all__ = [
     "RateLimited",
     "RetryError",
     "StorageFull",
+    "TargetFailed",
     "Timeout",
     "TooLarge",
     "Truncated",

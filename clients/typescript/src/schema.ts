@@ -819,6 +819,123 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/backups": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * The jobs of backups
+         * @description One for each target, with its schedule and its last backups, and how far they are.
+         */
+        get: operations["get_backup_jobs"];
+        put?: never;
+        /**
+         * Make a backup, once or again and again
+         * @description The cluster writes it, of one moment, while writes go on; it has all that was acknowledged
+         *     before this request. It is an increment where the last one in this target can be continued.
+         *
+         *     409 while another one that was asked for is not over.
+         */
+        post: operations["back_up"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/pins/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * One pin
+         * @description 404 once it has ended.
+         */
+        get: operations["get_pin"];
+        /**
+         * Keep history from a time on
+         * @description Or move a pin forward, and renew it. It is answered when every partition obeys it.
+         *
+         *     A pin ends with its lease, or when it keeps more than the retention and a disk is full.
+         */
+        put: operations["put_pin"];
+        post?: never;
+        /**
+         * Remove a pin
+         * @description Without its pin the next backup of a job is a full one.
+         */
+        delete: operations["remove_pin"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/backups/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Stop a job of backups
+         * @description Its schedule ends, its pin, and the backup under way. What is in the target stays.
+         */
+        delete: operations["stop_backup_job"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/pins": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * The pins
+         * @description History is kept from the lowest of them on, whatever the retention.
+         */
+        get: operations["get_pins"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/archive": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * A page of a partition, as backups have them
+         * @description For programs that keep a copy of the graph. A pin keeps what they have yet to read.
+         */
+        get: operations["get_archive"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/": {
         parameters: {
             query?: never;
@@ -855,6 +972,152 @@ export interface components {
         AnyOf: {
             /** Or */
             or: components["schemas"]["Where"][];
+        };
+        /**
+         * Backup
+         * @description One backup. What it is, and up to when, is known once it is `copying`.
+         */
+        Backup: {
+            /**
+             * Number
+             * Format: int64
+             */
+            number: number;
+            /**
+             * State
+             * @enum {string}
+             */
+            state: "queued" | "starting" | "copying" | "done" | "failed";
+            /** Kind */
+            kind: ("full" | "increment") | null;
+            /** After */
+            after: string | null;
+            /** Upto */
+            upto: string | null;
+            /**
+             * Asked At
+             * Format: date-time
+             */
+            asked_at: string;
+            /** Ended At */
+            ended_at: string | null;
+            /**
+             * Partitions Done
+             * Format: int64
+             */
+            partitions_done: number;
+            /**
+             * Partition Count
+             * Format: int64
+             */
+            partition_count: number;
+            /**
+             * Rows
+             * Format: int64
+             */
+            rows: number;
+            /**
+             * Bytes
+             * Format: int64
+             */
+            bytes: number;
+            /**
+             * Detail
+             * @description What it waits for, or why it failed.
+             */
+            detail: string | null;
+        };
+        /**
+         * BackupJob
+         * @description The backups to one target.
+         */
+        BackupJob: {
+            /**
+             * Id
+             * @example 5f0c9a1e
+             */
+            id: string;
+            /** Target */
+            target: string;
+            /** Every S */
+            every_s: number | null;
+            /** Full Every S */
+            full_every_s: number | null;
+            /**
+             * Share
+             * Format: double
+             */
+            share: number;
+            /** Next At */
+            next_at: string | null;
+            /**
+             * Upto
+             * @description The newest moment that was saved.
+             */
+            upto: string | null;
+            /**
+             * Age S
+             * @description Of `upto`.
+             */
+            age_s: number | null;
+            /**
+             * Doubt
+             * @description Where increments did not add up to the full backup that followed.
+             */
+            doubt: string | null;
+            /**
+             * Backups
+             * @description The last ones, newest first.
+             */
+            backups: components["schemas"]["Backup"][];
+        };
+        /** BackupJobsAnswer */
+        BackupJobsAnswer: {
+            /** Jobs */
+            jobs: components["schemas"]["BackupJob"][];
+            /**
+             * Targets
+             * @description What the node that answers allows.
+             */
+            targets: string[];
+        };
+        /**
+         * BackupRequest
+         * @description Where to, and how often.
+         */
+        BackupRequest: {
+            /**
+             * Target
+             * @description A folder that all nodes share, or `s3://`, `gs://` or `az://` with a bucket; at or below one of `--backup-targets`.
+             * @example s3://backups/graph
+             */
+            target: string;
+            /**
+             * Full
+             * @description Also where an increment would do.
+             * @default false
+             */
+            full?: boolean;
+            /**
+             * After
+             * @description Only what has changed since, beside any chain.
+             */
+            after?: string | null;
+            /**
+             * Every S
+             * @description And again so often. Null: a schedule stays as it is.
+             */
+            every_s?: number | null;
+            /**
+             * Full Every S
+             * @description With `every_s`: so often it is a full one.
+             */
+            full_every_s?: number | null;
+            /**
+             * Share
+             * @description Of a core, on each node. Null: as before, at first 0.2.
+             */
+            share?: number | null;
         };
         /** Base64 */
         Base64: {
@@ -1222,6 +1485,8 @@ export interface components {
              * @enum {string}
              */
             mode: "open" | "restoring" | "following" | "fenced";
+            /** Pins */
+            pins?: components["schemas"]["Pin"][];
             /**
              * Cautions
              * @description What whoever runs this node should see to, in sentences: it is insecure, a certificate expires, or a new one is no good.
@@ -1972,7 +2237,7 @@ export interface components {
             indexes: string[];
         };
         /** @enum {string} */
-        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
+        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
         /** @enum {string} */
         IssueSeverity: "critical" | "warning" | "notice";
         /** IssuesAnswer */
@@ -2673,6 +2938,56 @@ export interface components {
             length: number;
         };
         /**
+         * Pin
+         * @description History is kept from `timestamp` on, whatever the retention.
+         */
+        Pin: {
+            /**
+             * Name
+             * @description That of a job of backups is `backup-<id>`.
+             */
+            name: string;
+            /**
+             * Timestamp
+             * @description Milliseconds since 1970, a dot, and a counter of five digits. Sorts as text.
+             * @example 1795447000123.00000
+             */
+            timestamp: string;
+            /**
+             * Age S
+             * Format: int64
+             * @description Of `timestamp`.
+             */
+            age_s: number;
+            /**
+             * Ends At
+             * Format: date-time
+             * @description Unless it is renewed.
+             */
+            ends_at: string;
+        };
+        /**
+         * PinRequest
+         * @description From when on, and for how long.
+         */
+        PinRequest: {
+            /**
+             * Timestamp
+             * @description Null: now.
+             */
+            timestamp?: string | null;
+            /**
+             * Lease S
+             * @description It ends unless it is put again within this time. Null: a day.
+             */
+            lease_s?: number | null;
+        };
+        /** PinsAnswer */
+        PinsAnswer: {
+            /** Pins */
+            pins: components["schemas"]["Pin"][];
+        };
+        /**
          * Plan
          * @description How a query finds its rows. There are no statistics: the choice follows from its shape.
          */
@@ -2827,7 +3142,7 @@ export interface components {
             [key: string]: unknown;
         };
         /** @enum {string} */
-        ProblemCode: "already_exists" | "conflict" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "precondition_failed" | "rate_limited" | "storage_full" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
+        ProblemCode: "already_exists" | "backup_damaged" | "conflict" | "dependency_failed" | "forbidden" | "has_edges" | "headers_too_large" | "history_collected" | "history_lost" | "idempotency_key_reused" | "internal" | "invalid_request" | "method_not_allowed" | "no_leader" | "not_found" | "not_leader" | "overloaded" | "precondition_failed" | "rate_limited" | "storage_full" | "target_failed" | "timeout" | "too_large" | "unauthorized" | "unavailable" | "unsupported_media_type";
         /**
          * @example {
          *       "age": 30,
@@ -3562,9 +3877,11 @@ export interface components {
          *     - `ReplicaRebuilt`: That replica was made anew, and serves again
          *     - `RestoreChanged`: A restore has come to the state in `detail`
          *     - `CertificateRefused`: The new certificate of `node_id` is no good: it goes on with the old one
+         *     - `BackupFinished`: `node_id` has finished a backup: `detail` says which
+         *     - `BackupFailed`: `node_id` has given up a backup: `detail` says which
          * @enum {string}
          */
-        ClusterEventType: "NodeJoined" | "NodeLeft" | "NodeSuspected" | "NodeFailed" | "NodeRecovered" | "LeaderElected" | "PartitionMoved" | "ConfigChanged" | "StorageFull" | "StorageRecovered" | "ReplicaDiverged" | "ReplicaRebuilt" | "RestoreChanged" | "CertificateRefused";
+        ClusterEventType: "NodeJoined" | "NodeLeft" | "NodeSuspected" | "NodeFailed" | "NodeRecovered" | "LeaderElected" | "PartitionMoved" | "ConfigChanged" | "StorageFull" | "StorageRecovered" | "ReplicaDiverged" | "ReplicaRebuilt" | "RestoreChanged" | "CertificateRefused" | "BackupFinished" | "BackupFailed";
         EventMessage: components["schemas"]["ClusterEvent"] | components["schemas"]["Change"] | components["schemas"]["Resolved"];
         /**
          * Resolved
@@ -3592,6 +3909,10 @@ export interface components {
 }
 export type AllOf = components['schemas']['AllOf'];
 export type AnyOf = components['schemas']['AnyOf'];
+export type Backup = components['schemas']['Backup'];
+export type BackupJob = components['schemas']['BackupJob'];
+export type BackupJobsAnswer = components['schemas']['BackupJobsAnswer'];
+export type BackupRequest = components['schemas']['BackupRequest'];
 export type Base64 = components['schemas']['Base64'];
 export type BatchAnswer = components['schemas']['BatchAnswer'];
 export type BatchCreateEdge = components['schemas']['BatchCreateEdge'];
@@ -3680,6 +4001,9 @@ export type PartitionCounts = components['schemas']['PartitionCounts'];
 export type PartitionOfKey = components['schemas']['PartitionOfKey'];
 export type PartitionsAnswer = components['schemas']['PartitionsAnswer'];
 export type PathRow = components['schemas']['PathRow'];
+export type Pin = components['schemas']['Pin'];
+export type PinRequest = components['schemas']['PinRequest'];
+export type PinsAnswer = components['schemas']['PinsAnswer'];
 export type Plan = components['schemas']['Plan'];
 export type PlanAnswer = components['schemas']['PlanAnswer'];
 export type PlanOrder = components['schemas']['PlanOrder'];
@@ -5278,7 +5602,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid_request`: The request is not valid */
+            /** @description `backup_damaged`: The backup is damaged; `invalid_request`: The request is not valid */
             422: {
                 headers: {
                     [name: string]: unknown;
@@ -5299,6 +5623,15 @@ export interface operations {
             };
             /** @description `internal`: Internal error */
             500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `target_failed`: The target of backups failed */
+            502: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -8108,6 +8441,808 @@ export interface operations {
             };
             /** @description `not_found`: Not found */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unavailable`: Unavailable */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_backup_jobs: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BackupJobsAnswer"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    back_up: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BackupRequest"];
+            };
+        };
+        responses: {
+            /** @description It is decided: the new backup is the first of `backups`. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BackupJob"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `already_exists`: Already exists */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `too_large`: Too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported_media_type`: Unsupported media type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_pin: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Pin"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    put_pin: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PinRequest"];
+            };
+        };
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Pin"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `history_collected`: History collected */
+            410: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `too_large`: Too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported_media_type`: Unsupported media type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    remove_pin: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Pin"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    stop_backup_job: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BackupJob"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_pins: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Successful Response */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PinsAnswer"];
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid_request`: The request is not valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `rate_limited`: Too many requests */
+            429: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `internal`: Internal error */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `no_leader`: No leader; `unavailable`: Unavailable; `overloaded`: Overloaded */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `timeout`: Outcome unknown */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_archive: {
+        parameters: {
+            query: {
+                partition: number;
+                /** @description Every change since; else all that there is. */
+                after?: string;
+                /** @description At most `Kotoba-Closed`, which is the default. */
+                upto?: string;
+                /** @description `Kotoba-Cursor` of the page before; goes with its `upto`. */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A CAR archive, compressed; it may have no rows, and not be the last. */
+            200: {
+                headers: {
+                    /** @description The id of the cluster. */
+                    "Kotoba-Cluster"?: string;
+                    /** @description Nothing up to this time changes in any partition. */
+                    "Kotoba-Closed"?: string;
+                    /** @description The `upto` of this page. */
+                    "Kotoba-Upto"?: string;
+                    /** @description Of the next page; the last one has none. */
+                    "Kotoba-Cursor"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/zstd": string;
+                };
+            };
+            /** @description `unauthorized`: Unauthorized */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `forbidden`: Forbidden */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not_found`: Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `history_collected`: History collected */
+            410: {
                 headers: {
                     [name: string]: unknown;
                 };

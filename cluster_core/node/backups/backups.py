@@ -106,7 +106,7 @@ class Backups:
     async def ask(self, wish: Wish, deadline: float) -> BackupJobStatus:
         """See :meth:`~cluster_core.cluster.KotobaCluster.back_up`."""
         wish.check()
-        target = self._means.targets.open(wish.target).url
+        target = self._means.targets.permit(wish.target)
         job = await self._table.ask(msgspec.structs.replace(wish, target=target), deadline)
         return self._status(job)
 

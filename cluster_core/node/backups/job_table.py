@@ -105,7 +105,9 @@ class JobTable:
 
     def copied(self, evaluation: Evaluation, job_id: str, span: Span) -> list[Copied]:
         """Of each partition."""
-        values = (evaluation.plain(_copied_key(job_id, partition)) for partition in self._partitions)
+        values = (
+            evaluation.plain(_copied_key(job_id, partition)) for partition in self._partitions
+        )
         found = (value and _decode_copied(value) for value in values)
         return [one if one and one.span == span else Copied(span) for one in found]
 

@@ -85,7 +85,7 @@ async def chain_in(
     for folder, why in catalogue.damaged.items():
         if as_of is None and all(one.span.folder < folder for one in catalogue.backups):
             raise BackupDamaged(f"the newest backup, {folder}, cannot be used: {why}")
-    return chain_to(of_cluster(catalogue.backups, cluster), as_of)
+    return catalogue.chain(as_of)
 
 
 def give_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:

@@ -64,6 +64,8 @@ class SimNode:
         """What it is given as such at its next start."""
         self.zone: str | None = None
         """Of its next start."""
+        self.target: MemoryTarget | None = None
+        """For backups, where it does not see that of the world."""
         self.disk = self._new_disk()
         self.usual_offset_ms = world.random.uniform(-100, 100)
         self.clock = SimClock(world.loop, offset_ms=self.usual_offset_ms)
@@ -125,7 +127,7 @@ class SimNode:
             transport=self._transport,
             clock=self.clock,
             open_engine=self._open_engine,
-            open_target=lambda url: world.target,
+            open_target=lambda url: self.target or world.target,
             random=random.Random(f"{world.seed}/{self.name}/{self.incarnation}"),
         )
 
@@ -233,9 +235,9 @@ class World:
         self.seed = seed
         self.config = config
         self.random = random.Random(seed)
-        self.target = MemoryTarget()
+        self.target = MemoryTarget(delay_s=0.002)
         """Where all nodes find backups."""
-        self.backup = replace(config.backup, targets=(self.target.url,))
+        self.backup = replace(config.backup, targets=(self.target.url,), page_rows=7)
         self.trace: list[str] = []
         self.failures: list[str] = []
         self.network = SimNetwork(loop, random.Random(f"{seed}/network"), faults, self.note)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from tests.simulation.mutants import (
+    of_backups,
     of_bundles,
     of_feed,
     of_indexes,
@@ -45,6 +46,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_moves.MUTANTS,
     *of_refounding.MUTANTS,
     *of_restoring.MUTANTS,
+    *of_backups.MUTANTS,
 )
 
 Outcome = tuple[int, float, str, str]

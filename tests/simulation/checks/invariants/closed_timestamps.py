@@ -6,7 +6,7 @@ entry that anybody applies. A restore does write there, and nothing before its e
 
 from __future__ import annotations
 
-from cluster_core.graph.parts import decode_change
+from cluster_core.graph.parts import Change, decode_change
 from cluster_core.replication.closed import Point
 from cluster_core.replication.intents import Intent, decode_intent
 from cluster_core.replication.mode import decode_mode, mode_key
@@ -25,6 +25,8 @@ class ClosedTimestampsHold:
         """The highest timestamp that was seen to be closed, per group."""
         self.changes: set[tuple[Timestamp, int, Digest]] = set()
         """Of every change that was committed: when, in which partition, of which entity."""
+        self.versions: dict[tuple[Timestamp, Digest], Digest | None] = {}
+        """The version that each of them gave its entity; None for a deletion."""
         self._written: dict[GroupId, list[Timestamp | None]] = {}
         """Per group, from index 1: the lowest timestamp of a version that the entry writes."""
         self._intents: dict[GroupId, dict[bytes, Intent]] = {}
@@ -81,6 +83,10 @@ class ClosedTimestampsHold:
             f"but entry {index} writes at {lowest}"
         )
 
+    def _note(self, timestamp: Timestamp, group: GroupId, change: Change) -> None:
+        self.changes.add((timestamp, group - 1, change.entity))
+        self.versions[timestamp, change.entity] = change.version
+
     def _lowest_written(self, group: GroupId, entry: bytes) -> Timestamp | None:
         """The lowest timestamp of a version or change that an entry writes."""
         command = command_of(entry)
@@ -93,7 +99,7 @@ class ClosedTimestampsHold:
         intents = self._intents.setdefault(group, {})
         for transaction, commit in command.carried_out:
             for entity, description in intents[transaction].changes:
-                self.changes.add((commit, group - 1, decode_change(entity, description).entity))
+                self._note(commit, group, decode_change(entity, description))
         for transaction, _ in command.resolved:
             intents.pop(transaction, None)
         lowest = min((commit for _, commit in command.carried_out), default=None)
@@ -107,7 +113,7 @@ class ClosedTimestampsHold:
                 continue
             elif table == keys.CHANGE:
                 timestamp = int.from_bytes(key[3:11], "big")
-                self.changes.add((timestamp, group - 1, decode_change(key[11:], value).entity))
+                self._note(timestamp, group, decode_change(key[11:], value))
             else:
                 continue
             lowest = timestamp if lowest is None else min(lowest, timestamp)

@@ -1,0 +1,184 @@
+"""Mutants of backups, and of the pins that keep history for them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.archive import shelf
+from cluster_core.archive.manifests import Manifest, encode_manifest
+from cluster_core.archive.rows import row_of
+from cluster_core.node.backups import reading, running, scanning
+from cluster_core.node.backups.copying import Copying
+from cluster_core.node.backups.job_table import JobTable
+from cluster_core.node.backups.jobs import Job
+from cluster_core.node.backups.pins import Pins
+from cluster_core.replication import history
+from cluster_core.replication.replica import Replica
+from cluster_core.types import group_of
+from tests.simulation.harness.world import World
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
+from tests.simulation.schedules import backups as schedules
+
+__all__ = ["MUTANTS"]
+
+
+async def _nothing(*_: object) -> None:
+    pass
+
+
+def collects_what_is_pinned(patch: pytest.MonkeyPatch) -> None:
+    """A leader moves its horizon whatever its log says of pins."""
+    patch.setattr(history, "pinned", lambda _: history.Pinned())
+
+
+def pins_only_while_it_copies(patch: pytest.MonkeyPatch) -> None:
+    """The pin of a job is where its backup under way needs it, and forgets its chain."""
+    needs: Callable[[Job], int | None] = vars(Job)["needs"].fget
+
+    def hasty(job: Job) -> int | None:
+        return needs(replace(job, chain=None) if job.current and job.current.span else job)
+
+    patch.setattr(Job, "needs", property(hasty))
+
+
+def trusts_its_pin(patch: pytest.MonkeyPatch) -> None:
+    """Nobody looks at the horizon after a page."""
+    patch.setattr(reading, "_require_kept", lambda *_: None)
+
+
+def keeps_pins_for_ever(patch: pytest.MonkeyPatch) -> None:
+    """A pin outlives its lease."""
+    patch.setattr(Pins, "_end_forgotten", lambda *_: None)
+
+
+def copies_what_is_not_closed(patch: pytest.MonkeyPatch) -> None:
+    """A replica is read as it is."""
+
+    async def at_once(self: reading.PageReading, step: reading.Step) -> Replica:
+        return self._router.host.replicas[group_of(step.partition)]
+
+    patch.setattr(reading.PageReading, "_closed_replica", at_once)
+
+
+def archives_rot(patch: pytest.MonkeyPatch) -> None:
+    """Blocks are not hashed on their way into a page."""
+    patch.setattr(scanning, "_checked", row_of)
+
+
+def believes_one_replica(patch: pytest.MonkeyPatch) -> None:
+    """No other one makes the sum of a page."""
+    patch.setattr(Copying, "_by", lambda self, reader, _, step: self._ask(reader, step))
+
+
+def goes_on_without_its_pages(patch: pytest.MonkeyPatch) -> None:
+    """Who takes a backup over knows where it was, but not what was written until there."""
+    copied = JobTable.copied
+
+    def forgetful(*arguments: Any) -> Any:
+        return [replace(one, pages=(), rows=0, sum=b"") for one in copied(*arguments)]
+
+    patch.setattr(JobTable, "copied", forgetful)
+
+
+def takes_any_folder_of_that_name(patch: pytest.MonkeyPatch) -> None:
+    """No node looks for job.json."""
+    patch.setattr(shelf.Shelf, "require_shared", _nothing)
+
+
+def finishes_without_a_look(patch: pytest.MonkeyPatch) -> None:
+    """backup.json is written whether or not the pages are still there."""
+
+    async def blindly(self: shelf.Shelf, manifest: Manifest) -> None:
+        await self._create(manifest.span, shelf.MANIFEST, encode_manifest(manifest))
+
+    patch.setattr(shelf.Shelf, "finish", blindly)
+
+
+def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
+    """An increment is made whether or not its base is still in the target."""
+
+    async def always(*_: object) -> bool:
+        return True
+
+    patch.setattr(running, "_has", always)
+
+
+def compares_no_sums(patch: pytest.MonkeyPatch) -> None:
+    """A full backup is not compared with the chain before it."""
+    extended = Job._extended
+    patch.setattr(Job, "_extended", lambda *given: replace(extended(*given), doubt=None))
+
+
+def archives_no_answers(patch: pytest.MonkeyPatch) -> None:
+    """What partitions remember of requests is in no backup."""
+    patch.setattr(scanning.Scanning, "_requests", lambda *_: iter(()))
+
+
+def _mutant(broken: Break, rule: str, live: Callable[[World], Coroutine[Any, Any, None]]) -> Mutant:
+    scenario = Everywhere(live, schedules.FORGETS_SOON)
+    return Mutant(broken=broken, area="Backups", rule=rule, scenario=scenario, within=3)
+
+
+MUTANTS: Final = [
+    _mutant(
+        collects_what_is_pinned,
+        "no horizon passes the lowest pin in its partition's log",
+        schedules.history_would_be_collected,
+    ),
+    _mutant(
+        pins_only_while_it_copies,
+        "a pin moves only behind what is finished",
+        schedules.history_would_be_collected,
+    ),
+    _mutant(
+        trusts_its_pin, "after each page the horizon is looked at", schedules.a_pin_is_taken_away
+    ),
+    _mutant(keeps_pins_for_ever, "a pin without progress ends", schedules.a_pin_is_forgotten),
+    _mutant(
+        copies_what_is_not_closed,
+        "a page is read where the backup's time is closed and applied",
+        schedules.a_transaction_is_undecided,
+    ),
+    _mutant(
+        archives_rot, "every block is hashed before it is archived", schedules.a_copy_has_rotted
+    ),
+    _mutant(
+        believes_one_replica,
+        "another replica makes the sum of each page",
+        schedules.a_copy_has_lost_rows,
+    ),
+    _mutant(
+        goes_on_without_its_pages,
+        "how far a partition is, and by which pages, is one entry",
+        schedules.a_leader_dies_half_way,
+    ),
+    _mutant(
+        takes_any_folder_of_that_name,
+        "each node finds `job.json` before it writes a page",
+        schedules.each_has_a_folder_of_its_own,
+    ),
+    _mutant(
+        finishes_without_a_look,
+        "`backup.json` is written when all pages are seen to be there",
+        schedules.a_target_loses_its_pages,
+    ),
+    _mutant(
+        builds_on_what_is_gone,
+        "an increment is made only where its base is still there",
+        schedules.a_base_is_deleted,
+    ),
+    _mutant(
+        compares_no_sums,
+        "a full backup is compared with the chain that ends at its time",
+        schedules.a_chain_has_a_hole,
+    ),
+    _mutant(
+        archives_no_answers,
+        "a backup has the answers to the requests of its time",
+        schedules.requests_are_remembered,
+    ),
+]

@@ -1,0 +1,198 @@
+"""Backups of whole nodes: the schedules, whole runs, and what administrators ask for."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import Any
+
+import pytest
+
+from cluster_core.archive.pages import decode_page
+from cluster_core.archive.rows import Row
+from cluster_core.archive.shelf import Shelf
+from cluster_core.cluster import KotobaCluster
+from cluster_core.errors import (
+    AlreadyExists,
+    HistoryCollected,
+    InvalidRequest,
+    NotFound,
+    TooLarge,
+    Unavailable,
+)
+from cluster_core.hlc import parse_timestamp
+from cluster_core.node.backups.job_table import JOBS_MAX
+from cluster_core.node.backups.pins import PINS_MAX
+from tests.simulation.checks.backups import rows_of
+from tests.simulation.harness.world import World, play
+from tests.simulation.runs import run
+from tests.simulation.schedules import backups as schedules
+from tests.simulation.schedules.backups import FORGETS_SOON, FORGOTTEN_S, STEPS, Archive
+from tests.simulation.schedules.steps import CLOSED_S, Events, HeldUp, read, settle, update
+
+pytestmark = pytest.mark.simulation
+
+Live = Callable[[World], Coroutine[Any, Any, None]]
+
+
+@pytest.mark.operations
+@pytest.mark.parametrize("step", range(STEPS))
+def test_nodes_may_die_at_every_step(step: int) -> None:
+    """In turn who is at it, who leads, and all."""
+    play(step + step % 3 * STEPS, schedules.a_node_dies_at_a_step, config=FORGETS_SOON)
+
+
+@pytest.mark.operations
+@pytest.mark.parametrize(("seed", "nodes"), [(2, 3), (5, 5)])
+def test_backups_are_whole_through_all_faults(seed: int, nodes: int) -> None:
+    run(seed, nodes=nodes, seconds=8, clients=3, tellers=1, surveyors=1, backups=True)
+
+
+async def two_at_once(world: World) -> None:
+    archive = await Archive(world).open()
+    held = HeldUp(archive.target, "put")
+    job = await archive.ask()
+    await held.begun()
+    with pytest.raises(AlreadyExists, match="is under way since"):
+        await archive.ask(full=True)
+    await world.nodes[1].ask(lambda cluster: cluster.stop_backup_job(job.id))
+    held.release()
+    await asyncio.sleep(CLOSED_S)
+    assert await archive.compare() == []
+    assert await world.nodes[2].ask(lambda cluster: cluster.pins()) == []
+    assert (await archive.back_up()).kind == "full"
+
+
+async def a_target_is_full(world: World) -> None:
+    """For a moment, and then for good; and at last it has room again."""
+    archive = await Archive(world).open()
+    events = await world.nodes[2].ask(_events)
+    for lasts_s, state in ((2, "done"), (8, "failed")):
+        await archive.change()
+        held = HeldUp(archive.target, "put")
+        await archive.ask()
+        await held.begun()
+        archive.target.trouble = "no space left"
+        held.release()
+        await asyncio.sleep(lasts_s)
+        (job,) = await world.nodes[0].ask(lambda cluster: cluster.backup_jobs())
+        assert "/backups cannot be used: no space left" in (job.backups[0].detail or "")
+        archive.target.trouble = None
+        assert (await archive.job()).backups[0].state == state
+    issues = await world.nodes[1].ask(lambda cluster: cluster.issues())
+    assert "backup_failed" in [issue.code for issue in issues]
+    assert (await archive.back_up()).kind == "increment"
+    assert len(await archive.compare()) == 2
+    await asyncio.sleep(1)
+    assert [seen[0] for seen in events.seen] == ["BackupFinished", "BackupFailed", "BackupFinished"]
+
+
+async def _events(cluster: KotobaCluster) -> Events:
+    return Events(cluster, "BackupFinished", "BackupFailed")
+
+
+async def a_schedule_is_kept(world: World) -> None:
+    archive = await Archive(world).open()
+    await archive.ask(every_s=2, full_every_s=5)
+    for _ in range(4):
+        await archive.change()
+        await asyncio.sleep(2)
+    spans = [one.span for one in await archive.compare()]
+    assert [one.kind for one in spans[:5]] == ["full", *["increment"] * 2, "full", "increment"]
+    assert spans[3].upto == spans[4].upto
+    assert (await archive.job()).doubt is None
+
+
+async def what_changed_after_a_time(world: World) -> None:
+    archive = await Archive(world).open()
+    first = await update(world.nodes[0], archive.vertices[0], n=8)
+    await update(world.nodes[0], archive.vertices[0], n=9)
+    assert (await archive.back_up(after=first.timestamp)).rows == 1
+    assert await world.nodes[0].ask(lambda cluster: cluster.pins()) == []
+    await asyncio.sleep(FORGOTTEN_S)
+    await archive.ask(after=first.timestamp)
+    assert "history is kept since" in await archive.failure()
+
+
+async def a_pin_keeps_the_past(world: World) -> None:
+    archive = await Archive(world).open()
+    node, vertex = world.nodes[0], archive.vertices[-1]
+    pin = await node.ask(lambda cluster: cluster.put_pin("audit", lease_s=60))
+    then = parse_timestamp(pin.timestamp)
+    await update(node, vertex, n=7)
+    await asyncio.sleep(FORGOTTEN_S)
+    assert await read(node, vertex, as_of=then) == [0]
+    for name, timestamp in (("audit", then - 1), ("backup-1", None), ("soon", then << 1)):
+        with pytest.raises(InvalidRequest):
+            await node.ask(partial(KotobaCluster.put_pin, name=name, timestamp=timestamp))
+    world.nodes[1].fill_disk(0, with_reserve=False)
+    await asyncio.sleep(FORGOTTEN_S)
+    with pytest.raises(HistoryCollected):
+        await node.ask(lambda cluster: cluster.put_pin("late", then))
+    assert await node.ask(lambda cluster: cluster.pins()) == []
+
+
+async def pages_are_those_of_backups(world: World) -> None:
+    archive = await Archive(world).open()
+    await archive.back_up()
+    await world.nodes[0].ask(lambda cluster: cluster.put_pin("reader"))
+    await archive.change()
+    await archive.back_up()
+    await asyncio.sleep(CLOSED_S)
+    backup, node = (await archive.compare())[1], world.nodes[-1]
+    page_of = partial(KotobaCluster.archive_page, after=backup.span.after, upto=backup.span.upto)
+    rows: list[Row] = []
+    for partition in range(world.config.partition_count):
+        cursor: bytes | None = b""
+        while cursor is not None:
+            page = await node.ask(partial(page_of, partition=partition, cursor=cursor))
+            rows += decode_page(page.packed).rows
+            cursor = page.cursor
+    assert rows == await rows_of(Shelf(archive.target), backup)
+    with pytest.raises(Unavailable, match="settled up to"):
+        await node.ask(partial(page_of, partition=0, upto=page.closed << 1))
+    with pytest.raises(NotFound):
+        await node.ask(partial(page_of, partition=2))
+    with pytest.raises(HistoryCollected):
+        await node.ask(partial(page_of, partition=0, after=1))
+
+
+async def all_is_bounded(world: World) -> None:
+    await settle(world)
+    node = world.nodes[0]
+    wrong: list[dict[str, Any]] = [{"target": "/"}, {"every_s": 0}, {"full_every_s": 1}]
+    for how in wrong:
+        with pytest.raises(InvalidRequest):
+            await node.ask(partial(KotobaCluster.back_up, **({"target": "/backups"} | how)))
+    for number in range(JOBS_MAX):
+        await node.ask(partial(KotobaCluster.back_up, target=f"/backups/{number}"))
+    for number in range(PINS_MAX):
+        await node.ask(partial(KotobaCluster.put_pin, name=str(number)))
+    with pytest.raises(TooLarge):
+        await node.ask(lambda cluster: cluster.back_up("/backups/more"))
+    with pytest.raises(TooLarge):
+        await node.ask(lambda cluster: cluster.put_pin("more"))
+
+
+@pytest.mark.parametrize(
+    ("live", "nodes"),
+    [
+        (two_at_once, 3),
+        (a_target_is_full, 3),
+        (what_changed_after_a_time, 3),
+        (a_pin_keeps_the_past, 3),
+        (pages_are_those_of_backups, 5),
+        (all_is_bounded, 1),
+        (schedules.history_would_be_collected, 1),
+        (schedules.a_transaction_is_undecided, 3),
+        (schedules.a_leader_dies_half_way, 3),
+        (schedules.a_copy_has_rotted, 3),
+        (schedules.requests_are_remembered, 3),
+        pytest.param(a_schedule_is_kept, 3, marks=pytest.mark.operations),
+    ],
+    ids=lambda value: getattr(value, "__name__", value),
+)
+def test_backups(live: Live, nodes: int) -> None:
+    """The other schedules are played by the hunts for their mutants, with and without these."""
+    play(0, live, nodes=nodes, config=FORGETS_SOON)
