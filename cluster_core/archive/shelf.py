@@ -60,7 +60,7 @@ class Catalogue(NamedTuple):
         newest = max((one.span.upto for one in self.backups), default=0)
         for folder, why in self.damaged.items():
             if not self.backups or (as_of is None and time_of(folder) > newest):
-                raise BackupDamaged(f"in {folder}, {why}")
+                raise BackupDamaged(f"the newest backup, {folder}, cannot be used: {why}")
         return chain_to(of_cluster(self.backups, None), as_of)
 
     def expired(self, before: Timestamp, now: Timestamp) -> list[str]:

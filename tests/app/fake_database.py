@@ -379,6 +379,7 @@ class FakeDatabase:
 
     async def finish_load(self, initial: str, total: int) -> RestoreStatus:
         return self._restore(("finish_load", initial, total))
+
     async def back_up(self, target: str, **how: Any) -> BackupJobStatus:
         self._note(("back_up", target), **how)
         return BACKUP_JOB

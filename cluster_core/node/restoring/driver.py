@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from cluster_core.archive.chains import Chain, chain_to, of_cluster, sums_of
+from cluster_core.archive.chains import Chain, sums_of
 from cluster_core.archive.manifests import Span
 from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.targets import Targets
@@ -82,9 +82,6 @@ async def chain_in(
 ) -> Chain:
     """The backups that have a moment. Raises what says why there are none."""
     catalogue = await Shelf(targets.open(target)).catalogue(cluster)
-    for folder, why in catalogue.damaged.items():
-        if as_of is None and all(one.span.folder < folder for one in catalogue.backups):
-            raise BackupDamaged(f"the newest backup, {folder}, cannot be used: {why}")
     return catalogue.chain(as_of)
 
 

@@ -124,7 +124,9 @@ class Restores:
             target=canonical(target),
             cluster=last.span.cluster,
             indexes=tuple(
-                IndexDefinition(0, one.label, one.property, IndexState.BUILDING, 0, one.unique)
+                IndexDefinition(
+                    0, one.label, one.property, IndexState.BUILDING, 0, one.unique, one.name
+                )
                 for one in last.indexes
             ),
             api_keys=tuple(map(_api_key, last.api_keys)) if with_keys else (),

@@ -44,9 +44,9 @@ def test_nodes_may_die_at_every_step(step: int) -> None:
 
 
 @pytest.mark.operations
-@pytest.mark.parametrize(("seed", "nodes"), [(2, 3), (5, 5)])
-def test_backups_are_whole_through_all_faults(seed: int, nodes: int) -> None:
-    run(seed, nodes=nodes, seconds=8, clients=3, tellers=1, surveyors=1, backups=True)
+def test_backups_are_whole_through_all_faults() -> None:
+    """For more: ``python -m tests.simulation --backups``."""
+    run(2, seconds=8, clients=3, tellers=1, surveyors=1, backups=True)
 
 
 async def two_at_once(world: World) -> None:
