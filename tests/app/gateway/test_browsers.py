@@ -127,5 +127,5 @@ async def test_nothing_is_done_by_get(
     assert len(effects) >= 6
     for name in effects:
         monkeypatch.delattr(FakeDatabase, name)
-    answer = await client.get(path.format(cid=cid_text(digest_of("a")), partition=1))
+    answer = await client.get(path.format(cid=cid_text(digest_of("a")), partition=1, name="a"))
     assert answer.status_code < 500

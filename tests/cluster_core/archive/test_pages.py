@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from cbor2 import CBORTag, dumps
+from msgspec import msgpack
 
 from cluster_core.archive import pages
 from cluster_core.archive.pages import Page, PageDraft, RequestKey, decode_page, encode_page
@@ -14,7 +15,6 @@ from cluster_core.archive.rows import Ends, Row, added, content_of, record_of, r
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.blocks import digest_of, first_node_block
 from cluster_core.graph.car import archive
-from cluster_core.txn.memory import Remembered, encode_remembered
 from cluster_core.types import id_of
 from tests.cluster_core.archive.examples import created, deleted, edge, updated, vertex
 
@@ -22,7 +22,7 @@ zstd: Any = vars(pages)["zstd"]
 
 ADA, BOB = vertex("Ada", 1), vertex("Bob", 2)
 KNOWS = edge(ADA, BOB, 3)
-KEY = RequestKey(1, bytes(16), encode_remembered(Remembered(b"print", [], 4)))
+KEY = RequestKey(1, bytes(16), msgpack.encode([b"print", [], 4, b"", {}]))
 PAGE = Page([ADA, BOB, KNOWS, updated(ADA, 4), deleted(KNOWS, 5), deleted(BOB, 6)], [KEY])
 
 

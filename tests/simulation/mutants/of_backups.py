@@ -158,12 +158,12 @@ MUTANTS: Final = [
     ),
     _mutant(
         takes_any_folder_of_that_name,
-        "each node finds `job.json` before it writes a page",
+        "each node finds job.json before it writes a page",
         schedules.each_has_a_folder_of_its_own,
     ),
     _mutant(
         finishes_without_a_look,
-        "`backup.json` is written when all pages are seen to be there",
+        "backup.json is written when all pages are seen to be there",
         schedules.a_target_loses_its_pages,
     ),
     _mutant(
