@@ -70,8 +70,8 @@ from app.gateway.requests import (
     time_of,
     while_connected,
 )
-from app.gateway.schemas.cypher import CYPHER_REQUEST, CypherRequest
 from app.gateway.schemas.backups import BACKUP_REQUEST, PIN_REQUEST
+from app.gateway.schemas.cypher import CYPHER_REQUEST, CypherRequest
 from app.gateway.schemas.indexes import INDEX_REQUEST
 from app.gateway.schemas.keys import KEY_REQUEST
 from app.gateway.schemas.members import MEMBER_CHANGE, REBALANCING_CHANGE, MemberChange

@@ -13,6 +13,9 @@ from msgspec.structs import force_setattr
 from kotoba_client.values import properties_from_json, value_from_json
 
 __all__ = [
+    "Backup",
+    "BackupJob",
+    "BackupState",
     "Change",
     "ChangeOp",
     "ClusterEvent",
@@ -38,6 +41,7 @@ __all__ = [
     "OperationAnswer",
     "PartitionCounts",
     "PathRow",
+    "Pin",
     "PlanStep",
     "Problem",
     "ProblemCode",
@@ -54,6 +58,7 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
+    BackupState: TypeAlias = Literal["queued", "starting", "copying", "done", "failed"]
     ChangeOp: TypeAlias = Literal[
         "create_node", "update_node", "delete_node", "create_edge", "update_edge", "delete_edge"
     ]
@@ -72,6 +77,8 @@ if TYPE_CHECKING:
         "ReplicaRebuilt",
         "RestoreChanged",
         "CertificateRefused",
+        "BackupFinished",
+        "BackupFailed",
     ]
     ClusterStatusMode: TypeAlias = Literal["open", "restoring", "following", "fenced"]
     CypherStatisticsConsistency: TypeAlias = Literal[
@@ -82,6 +89,7 @@ if TYPE_CHECKING:
     MemberRole: TypeAlias = Literal["voter", "witness"]
     ProblemCode: TypeAlias = Literal[
         "already_exists",
+        "backup_damaged",
         "conflict",
         "dependency_failed",
         "forbidden",
@@ -100,6 +108,7 @@ if TYPE_CHECKING:
         "precondition_failed",
         "rate_limited",
         "storage_full",
+        "target_failed",
         "timeout",
         "too_large",
         "unauthorized",
@@ -109,6 +118,7 @@ if TYPE_CHECKING:
     StatisticsConsistency: TypeAlias = Literal["strong", "read_your_writes", "eventual", "as_of"]
     StorageState: TypeAlias = Literal["ok", "full", "failed"]
 else:  # a newer database may say more
+    BackupState = str
     ChangeOp = str
     ClusterEventType = str
     ClusterStatusMode = str
@@ -119,6 +129,43 @@ else:  # a newer database may say more
     ProblemCode = str
     StatisticsConsistency = str
     StorageState = str
+
+
+class Backup(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One backup. What it is, and up to when, is known once it is ``copying``."""
+
+    number: int
+    state: BackupState
+    kind: str | None
+    after: str | None
+    upto: str | None
+    asked_at: str
+    ended_at: str | None
+    partitions_done: int
+    partition_count: int
+    rows: int
+    bytes: int
+    detail: str | None
+    """What it waits for, or why it failed."""
+
+
+class BackupJob(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The backups to one target."""
+
+    id: str
+    target: str
+    every_s: int | None
+    full_every_s: int | None
+    share: float
+    next_at: str | None
+    upto: str | None
+    """The newest moment that was saved."""
+    age_s: int | None
+    """Of ``upto``."""
+    doubt: str | None
+    """Where increments did not add up to the full backup that followed."""
+    backups: list[Backup]
+    """The last ones, newest first."""
 
 
 class Change(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -174,6 +221,7 @@ class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     storage: Storage
     mode: ClusterStatusMode
     """Only an open cluster takes writes; see ``GET /v1/restore``."""
+    pins: list[Pin] | None = None
     cautions: list[str]
     """What whoever runs this node should see to, in sentences: it is insecure, a certificate
     expires, or a new one is no good."""
@@ -340,6 +388,18 @@ class PathRow(Struct, frozen=True, kw_only=True, omit_defaults=True):
     nodes: list[Node]
     edges: list[Edge]
     length: float
+
+
+class Pin(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """History is kept from ``timestamp`` on, whatever the retention."""
+
+    name: str
+    """That of a job of backups is ``backup-<id>``."""
+    timestamp: str
+    age_s: int
+    """Of ``timestamp``."""
+    ends_at: str
+    """Unless it is renewed."""
 
 
 class PlanStep(Struct, frozen=True, kw_only=True, omit_defaults=True):
