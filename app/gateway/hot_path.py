@@ -367,10 +367,13 @@ class HotPath:
         headers = headers_of(scope)
         request = await self._request(scope, receive, headers, CYPHER_REQUEST, CYPHER_BYTES_MAX)
         times = _times_of(request, headers, self._limits)
-        idempotency_key, parameters = idempotency_key_of(headers), request.given()
+        idempotency_key, pace = idempotency_key_of(headers), Pace(self.turns)
+        parameters = await request.given(pace)
         kind = await self._database.cypher_access(request.statement)
         if kind == "read":  # clients send one with every statement, for they cannot tell
             idempotency_key = None
+        elif request.session is not None:
+            raise invalid("session", "is for statements that only read")
         with self._access.stating(scope, kind):
             running = self._database.execute_cypher(
                 request.statement,
@@ -385,7 +388,7 @@ class HotPath:
             )
             result = await (while_connected(receive, running) if kind == "read" else running)
         as_lines = NDJSON in headers.get(b"accept", b"")
-        return await cypher_answer(result, Pace(self.turns), as_lines=as_lines)
+        return await cypher_answer(result, pace, as_lines=as_lines)
 
     async def _explain(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)

@@ -33,6 +33,11 @@ def test_nothing_is_in_the_way_of_anybody(
     look(page, "what is selected")
     page.get_by_role("button", name="Table", exact=True).click()
     look(page, "the table")
+    if width > 1_000:  # on a phone the box is folded
+        page.get_by_role("textbox", name="Query").fill("PROFILE MATCH (n:Person) RETURN n, 1")
+        page.get_by_role("button", name="Run", exact=True).click()
+        expect(page.get_by_role("region", name="The plan")).to_be_visible()
+        look(page, "a plan")
     page.get_by_role("link", name="Cluster").click()
     expect(page.get_by_role("heading", name="API keys")).to_be_visible()
     look(page, "the cluster")

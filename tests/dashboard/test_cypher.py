@@ -48,3 +48,8 @@ def test_statements_write_ask_fail_and_are_explained(visitor: Visitor) -> None:
             examples.nth(place).click()
         assert answered.value.json()["rows"]
     expect(page.get_by_role("region", name="The plan")).to_contain_text("2 rows")
+
+    page.set_viewport_size({"width": 390, "height": 844})
+    page.get_by_text("Cypher", exact=True).click()
+    expect(examples.first).to_be_in_viewport(ratio=1)
+    assert page.evaluate("() => document.documentElement.scrollWidth") == 390

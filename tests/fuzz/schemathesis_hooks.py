@@ -41,6 +41,7 @@ BEYOND_SCHEMAS: Final = (
     "; say of: edges",  # a count of nodes by source or target
     "is not known; it is the name of a property",  # a count by another name with an @
     "needs either label=<label> or all=true",
+    "is for statements that only read",
     # What there is.
     "is the last admin key that does not expire",
     "has no vote in this partition",
@@ -57,6 +58,9 @@ BEYOND_SCHEMAS: Final = (
     # Texts that no pattern describes.
     "is no CID",
     "no temporal value: ",
+    "an int outside of 64 bits",  # in a parameter, which may be any JSON; so are the next two
+    "an object must be ",
+    "half a surrogate pair",
     'must be "<milliseconds>.',  # years before 1970, leap seconds
     # What schemathesis takes for valid, and is not.
     "must be one version in quotes",  # it puts letters and digits into headers, whatever they want
@@ -93,6 +97,8 @@ def filter_failure(
         return True
     problem = response.json()
     if problem.get("code", "unavailable") in STATE:  # /readyz and /v1/health have none
+        return False
+    if "cypher" in problem:  # not every string is a statement
         return False
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
     return not whys or not all(any(known in why for known in BEYOND_SCHEMAS) for why in whys)

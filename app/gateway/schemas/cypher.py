@@ -8,6 +8,7 @@ from fastapi.openapi.models import Example
 from pydantic import Field, TypeAdapter
 from typing_extensions import TypeAliasType
 
+from app.gateway.pace import Pace
 from app.gateway.problems import invalid
 from app.gateway.schemas.operations import TimeoutMs
 from app.gateway.schemas.queries import StalenessMs
@@ -57,42 +58,49 @@ class CypherRequest(RequestModel):
         PastTimeText | None, Field(description="A past time, for a statement that only reads.")
     ] = None
     session: Annotated[
-        TimestampText | None, Field(description="Means the same as the header Kotoba-Session.")
+        TimestampText | None,
+        Field(description="As the header Kotoba-Session, for one that only reads."),
     ] = None
     max_staleness_ms: Annotated[
         StalenessMs | None, Field(description="With `eventual`: how old the answer may be.")
     ] = None
     timeout_ms: TimeoutMs | None = None
 
-    def given(self) -> dict[str, Datum]:
+    async def given(self, pace: Pace) -> dict[str, Datum]:
         """The values of the parameters. Raises InvalidRequest."""
-        return _entries(self.parameters or {}, "parameters", 0)
+        return await _entries(self.parameters or {}, "parameters", 0, pace)
 
 
 CYPHER_REQUEST: TypeAdapter[CypherRequest] = TypeAdapter(CypherRequest)
 
 
-def _datum(document: Any, where: str, depth: int) -> Datum:
+async def _datum(document: Any, where: str, depth: int, pace: Pace) -> Datum:
+    """A step of ``pace`` for each value: a date in a zone takes 20 µs."""
+    await pace.before(1)
     if depth > DEPTH_MAX:
         raise invalid(where, f"is nested more than {DEPTH_MAX} deep")
-    if type(document) is list:
-        return [_datum(item, f"{where}.{at}", depth + 1) for at, item in enumerate(document)]
-    if type(document) is not dict:
-        return value_from_json(document, where)
-    if len(document) != 1 or "/" not in document:
-        return _entries(document, where, depth)
-    match document["/"]:
-        case {"map": dict(entries), **more} if not more:
-            return _entries(entries, where, depth)
-        case {"float": str(name), **more} if name in _NOT_FINITE and not more:
+    match document:
+        case list():
+            places = enumerate(document)
+            return [await _datum(item, f"{where}.{at}", depth + 1, pace) for at, item in places]
+        case dict() if document.keys() != {"/"}:
+            return await _entries(document, where, depth, pace)
+        case {"/": {"map": dict(entries), **more}} if not more:
+            return await _entries(entries, where, depth, pace)
+        case {"/": {"float": str(name), **more}} if name in _NOT_FINITE and not more:
             return float(name)
-        case {"node": _} | {"edge": _} | {"path": _}:
+        case {"/": {"node": _} | {"edge": _} | {"path": _}}:
             raise invalid(where, "is no parameter: give a CID, and compare it with elementId()")
     return value_from_json(document, where)
 
 
-def _entries(document: dict[str, Any], where: str, depth: int) -> dict[str, Datum]:
-    return {key: _datum(item, f"{where}.{key:.40}", depth + 1) for key, item in document.items()}
+async def _entries(
+    document: dict[str, Any], where: str, depth: int, pace: Pace
+) -> dict[str, Datum]:
+    return {
+        key: await _datum(item, f"{where}.{key:.40}", depth + 1, pace)
+        for key, item in document.items()
+    }
 
 
 class CypherStatistics(AnswerModel):

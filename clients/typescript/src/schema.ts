@@ -1712,7 +1712,7 @@ export interface components {
             as_of?: string | null;
             /**
              * Session
-             * @description Means the same as the header Kotoba-Session.
+             * @description As the header Kotoba-Session, for one that only reads.
              */
             session?: string | null;
             /**

@@ -12,6 +12,7 @@ import pytest
 from app.audit import AUDIT_LOG
 from app.gateway import nested
 from app.gateway.cypher_answers import cypher_answer
+from app.gateway.main import Gateway, create_app
 from app.gateway.pace import Pace
 from app.gateway.schemas.cypher import DEPTH_MAX, CypherAnswer
 from app.gateway.schemas.values import CID_EXAMPLE
@@ -67,6 +68,14 @@ async def test_what_is_no_parameter_is_refused(
     assert why in answer.json()["detail"]
 
 
+async def test_many_parameters_are_read_in_pauses() -> None:
+    transport = httpx.ASGITransport(create_app(FakeDatabase()))
+    asked = {"statement": "CREATE", "parameters": {"a": [0] * 10_000}, "session": "1.00000"}
+    async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
+        answer = await while_others_run(client.post(PATH, json=asked))
+    assert answer.json()["detail"] == "session: is for statements that only read"
+
+
 async def test_a_mistake_in_the_statement_says_where_it_is(
     client: httpx.AsyncClient, database: FakeDatabase
 ) -> None:
@@ -104,7 +113,7 @@ async def test_only_what_writes_is_remembered_under_its_key(
 
 
 async def test_an_answer_is_written_in_pauses_and_has_an_end(
-    gateway: Any, monkeypatch: pytest.MonkeyPatch
+    gateway: Gateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     doubled: list[Any] = ["a"]
     for _ in range(1_000):
