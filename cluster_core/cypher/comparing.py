@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Hashable, Iterable
+from itertools import compress
 from types import NoneType
 from typing import Any, Final
 
@@ -78,8 +79,13 @@ def is_in(value: Datum, items: Datum) -> bool | None:
     if value is None:
         return None if items else False
     kind = type(value)
-    if kind is str or (kind is int and not 0 <= value <= 1):  # Python's equality is ours there
-        return value in items or (None if None in items else False)
+    if kind is not list and kind is not dict:
+        # Among those of its own type Python's equality is ours, and ten times as fast.
+        kinds = _NUMBERS if kind in _NUMBERS else {kind}
+        alike = compress(items, map(kinds.__contains__, map(type, items)))
+        if equal(value, value) and value in alike:
+            return True
+        return None if NoneType in map(type, items) else False
     outcome: bool | None = False
     for item in items:
         same = equal(value, item)
@@ -104,12 +110,20 @@ def _comparison(holds: Callable[[Any, Any], bool]) -> Callable[[Datum, Datum], b
             return holds(left.order(), right.order())
         if kind is not list:
             return None
-        for one, other in zip(left, right, strict=False):
-            if not equal(one, other):
-                return compare(one, other)
-        return holds(len(left), len(right))
+        return compare(*(_difference(left, right) or (0, 0)))
 
     return compare
+
+
+def _difference(left: list[Datum], right: list[Datum]) -> tuple[Datum, Datum] | None:
+    """The first two items that are not known to be equal, else the lengths where they differ."""
+    for one, other in zip(left, right, strict=False):
+        if type(one) is list and type(other) is list:
+            if found := _difference(one, other):
+                return found
+        elif not equal(one, other):
+            return one, other
+    return None if len(left) == len(right) else (len(left), len(right))
 
 
 less: Final = _comparison(operator.lt)
@@ -123,6 +137,7 @@ greater_or_equal: Final = _comparison(operator.ge)
 _TRUE: Final = object()
 _FALSE: Final = object()
 _NAN: Final = object()
+_NESTED: Final = object()
 _OWN_KEY: Final = frozenset((NoneType, int, str, Node, Relationship))
 
 
@@ -131,11 +146,12 @@ def equivalence_key(value: Datum) -> Hashable:
     kind = type(value)
     if kind in _OWN_KEY:
         return value  # type: ignore[no-any-return]
-    if kind is list:
-        plain = _OWN_KEY.issuperset(map(type, value))
-        return tuple(value if plain else map(equivalence_key, value))
-    if kind is dict:
-        return frozenset(zip(value, map(equivalence_key, value.values()), strict=True))
+    if kind is list and _OWN_KEY.issuperset(map(type, value)):
+        return tuple(value)
+    if kind is list and {list, dict}.isdisjoint(map(type, value)):
+        return tuple(map(equivalence_key, value))
+    if kind is list or kind is dict:
+        return _NESTED, sort_key(value)
     if kind is bool:
         return _TRUE if value else _FALSE
     return _NAN if kind is float and value != value else value  # noqa: PLR0124
@@ -143,15 +159,12 @@ def equivalence_key(value: Datum) -> Hashable:
 
 # Orderability
 
-_NUMBER: Final = 15
-_NAN_KEY: Final = (16,)
+_END, _MAP, _LIST, _NUMBER, _NAN_RANK = -1, 0, 3, 15, 16
 
 _SORTED_BY: Final[dict[type, tuple[int, Callable[[Any], Any]]]] = {
-    dict: (0, lambda it: (len(it), sorted(it), [sort_key(it[key]) for key in sorted(it)])),
     Node: (1, lambda node: node.id),
     Relationship: (2, lambda relationship: (relationship.id, relationship.source.id)),
-    list: (3, lambda items: list(map(sort_key, items))),
-    Path: (4, lambda path: (path.nodes[0].id, [each.id for each in path.relationships])),
+    Path: (4, lambda path: (path.nodes[0].id, *(each.id for each in path.relationships))),
     DateTime: (5, DateTime.order),
     LocalDateTime: (6, LocalDateTime.order),
     Date: (7, Date.order),
@@ -167,9 +180,30 @@ _SORTED_BY: Final[dict[type, tuple[int, Callable[[Any], Any]]]] = {
 
 
 def sort_key(value: Datum) -> tuple[Any, ...]:
-    """Sorts for Python as ``value`` does for ``ORDER BY``."""
+    """Sorts for Python as ``value`` does for ``ORDER BY``. It is flat however deep the value is:
+    Python compares tuples within tuples anew at each level."""
     kind = type(value)
     if kind in _NUMBERS:
-        return (_NUMBER, value) if value == value else _NAN_KEY  # noqa: PLR0124
+        return (_NUMBER, value) if value == value else (_NAN_RANK,)  # noqa: PLR0124
+    if kind is list or kind is dict:
+        return tuple(_flattened(value, []))
     rank, key = _SORTED_BY[kind]
     return rank, key(value)
+
+
+def _flattened(value: Datum, key: list[Any]) -> list[Any]:
+    """``key``, with that of ``value`` behind it. Maps go by size, then by keys, then by values."""
+    if type(value) is dict:
+        names = sorted(value)
+        key += (_MAP, len(names), *names)
+        items = [value[name] for name in names]
+    elif type(value) is list:
+        key.append(_LIST)
+        items = value
+    else:
+        key += sort_key(value)
+        return key
+    for item in items:
+        _flattened(item, key)
+    key.append(_END)
+    return key

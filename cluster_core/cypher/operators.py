@@ -5,8 +5,6 @@ Comparisons are in :mod:`cluster_core.cypher.comparing`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from cluster_core.cypher.arithmetic import (
     add,
     divide,
@@ -19,26 +17,21 @@ from cluster_core.cypher.arithmetic import (
     subtract,
 )
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.regular import matches
 from cluster_core.cypher.temporal.components import component
-from cluster_core.cypher.values import Datum, Element, Node, Relationship, kind_of
+from cluster_core.cypher.values import Datum, Element, kind_of
 from cluster_core.graph.temporal import Temporal
 from cluster_core.graph.values import Value, problem_of
 
 __all__ = [
     "add",
-    "and_",
     "contains",
     "divide",
     "ends_with",
-    "has_labels",
     "item_of",
-    "matches",
     "modulo",
     "multiply",
     "negate",
     "not_",
-    "or_",
     "plus",
     "power",
     "property_of",
@@ -47,7 +40,6 @@ __all__ = [
     "stored",
     "subtract",
     "truth",
-    "xor",
 ]
 
 
@@ -63,20 +55,6 @@ def truth(value: Datum) -> bool | None:
 
 def not_(value: Datum) -> bool | None:
     return None if truth(value) is None else not value
-
-
-def and_(left: Datum, right: Datum) -> bool | None:
-    truths = truth(left), truth(right)
-    return False if False in truths else None if None in truths else True
-
-
-def or_(left: Datum, right: Datum) -> bool | None:
-    truths = truth(left), truth(right)
-    return True if True in truths else None if None in truths else False
-
-
-def xor(left: Datum, right: Datum) -> bool | None:
-    return None if None in (truth(left), truth(right)) else left is not right
 
 
 # Strings
@@ -139,19 +117,6 @@ def slice_of(value: Datum, begin: Datum, end: Datum) -> Datum:
     if type(begin) is not int or type(end) is not int:
         raise type_error("a slice goes from an integer to an integer")
     return value[begin:end]
-
-
-def has_labels(value: Datum, labels: Iterable[str]) -> bool | None:
-    """``value:A:B``. The label of a relationship is its type."""
-    if type(value) is Node:
-        own = value.current_labels()
-    elif type(value) is Relationship:
-        own = (value.type,)
-    elif value is None:
-        return None
-    else:
-        raise type_error(f"{kind_of(value)} has no labels")
-    return all(label in own for label in labels)
 
 
 def stored(value: Datum) -> Value:

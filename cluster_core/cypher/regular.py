@@ -7,14 +7,15 @@ behind, and references to groups.
 
 from __future__ import annotations
 
+import re
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final
 
 from cluster_core.cypher.errors import argument_error
-from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 
-__all__ = ["PATTERN_LENGTH_MAX", "STEPS_MAX", "matches"]
+__all__ = ["PATTERN_LENGTH_MAX", "STEPS_MAX", "compiling_work", "matches"]
 
 PATTERN_LENGTH_MAX: Final = 4_096
 STEPS_MAX: Final = 32 << 20
@@ -23,17 +24,21 @@ _MEMORY_BYTES_MAX: Final = 512 << 10
 """Of one compiled pattern. The library remembers 128 of them."""
 
 
-def matches(text: Datum, pattern: Datum) -> bool | None:
-    """Whether all of ``text`` matches; null unless both are strings."""
-    if type(text) is not str or type(pattern) is not str:
-        return None
+def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
+    """Whether all of ``text`` matches. ``charge`` is told before how many microseconds that may
+    take."""
     compiled, raw = _compiled(pattern), text.encode(errors="replace")
-    if len(raw) * compiled.programsize > STEPS_MAX:
-        sentence = (
-            "this string is too long for this regular expression: use CONTAINS or a simpler one"
-        )
+    steps = len(raw) * compiled.programsize
+    if steps > STEPS_MAX:
+        sentence = "this string is too long for this regular expression: use a simpler one"
         raise TooLarge(sentence, limit=STEPS_MAX)
+    charge(3 + steps // 100)
     return compiled.fullmatch(raw) is not None
+
+
+def compiling_work(pattern: str) -> int:
+    """Microseconds at worst, for a pattern that is not remembered."""
+    return _compiled(pattern).programsize + 30 * len(pattern)  # type: ignore[no-any-return]
 
 
 @lru_cache(maxsize=64)
@@ -51,5 +56,7 @@ def _compiled(pattern: str) -> Any:
         return re2.compile(written.encode(errors="replace"), options)
     except re2.error as error:
         why = error.args[0].decode(errors="replace")[:200]
-        sentence = f"this is no regular expression of RE2, which cannot look around or back: {why}"
+        sentence = f"this regular expression is refused: {why}"
+        if re.search(r"\(\?<?[=!]|\\[1-9]", pattern):
+            sentence += "; none can look around, or refer back to a group"
         raise argument_error(sentence) from None

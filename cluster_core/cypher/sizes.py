@@ -18,6 +18,8 @@ __all__ = ["DEPTH_MAX", "ITEM_BYTES", "VALUE_BYTES_MAX", "bounded", "require_roo
 
 ITEM_BYTES: Final = 32
 """What each item of a list or a map counts; a string also counts its characters."""
+_INNER_BYTES: Final = 96
+"""What a list or a map within another counts beside that: it takes as long as three items."""
 VALUE_BYTES_MAX: Final = 32 << 20
 """As much as an answer: a list of a million numbers, and a few more."""
 DEPTH_MAX: Final = 64
@@ -64,6 +66,7 @@ def weight(value: Datum) -> int:
         if kinds.isdisjoint(_NESTING):
             return total
         level = [each for each in items if type(each) in _NESTING]
+        total += _INNER_BYTES * len(level)
     raise TooLarge(f"lists and maps may be nested {DEPTH_MAX} deep", limit=DEPTH_MAX)
 
 

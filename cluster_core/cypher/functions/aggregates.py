@@ -168,16 +168,16 @@ _SUMMED: Final = Kind.NUMBER | Kind.DURATION
 _N: Final = Kind.NUMBER
 
 TABLE: Final = (
-    Aggregate("count", (Kind.ANY,), Kind.INTEGER, accumulator=_Count),
-    Aggregate("sum", (_SUMMED,), _SUMMED, accumulator=_Sum),
-    Aggregate("avg", (_SUMMED,), Kind.FLOAT | Kind.DURATION, accumulator=_Mean),
-    Aggregate("min", (Kind.ANY,), Kind.ANY, accumulator=partial(_Extreme, operator.lt)),
-    Aggregate("max", (Kind.ANY,), Kind.ANY, accumulator=partial(_Extreme, operator.gt)),
-    Aggregate("collect", (Kind.ANY,), Kind.LIST, accumulator=_Collect, holds_values=True),
-    Aggregate("stDev", (_N,), Kind.FLOAT, accumulator=partial(_Deviation, 1)),
-    Aggregate("stDevP", (_N,), Kind.FLOAT, accumulator=partial(_Deviation, 0)),
+    Aggregate("count", (Kind.ANY,), Kind.INTEGER, start=_Count),
+    Aggregate("sum", (_SUMMED,), _SUMMED, start=_Sum),
+    Aggregate("avg", (_SUMMED,), Kind.FLOAT | Kind.DURATION, start=_Mean),
+    Aggregate("min", (Kind.ANY,), Kind.ANY, start=partial(_Extreme, operator.lt), by_item=True),
+    Aggregate("max", (Kind.ANY,), Kind.ANY, start=partial(_Extreme, operator.gt), by_item=True),
+    Aggregate("collect", (Kind.ANY,), Kind.LIST, start=_Collect, holds_values=True),
+    Aggregate("stDev", (_N,), Kind.FLOAT, start=partial(_Deviation, 1)),
+    Aggregate("stDevP", (_N,), Kind.FLOAT, start=partial(_Deviation, 0)),
     *(
-        Aggregate(name, (_N, _N), gives, accumulator=partial(_Percentile, pick), holds_values=True)
+        Aggregate(name, (_N, _N), gives, start=partial(_Percentile, pick), holds_values=True)
         for name, gives, pick in (
             ("percentileDisc", _N, _nearest),
             ("percentileCont", Kind.FLOAT, _interpolated),

@@ -16,9 +16,12 @@ from cluster_core.cypher.errors import CypherError, arithmetic_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.sizes import bounded
 from cluster_core.cypher.values import Datum, Kind
+from cluster_core.errors import TooLarge
 
 __all__ = ["TABLE"]
 
+_ITEMS_MAX: Final = 100_000
+"""At up to 3 µs each, and without a pause."""
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,100}")
 _FLOAT: Final = re.compile(
     r"[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?|Infinity)|NaN"
@@ -58,11 +61,14 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
             return None
 
     def each(items: list[Datum]) -> list[Datum]:
+        if len(items) > _ITEMS_MAX:
+            sentence = f"{name}List() takes {_ITEMS_MAX} items: write [x IN list | {name}OrNull(x)]"
+            raise TooLarge(sentence, limit=_ITEMS_MAX)
         return bounded(list(map(or_null, items)))
 
     yield strict
     yield Function(f"{name}OrNull", (Kind.ANY,), gives, body=or_null)
-    yield Function(f"{name}List", (Kind.LIST,), Kind.LIST, body=each)
+    yield Function(f"{name}List", (Kind.LIST,), Kind.LIST, body=each, by_item=True)
 
 
 _PLAIN: Final = Kind.STRING | Kind.NUMBER | Kind.BOOLEAN

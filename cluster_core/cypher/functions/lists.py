@@ -56,5 +56,6 @@ TABLE: Final = (
         Kind.ANY,
         body=lambda value, other: None if equal(value, other) else value,
         takes_null=True,
+        by_item=True,
     ),
 )

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Protocol
 
-from cluster_core.cypher.comparing import equivalence_key
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
 from cluster_core.ports import Random
@@ -38,6 +37,8 @@ class Signature:
     """So many of the last arguments may be left out."""
     variadic: bool = False
     """The last argument may be repeated."""
+    by_item: bool = False
+    """It takes about a microsecond for each item of a list, as a comparison does."""
 
     def accepts_count(self, count: int) -> bool:
         least = len(self.takes) - self.optional
@@ -98,26 +99,6 @@ class Accumulator(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class Aggregate(Signature):
-    accumulator: Callable[[], Accumulator]
+    start: Callable[[], Accumulator]
     holds_values: bool = False
     """Its memory grows with the rows, as that of any does with ``DISTINCT``."""
-
-    def start(self, *, distinct: bool = False) -> Accumulator:
-        return _Distinct(self.accumulator()) if distinct else self.accumulator()
-
-
-class _Distinct:
-    __slots__ = ("_inner", "_seen")
-
-    def __init__(self, inner: Accumulator) -> None:
-        self._inner = inner
-        self._seen: set[object] = set()
-
-    def add(self, value: Datum, /, *others: Datum) -> None:
-        key = equivalence_key(value)
-        if key not in self._seen:
-            self._seen.add(key)
-            self._inner.add(value, *others)
-
-    def result(self) -> Datum:
-        return self._inner.result()

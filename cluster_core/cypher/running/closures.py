@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
-from cluster_core.cypher import comparing, operators
+from cluster_core.cypher import comparing, operators, regular
 from cluster_core.cypher.comparing import equivalence_key
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.running.run import BULKY, Row, Run
 from cluster_core.cypher.syntax import expressions as tree
 from cluster_core.cypher.syntax.expressions import Expression, Labels
-from cluster_core.cypher.values import Datum, Element, Node, Relationship, kind_of
+from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
+from cluster_core.graph.temporal import Duration
 
 __all__ = ["Closure", "closure_of", "reader_of"]
 
@@ -22,6 +23,7 @@ Parts: TypeAlias = Callable[[Expression], Closure]
 
 _LIST_END: Final = 2**63 - 1
 _SHORT_LIST: Final = 16
+_TEMPORAL_WORK: Final = 30
 _HASHED: Final = frozenset((int, str, Node, Relationship))
 _AT_ONCE: Final = frozenset(("size", "head", "last", "isempty", "length", "coalesce"))
 """Functions that take no longer for a large value, and make none."""
@@ -33,13 +35,15 @@ def _concatenate(left: Datum, right: Datum) -> Datum:
     raise type_error(f"|| joins two strings or two lists, not {kind_of(left)} and {kind_of(right)}")
 
 
-_BINARY: Final[dict[str, Callable[[Datum, Datum], Datum]]] = {
+_COMPARISONS: Final[dict[str, Callable[[Datum, Datum], Datum]]] = {
     "=": comparing.equal,
     "<>": comparing.unequal,
     "<": comparing.less,
     "<=": comparing.less_or_equal,
     ">": comparing.greater,
     ">=": comparing.greater_or_equal,
+}
+_BINARY: Final = _COMPARISONS | {
     "+": operators.add,
     "-": operators.subtract,
     "*": operators.multiply,
@@ -47,7 +51,6 @@ _BINARY: Final[dict[str, Callable[[Datum, Datum], Datum]]] = {
     "%": operators.modulo,
     "^": operators.power,
     "||": _concatenate,
-    "=~": operators.matches,
     "STARTS WITH": operators.starts_with,
     "ENDS WITH": operators.ends_with,
     "CONTAINS": operators.contains,
@@ -160,20 +163,42 @@ def _binary(expression: tree.Binary, part: Parts) -> Closure:
     left, right, start = part(expression.left), part(expression.right), expression.start
     if expression.operator == "IN":
         return _membership(left, right, start)
+    if expression.operator == "=~":
+        return _matching(left, right, start)
     operate = _BINARY[expression.operator]
+    count = Run.examine if expression.operator in _COMPARISONS else Run.handle
 
     def operated(row: Row, run: Run) -> Datum:
         one, other = left(row, run), right(row, run)
         if type(one) in BULKY:
-            run.handle(one)
+            (count if type(other) in BULKY else Run.handle)(run, one)
         if type(other) in BULKY:
             run.handle(other)
         try:
-            return operate(one, other)
+            result = operate(one, other)
+        except CypherError as error:
+            raise error.at(start) from None
+        if type(result) is Duration:
+            run.charge(_TEMPORAL_WORK)
+        return result
+
+    return operated
+
+
+def _matching(left: Closure, right: Closure, start: int) -> Closure:
+    def matches(row: Row, run: Run) -> Datum:
+        text, pattern = left(row, run), right(row, run)
+        if type(text) is not str or type(pattern) is not str:
+            return None
+        try:
+            if run.patterns.get(matches) != pattern:
+                run.charge(regular.compiling_work(pattern))
+                run.patterns[matches] = pattern
+            return regular.matches(text, pattern, run.charge)
         except CypherError as error:
             raise error.at(start) from None
 
-    return operated
+    return matches
 
 
 def _membership(left: Closure, right: Closure, start: int) -> Closure:
@@ -190,7 +215,7 @@ def _membership(left: Closure, right: Closure, start: int) -> Closure:
                     run.lists[is_in] = items, members
                 return value in members or (None if None in members else False)
             run.lists[is_in] = items, None
-        run.handle(items)
+        (run.handle if type(value) in _HASHED else run.examine)(items)
         try:
             return comparing.is_in(value, items)
         except CypherError as error:
@@ -227,17 +252,21 @@ def _call(expression: tree.Call, part: Parts) -> Closure:
         return _coalesce(arguments)
     if expression.name in _AT_ONCE:
         return _applied(call, arguments, start)
+    count = Run.examine if function.by_item else Run.handle
+    work = _TEMPORAL_WORK if function.gives in Kind.TEMPORAL else 2
 
     def called(row: Row, run: Run) -> Datum:
         values = [argument(row, run) for argument in arguments]
+        for value in values:
+            if type(value) in BULKY:
+                count(run, value)
         try:
             result = call(run.world, *values) if function.needs_world else call(*values)
         except CypherError as error:
             raise error.at(start) from None
-        run.work += 2
-        for value in (result, *values):
-            if type(value) in BULKY:
-                run.handle(value)
+        run.work += work
+        if type(result) in BULKY:
+            run.handle(result)
         return result
 
     return called

@@ -115,7 +115,7 @@ class Group(Stage):
                     continue
                 group.seen.add(key)
             elif type(value) in BULKY:
-                run.handle(value)
+                (run.examine if folding.function.by_item else run.handle)(value)
             if holds:
                 self.keep(size_of(value) + _MEMBER_BYTES * folding.distinct)
             accumulator: Accumulator = group.states[place]

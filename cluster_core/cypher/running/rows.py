@@ -172,7 +172,7 @@ class Sort(Gathering):
         self.keep(_KEY_BYTES * len(rows))
         for value in await formula.column(run, rows):
             if type(value) in BULKY:
-                self.keep(run.handle(value) * (1 if type(value) is str else 3))
+                self.keep(run.examine(value) * (1 if type(value) is str else 3))
                 if run.work > PAUSE_AFTER:
                     await run.pause()
             keys.append(sort_key(value))

@@ -35,6 +35,7 @@ UNPAUSED_MAX: Final = 400_000
 BULKY: Final = frozenset((list, dict, str, bytes, Path))
 """The types whose values have no fixed size."""
 _BYTES_PER_WORK: Final = 512
+_BYTES_PER_EXAMINATION: Final = 48
 _ELEMENT_BYTES: Final = 400
 
 
@@ -61,6 +62,8 @@ class Run:
         self.profile: dict[object, Spent] | None = None
         self.lists: dict[object, tuple[list[Datum], frozenset[Hashable] | None]] = {}
         """For each ``IN`` the long list that it saw last, and from the second time on its set."""
+        self.patterns: dict[object, str] = {}
+        """For each ``=~`` the one that it saw last."""
 
     async def pause(self) -> None:
         self.work = 0
@@ -74,17 +77,29 @@ class Run:
     def handle(self, value: Datum) -> int:
         """Count a look at all of ``value``, and say what it weighs. Raises TooLarge."""
         size = weight(value)
-        self.work += size // _BYTES_PER_WORK + (type(value) is not str)
-        if self.work > UNPAUSED_MAX:
-            raise TooLarge("one expression handles too much at a time: split it with WITH")
+        self.charge(size // _BYTES_PER_WORK + (type(value) is not str))
         return size
+
+    def examine(self, value: Datum) -> int:
+        """As :meth:`handle`, before its items are looked at one by one, as to compare it."""
+        size = self.handle(value)
+        if type(value) is list or type(value) is dict:
+            self.charge(size // _BYTES_PER_EXAMINATION)
+        return size
+
+    def charge(self, work: int) -> None:
+        """Count work that is about to be done, and cannot pause. Raises TooLarge."""
+        self.work += work
+        if self.work > UNPAUSED_MAX:
+            sentence = "one expression handles too much at a time: split it with WITH, or UNWIND"
+            raise TooLarge(sentence, limit=UNPAUSED_MAX)
 
     def key_of(self, values: Iterable[Datum]) -> tuple[Hashable, ...]:
         """Equal for rows that ``DISTINCT`` takes for the same."""
         key = []
         for value in values:
             if type(value) in BULKY:
-                self.handle(value)
+                self.examine(value)
             key.append(equivalence_key(value))
         return tuple(key)
 

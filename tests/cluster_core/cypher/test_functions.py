@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.cypher import operators
+from cluster_core.cypher import operators, regular
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Signature, World
 from cluster_core.cypher.sizes import DEPTH_MAX, bounded
@@ -48,8 +48,8 @@ def call(name: str, *arguments: Datum) -> Datum:
     return function.call(*([WORLD] if function.needs_world else []), *arguments)
 
 
-def aggregate(name: str, values: list[Datum], *others: Datum, distinct: bool = False) -> Datum:
-    accumulator = AGGREGATES[name.lower()].start(distinct=distinct)
+def aggregate(name: str, values: list[Datum], *others: Datum) -> Datum:
+    accumulator = AGGREGATES[name.lower()].start()
     for value in values:
         accumulator.add(value, *others)
     return accumulator.result()
@@ -91,7 +91,7 @@ def test_a_function_gives_what_its_signature_says_or_refuses() -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["add", "subtract", "multiply", "divide", "modulo", "power", "item_of", "xor"]
+    "name", ["add", "subtract", "multiply", "divide", "modulo", "power", "item_of"]
 )
 def test_an_operator_answers_or_refuses(name: str) -> None:
     for left in VALUES:
@@ -154,7 +154,7 @@ def test_aggregates_pass_over_null() -> None:
     assert aggregate("sum", [INT_MAX, None, 1, -2]) == INT_MAX - 1
     assert aggregate("avg", [None]) is None
     assert str(aggregate("avg", [call("duration", "PT1H"), call("duration", "PT2H")])) == "PT1H30M"
-    assert aggregate("collect", [1, 1.0, None, True], distinct=True) == [1, True]
+    assert aggregate("collect", [1, None, "a"]) == [1, "a"]
     assert aggregate("stDevP", [1e9 + 1, None, 1e9 + 3]) == 1.0
     assert aggregate("percentileDisc", [4, 1, 3, 2], 0.5) == 2
     assert aggregate("percentileCont", [4, 1, 3, 2], 0.5) == 2.5
@@ -179,9 +179,11 @@ def test_no_value_grows_without_bound(grow: Callable[[Datum], Datum]) -> None:
 
 
 def test_no_regular_expression_backtracks() -> None:
-    assert operators.matches("a" * 10_000, "(a+)+b") is False
-    assert operators.matches("ÄRGER", "(?iu)är.*") is True
-    with pytest.raises(CypherError, match="cannot look around"):
-        operators.matches("a", "(?=a)a")
+    work: list[int] = []
+    assert not regular.matches("a" * 10_000, "(a+)+b", work.append)
+    assert regular.matches("ÄRGER", "(?iu)är.*", work.append)
+    assert work[0] > work[1]
+    with pytest.raises(CypherError, match="none can look around"):
+        regular.matches("a", "(?=a)a", work.append)
     with pytest.raises(TooLarge):
-        operators.matches("ab" * 100_000, "[ab]*a[ab]{999}")
+        regular.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append)

@@ -1,0 +1,36 @@
+"""What one expression does for one row cannot pause, and so is counted before it is done."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.config import ClusterConfig
+from cluster_core.errors import TooLarge
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[KotobaCluster]:
+    node = KotobaCluster("node1", ClusterConfig(partition_count=1))
+    await node.start("node1:1")
+    await node.ready()
+    yield node
+    await node.stop()
+
+
+@pytest.mark.parametrize(
+    ("expression", "said"),
+    [
+        ("range(1, 700000) = [1]", "too much at a time"),
+        ("0.5 IN range(1, 700000)", "too much at a time"),
+        ("toStringList(range(1, 100001))", "takes 100000 items"),
+        ("[$text =~ $pattern, $text =~ $pattern]", "too much at a time"),
+        ("'a' =~ $text", "may have 4096 characters"),
+    ],
+)
+async def test_too_much_is_refused(node: KotobaCluster, expression: str, said: str) -> None:
+    parameters = {"text": "c" * 25_000, "pattern": "[ab]*a[ab]{999}"}
+    with pytest.raises(TooLarge, match=said):
+        await node.execute_cypher(f"RETURN {expression}", parameters, timeout_ms=60_000)
