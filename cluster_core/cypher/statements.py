@@ -117,8 +117,8 @@ class CypherTransaction(Protocol):
     async def run(
         self, statement: str, parameters: Mapping[str, Datum] | None = None
     ) -> CypherResult:
-        """A new element has the CID that it keeps, unless a later statement changes it or one of
-        its ends. An index or a constraint is changed at once, whatever becomes of the rest."""
+        """A new element has the CID that it keeps, and no times yet. An index or a constraint is
+        changed at once, whatever becomes of the rest."""
         ...
 
     async def commit(self) -> Timestamp:

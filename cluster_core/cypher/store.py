@@ -164,8 +164,8 @@ class Store(Protocol):
         ...
 
     def digest_of(self, element: Element) -> Digest:
-        """Its CID; raises Unread. That of a new one is the hash of its content, so the statement
-        fails if it changes that afterwards."""
+        """Its CID; raises Unread. That of a new one is the hash of what it has now, and stays
+        whatever is changed afterwards."""
         ...
 
     # Changing. Values must be such as can be stored; None removes, or is nothing. All raise

@@ -43,6 +43,7 @@ def parser() -> argparse.ArgumentParser:
     add("--surveyors", type=int, default=usual.surveyors, help="delete in chunks (hubs.py)")
     add("--registrars", type=int, default=usual.registrars, help="unique keys (registrar.py)")
     add("--weavers", type=int, default=usual.weavers, help="edges in bundles (weaver.py)")
+    add("--scribes", type=int, default=usual.scribes, help="statements of Cypher (scribe.py)")
     add("--impatient", action="store_true", help="decide at once for silent coordinators")
     add("--turnover", action="store_true", help="members come and go")
     add("--backups", action="store_true", help="backups are made all the while")
@@ -60,6 +61,7 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         surveyors=options.surveyors,
         registrars=options.registrars,
         weavers=options.weavers,
+        scribes=options.scribes,
         pace=options.pace,
         impatient=options.impatient,
         ids=options.ids,

@@ -19,6 +19,7 @@ from tests.simulation.clients.feed_reader import FeedReader
 from tests.simulation.clients.hubs import HUB_LIMITS, Hubs, Surveyor
 from tests.simulation.clients.librarian import Librarian
 from tests.simulation.clients.registrar import OwnerModel, Registrar
+from tests.simulation.clients.scribe import Desk, Scribe
 from tests.simulation.clients.weaver import Loom, Weaver
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.chaos import Chaos
@@ -52,6 +53,7 @@ class Plan:
     surveyors: int = 0
     registrars: int = 0
     weavers: int = 0
+    scribes: int = 0
     chaos: bool = True
     pace: float = 1.0
     impatient: bool = False
@@ -67,7 +69,7 @@ class Plan:
             f" --{name} {getattr(self, name):g}"
             for name in (
                 *("nodes", "seconds", "clients", "tellers", "surveyors", "registrars"),
-                *("weavers", "pace", "ids"),
+                *("weavers", "scribes", "pace", "ids"),
             )
             if getattr(self, name) != getattr(usual, name)
         ]
@@ -89,6 +91,7 @@ class Run:
     """Changes of the groups' configurations."""
     hubs: Hubs
     loom: Loom
+    desk: Desk
 
     @property
     def summary(self) -> str:
@@ -99,6 +102,7 @@ class Run:
             f"{len(events)} operations, {unknown} of unknown outcome, "
             f"{len(self.history.acknowledged)} writes acknowledged, "
             f"{len(self.bank.transactions)} transactions, "
+            f"{len(self.desk.happened)} of scribes, "
             f"{self.configurations} changes of configurations"
         )
 
@@ -113,6 +117,7 @@ def run(
     surveyors: int = 0,
     registrars: int = 0,
     weavers: int = 0,
+    scribes: int = 0,
     chaos: bool = True,
     pace: float = 1.0,
     impatient: bool = False,
@@ -130,7 +135,8 @@ def run(
     by their unique keys (``registrar.py``). With ``ids`` there are no more
     different ones, so that entities meet whose CIDs begin alike (``namesakes.py``). With
     ``turnover`` members come and go (``turnover.py``). ``weavers`` send batches of edges
-    (``weaver.py``). With ``backups`` some are made all the while (``archivist.py``).
+    (``weaver.py``), ``scribes`` statements (``scribe.py``). With ``backups`` some are made all the
+    while (``archivist.py``).
     """
     plan = Plan(
         nodes=nodes,
@@ -140,6 +146,7 @@ def run(
         surveyors=surveyors,
         registrars=registrars,
         weavers=weavers,
+        scribes=scribes,
         chaos=chaos,
         pace=pace,
         impatient=impatient,
@@ -155,7 +162,7 @@ def run(
     worlds: list[World] = []
     watches: list[Watch] = []
     history, registry = History(), History()
-    hubs, loom = Hubs(), Loom()
+    hubs, loom, desk = Hubs(), Loom(), Desk()
 
     async def scenario(world: World) -> None:
         worlds.append(world)
@@ -175,12 +182,17 @@ def run(
             Registrar(world, registry, f"registrar{number}", home=world.nodes[number % nodes])
             for number in range(1, registrars + 1)
         ]
+        workers += [
+            Scribe(desk, world, f"scribe{number}", home=world.nodes[number % nodes])
+            for number in range(1, scribes + 1)
+        ]
         await _live(
             banks[0],
             watches[0],
             trouble,
             workers,
             registering,
+            Scribe(desk, world, "notary") if scribes else None,
             seconds=seconds,
             clients=clients,
             tellers=tellers,
@@ -207,7 +219,7 @@ def run(
             f"replay: {plan.command(seed)}\n"
             f"the end of its trace:\n{tail}"
         ) from error
-    return Run(world, history, banks[0], watches[0].chain.changes, hubs, loom)
+    return Run(world, history, banks[0], watches[0].chain.changes, hubs, loom, desk)
 
 
 def _config(seed: int, *, impatient: bool) -> ClusterConfig:
@@ -226,6 +238,7 @@ async def _live(
     trouble: Chaos | None,
     specialists: Sequence[Client],
     registrars: Sequence[Registrar],
+    notary: Scribe | None,
     *,
     seconds: float,
     clients: int,
@@ -238,6 +251,8 @@ async def _live(
         await Teller(bank, "founder", attempts=20).open_accounts()
     if registrars:
         await registrars[0].open()
+    if notary is not None:
+        await notary.open()
     until = world.loop.time() + seconds
     workers = [
         Client(world, history, f"client{number}", home=world.nodes[number % len(world.nodes)])
@@ -257,7 +272,12 @@ async def _live(
     await asyncio.gather(*tasks)
     if trouble is not None:
         await trouble.end()
+    if notary is not None:
+        await world.until_ready(_RECOVERY_S)
+        await notary.conclude()
     await _recover(bank, watch)
+    if notary is not None:
+        await notary.audit()
     await compare_past(world, history)
     await reader.finish(following, watch.closed.changes)
     watch.at_rest(history)

@@ -105,17 +105,20 @@ class _Answer(msgspec.Struct, array_like=True, frozen=True):
     rows: Any
     effects: Effects
     bound: str | None = None
+    read_at: Timestamp = 0
+    """Of a statement that wrote nothing: it happened then, and not when it was remembered."""
 
 
 _decode: Final = message_decoder(_Answer)
 
 
-def encode_answer(result: CypherResult) -> bytes | None:
+def encode_answer(result: CypherResult, read_at: Timestamp = 0) -> bytes | None:
     """What a client can act upon; None where that is much."""
     if len(result.rows) > ROWS_MAX:
         return None
     rows = with_elements(result.rows, _plain, lambda *steps: {_PATH: steps})
-    encoded = encode_message(_Answer(list(result.columns), rows, result.effects, result.bound))
+    answer = _Answer(list(result.columns), rows, result.effects, result.bound, read_at)
+    encoded = encode_message(answer)
     return encoded if len(encoded) <= REMEMBERED_BYTES_MAX else None
 
 
@@ -124,9 +127,10 @@ def _plain(element: Element) -> Datum:
     return {_NODE if type(element) is Node else _RELATIONSHIP: astuple(element.record)}
 
 
-def as_remembered(result: CypherResult) -> bytes:
+def as_remembered(result: CypherResult, read_at: Timestamp = 0) -> bytes:
     """All of ``result``, or else that it was done."""
-    return encode_answer(result) or encode_message(_Answer([], [], result.effects, "remembered"))
+    without_rows = _Answer([], [], result.effects, "remembered", read_at)
+    return encode_answer(result, read_at) or encode_message(without_rows)
 
 
 def recalled(answer: bytes, timestamp: Timestamp) -> CypherResult:
@@ -139,7 +143,7 @@ def recalled(answer: bytes, timestamp: Timestamp) -> CypherResult:
         columns=found.columns,
         rows=rows,
         access="write",
-        timestamp=timestamp,
+        timestamp=found.read_at or timestamp,
         effects=found.effects,
         bound=found.bound,
     )

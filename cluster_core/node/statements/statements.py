@@ -205,12 +205,14 @@ async def _committed(
 ) -> CypherResult:
     """``result`` once it counts, or what was answered before under the same key."""
     if keyed is not None:
-        keyed = replace(keyed, answer=as_remembered(result))
+        keyed = replace(keyed, answer=as_remembered(result, 0 if operations else result.timestamp))
     elif not operations:
         return result
     done = await tries.commit(store, operations, keyed)
     if isinstance(done, Recalled):
         return recalled(done.answer, done.timestamp)
+    if not operations:
+        return result
     for number, some in enumerate(in_chunks(elements_in(result.rows), CHUNK)):
         if number:
             await asyncio.sleep(0)

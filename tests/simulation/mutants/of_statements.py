@@ -1,0 +1,224 @@
+"""Rules of statements that write, each broken on purpose."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+import pytest
+
+from cluster_core.config import ClusterConfig
+from cluster_core.graph.premises import Premises
+from cluster_core.node.statements import statements, transactions
+from cluster_core.node.statements.notes import Notes
+from cluster_core.node.statements.running import Tries
+from cluster_core.replication import evaluation
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.intents import encode_intent
+from cluster_core.txn import atomic, executor, participant, premises
+from tests.simulation.clients.hubs import HUB_LIMITS
+from tests.simulation.harness.world import SIM_CONFIG, World
+from tests.simulation.mutants.hunt import Break, Everywhere, Mutant, Whole
+from tests.simulation.runs import FORGETFUL, Plan
+from tests.simulation.schedules.statements import (
+    commit_after_a_write,
+    commit_after_an_unresolved_write,
+    commit_beside_a_write_in_flight,
+    commit_when_the_past_is_gone,
+    detach_what_is_held,
+    repeat_a_statement,
+    repeat_what_finds_nothing_to_do,
+    write_at_a_new_leader,
+    write_what_is_held,
+)
+
+__all__ = ["MUTANTS"]
+
+AREA = "Statements"
+
+
+def _nothing(*_: object) -> None:
+    return None
+
+
+def has_no_premises(patch: pytest.MonkeyPatch) -> None:
+    """A statement commits whatever it made of its snapshot."""
+    patch.setattr(Notes, "premises", lambda *_: [])
+
+
+def trusts_its_entities(patch: pytest.MonkeyPatch) -> None:
+    """Nobody looks whether an entity that was read has a newer version."""
+    patch.setattr(premises, "_has_newer_entry", _nothing)
+
+
+def trusts_its_edges(patch: pytest.MonkeyPatch) -> None:
+    """Nobody looks whether a list of edges has a newer entry."""
+    patch.setattr(premises, "_has_newer_list", _nothing)
+
+
+def trusts_its_searches(patch: pytest.MonkeyPatch) -> None:
+    """Nobody looks at the changes since the snapshot."""
+    patch.setattr(premises, "_has_newer_change", _nothing)
+
+
+def sifts_only_the_present(patch: pytest.MonkeyPatch) -> None:
+    """What a search found, and would not find now, is none of its business."""
+    patch.setattr(Evaluation, "stored_at", lambda *_: b"")
+
+
+def notes_no_keys(patch: pytest.MonkeyPatch) -> None:
+    """A unique key that nobody had is no premise."""
+    patch.setattr(Notes, "unique_keys", _nothing)
+
+
+def compares_what_is_applied(patch: pytest.MonkeyPatch) -> None:
+    """Premises are not compared with what is in flight."""
+    patch.setattr(premises, "_has_newer_in_flight", _nothing)
+
+
+def compares_what_is_decided(patch: pytest.MonkeyPatch) -> None:
+    """Premises are not compared with intents."""
+    for module in (participant, atomic):
+        patch.setattr(module, "writer_against", _nothing)
+
+
+def compares_with_a_lost_past(patch: pytest.MonkeyPatch) -> None:
+    """A snapshot below the horizon is as good as any."""
+    require = premises.require_untouched
+
+    def careless(view: Evaluation, given: Premises) -> None:
+        require(view, msgspec.structs.replace(given, since=max(given.since, view.horizon)))
+
+    for module in (participant, atomic):
+        patch.setattr(module, "require_untouched", careless)
+
+
+def writes_past_premises(patch: pytest.MonkeyPatch) -> None:
+    """A single operation does not ask what is held."""
+    patch.setattr(executor, "holder_against", _nothing)
+
+
+def transacts_past_premises(patch: pytest.MonkeyPatch) -> None:
+    """Nor do several in one partition."""
+    patch.setattr(atomic, "holder_against", _nothing)
+
+
+def prepares_past_premises(patch: pytest.MonkeyPatch) -> None:
+    """Nor does a participant."""
+    patch.setattr(participant, "holder_against", _nothing)
+
+
+def bundles_past_premises(patch: pytest.MonkeyPatch) -> None:
+    """Nor do the edges of a bundle."""
+    patch.setattr(participant, "_held_against", lambda *_: [])
+
+
+def detaches_past_premises(patch: pytest.MonkeyPatch) -> None:
+    """A deletion in chunks touches only what its intents list."""
+    patch.setattr(premises, "_has_edge_of", _nothing)
+
+
+def holds_premises_in_memory(patch: pytest.MonkeyPatch) -> None:
+    """The intent in the log is without them."""
+    patch.setattr(
+        evaluation,
+        "encode_intent",
+        lambda intent: encode_intent(msgspec.structs.replace(intent, premises=None)),
+    )
+
+
+def replays_whatever_comes(patch: pytest.MonkeyPatch) -> None:
+    """A transaction that is replayed is committed, whatever its statements answer now."""
+    patch.setattr(transactions, "encode_answer", lambda _: b"")
+
+
+def remembers_where_it_writes(patch: pytest.MonkeyPatch) -> None:
+    """The home of a statement under a key is that of its first operation."""
+    commit = Tries.commit
+
+    def elsewhere(self: Tries, store: Any, operations: Any, keyed: Any = None) -> Any:
+        if keyed is not None and operations:
+            keyed = msgspec.structs.replace(keyed, partition=operations[0].partition)
+        return commit(self, store, operations, keyed)
+
+    patch.setattr(Tries, "commit", elsewhere)
+
+
+def remembers_no_idle_run(patch: pytest.MonkeyPatch) -> None:
+    """A statement that changed nothing leaves nothing under its key."""
+    committed = statements._committed
+
+    def forgetful(tries: Tries, keyed: Any, store: Any, result: Any, operations: Any) -> Any:
+        return committed(tries, keyed if operations else None, store, result, operations)
+
+    patch.setattr(statements, "_committed", forgetful)
+
+
+def _seen_by(
+    broken: Break,
+    rule: str,
+    schedule: Callable[[World], Coroutine[Any, Any, None]],
+    config: ClusterConfig = SIM_CONFIG,
+) -> Mutant:
+    scenario = Everywhere(schedule, config=config)
+    return Mutant(broken=broken, area=AREA, rule=rule, scenario=scenario, within=3)
+
+
+MUTANTS = [
+    Mutant(
+        broken=has_no_premises,
+        area=AREA,
+        rule="a statement is committed only while what it read is so",
+        scenario=Whole(Plan(seconds=2, clients=0, tellers=0, scribes=4)),
+        within=3,
+    ),
+    _seen_by(trusts_its_entities, "an entity that was read is a premise", commit_after_a_write),
+    _seen_by(trusts_its_edges, "so are the edges of a vertex", commit_after_a_write),
+    _seen_by(trusts_its_searches, "so is all that a search would find", commit_after_a_write),
+    _seen_by(sifts_only_the_present, "and all that it has found", commit_after_a_write),
+    _seen_by(notes_no_keys, "so is a unique key that nobody had", commit_after_a_write),
+    _seen_by(
+        compares_what_is_applied,
+        "premises are compared with what is in flight",
+        commit_beside_a_write_in_flight,
+    ),
+    _seen_by(
+        compares_what_is_decided,
+        "premises give way to an intent that would touch them",
+        commit_after_an_unresolved_write,
+    ),
+    _seen_by(
+        compares_with_a_lost_past,
+        "premises below the horizon are outdated",
+        commit_when_the_past_is_gone,
+        FORGETFUL,
+    ),
+    _seen_by(writes_past_premises, "an operation gives way to premises", write_what_is_held),
+    _seen_by(transacts_past_premises, "so do several in one partition", write_what_is_held),
+    _seen_by(prepares_past_premises, "so does a prepare", write_what_is_held),
+    _seen_by(bundles_past_premises, "so do the edges of a bundle", write_what_is_held),
+    _seen_by(
+        detaches_past_premises,
+        "so does a deletion in chunks",
+        detach_what_is_held,
+        replace(SIM_CONFIG, limits=HUB_LIMITS),
+    ),
+    _seen_by(holds_premises_in_memory, "premises rest in the log", write_at_a_new_leader),
+    _seen_by(
+        replays_whatever_comes,
+        "a replay is committed only where it answers the same",
+        commit_after_a_write,
+    ),
+    _seen_by(
+        remembers_where_it_writes,
+        "the key alone names the home of a statement",
+        repeat_a_statement,
+    ),
+    _seen_by(
+        remembers_no_idle_run,
+        "a statement that changed nothing is remembered too",
+        repeat_what_finds_nothing_to_do,
+    ),
+]

@@ -1,0 +1,30 @@
+"""Statements that write, among all faults, and in the orders of events that matter."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from tests.simulation.clients.hubs import HUB_LIMITS
+from tests.simulation.harness.world import SIM_CONFIG, play
+from tests.simulation.runs import FORGETFUL, run
+from tests.simulation.schedules import statements
+
+pytestmark = pytest.mark.simulation
+
+CONFIGS = {
+    "commit_when_the_past_is_gone": FORGETFUL,
+    "detach_what_is_held": replace(SIM_CONFIG, limits=HUB_LIMITS),
+}
+
+
+@pytest.mark.operations
+@pytest.mark.parametrize("name", statements.__all__)
+def test_a_statement_is_committed_only_while_its_premises_hold(name: str) -> None:
+    play(1, getattr(statements, name), config=CONFIGS.get(name, SIM_CONFIG))
+
+
+def test_statements_are_strictly_serializable_whatever_fails() -> None:
+    desk = run(0, seconds=3, clients=0, tellers=0, scribes=4).desk
+    assert len(desk.happened) > 20

@@ -1,0 +1,296 @@
+"""Schedules of statements: what one has read is written to, at each moment until it is decided.
+
+Each plays all kinds of reads against a write that they would have seen. A transaction that did not
+see the write may only be committed before it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.errors import Conflict
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.operations import (
+    BatchOperation,
+    CreateEdge,
+    CreateNode,
+    DeleteNode,
+    Operation,
+    OperationResult,
+    UpdateNode,
+)
+from cluster_core.types import Digest, GroupId, Timestamp
+from tests.builds import require_patchable
+from tests.simulation.checks.watch import Watch
+from tests.simulation.clients.workload import History
+from tests.simulation.harness.world import SimNode, World
+from tests.simulation.schedules.steps import (
+    HeldUp,
+    at_home,
+    at_rest,
+    at_three_leaders,
+    execute,
+    hand_over,
+    hang_syncs,
+    leading,
+    one_in_each_partition,
+    read,
+    transact,
+)
+
+__all__ = [
+    "commit_after_a_write",
+    "commit_after_an_unresolved_write",
+    "commit_beside_a_write_in_flight",
+    "commit_when_the_past_is_gone",
+    "detach_what_is_held",
+    "repeat_a_statement",
+    "repeat_what_finds_nothing_to_do",
+    "write_at_a_new_leader",
+    "write_what_is_held",
+]
+
+_X: Final = "MATCH (x) WHERE elementId(x) = $x"
+_Y: Final = "MATCH (y) WHERE elementId(y) = $y"
+HELD_S: Final = 0.3
+"""Long enough for any write that does not wait, and too short for anybody to give up."""
+
+
+@dataclass(frozen=True)
+class _Stage:
+    """Three new vertices with three leaders. A transaction at ``node`` reads around ``x``, which
+    lives in ``group``, and writes to ``own``."""
+
+    world: World
+    node: SimNode
+    group: GroupId
+    own: Digest
+    x: Digest
+    y: Digest
+
+    async def begin(self, reading: str) -> Callable[[], Awaitable[Timestamp | None]]:
+        """All but the commit, which gives None where it is refused."""
+        given = {name: cid_text(getattr(self, name)) for name in ("own", "x", "y")}
+
+        async def begin(cluster: KotobaCluster) -> Any:
+            transaction = cluster.begin_cypher(timeout_ms=60_000)
+            await transaction.run(reading, given)
+            await transaction.run("MATCH (o) WHERE elementId(o) = $own SET o.seen = true", given)
+            return transaction
+
+        transaction = await self.node.ask(begin)
+
+        async def commit() -> Timestamp | None:
+            try:
+                return await self.node.ask(lambda _: transaction.commit())
+            except Conflict:
+                return None
+
+        return commit
+
+    async def alone(self, operation: Operation) -> Timestamp:
+        return (await execute(leading(self.world, self.group)[0], operation)).timestamp
+
+    async def among_others(self, operation: Operation) -> Timestamp:
+        """All in the partition of ``x``, where ``operation`` is."""
+        return (await transact(self.node, UpdateNode(self.x, {"m": 1}), operation)).timestamp
+
+    async def from_afar(self, operation: Operation) -> Timestamp:
+        """In a transaction of which ``x`` has only a participant."""
+        return (await transact(self.node, UpdateNode(self.y, {"m": 1}), operation)).timestamp
+
+    async def bundled(self, operation: Operation) -> Timestamp:
+        batch = [BatchOperation(operation)] * 10
+        asked = leading(self.world, self.group)[0]
+        done = await asked.ask(lambda cluster: cluster.execute_batch(batch))
+        assert all(isinstance(one, OperationResult) for one in done), done
+        return min(one.timestamp for one in done if isinstance(one, OperationResult))
+
+
+_Case = tuple[str, Callable[[_Stage], Operation]]
+
+_ENTITY: Final[_Case] = (f"{_X} RETURN x.n", lambda on: UpdateNode(on.x, {"n": 1}))
+_INCOMING: Final[_Case] = (
+    f"{_X} MATCH (x)<-[r]-() RETURN count(r)",
+    lambda on: CreateEdge("T", on.y, on.x),
+)
+_NEAR: Final[tuple[_Case, ...]] = (
+    _ENTITY,
+    (f"{_X} MATCH (x)-[r:T]->() RETURN count(r)", lambda on: CreateEdge("T", on.x, on.x)),
+    ("MATCH (t {n: 1}) RETURN count(t)", lambda on: UpdateNode(on.x, {"n": 1})),
+    ("MATCH (t {n: 0}) RETURN count(t)", lambda on: UpdateNode(on.x, {"n": 1})),
+    ("MATCH ()-[r:T]->() RETURN count(r)", lambda on: CreateEdge("T", on.x, on.x)),
+)
+"""The write stays in the partition of ``x``."""
+_ALL: Final[tuple[_Case, ...]] = (
+    *_NEAR,
+    _INCOMING,
+    (f"{_X} {_Y} MATCH (x)-[r:T]->(y) RETURN count(r)", lambda on: CreateEdge("T", on.x, on.y)),
+    (
+        "MATCH (p:Person {email: $x}) RETURN count(p)",
+        lambda on: CreateNode(("Person",), {"email": cid_text(on.x)}),
+    ),
+)
+
+
+async def _cypher(node: SimNode, statement: str, key: str | None = None) -> CypherResult:
+    return await node.ask(lambda cluster: cluster.execute_cypher(statement, idempotency_key=key))
+
+
+async def _stages(world: World, cases: Any) -> AsyncIterator[tuple[_Stage, Any]]:
+    """A stage for each case, in a world that is at rest before and after."""
+    watch = Watch(world)
+    await at_home(world)
+    await _cypher(world.nodes[0], "CREATE CONSTRAINT FOR (p:Person) REQUIRE p.email IS UNIQUE")
+    for case in cases:
+        vertices = await one_in_each_partition(world)
+        (home, node), (group, _), (far, _) = at_three_leaders(world, vertices).items()
+        await world.until(watch.is_level, 10, "all level")
+        yield _Stage(world, node, group, vertices[home], vertices[group], vertices[far]), case
+    await at_rest(world, watch, History())
+
+
+def _require_before(committed: Timestamp | None, written: Timestamp, reading: str) -> None:
+    assert committed is None or committed < written, f"committed after a write unseen: {reading}"
+
+
+async def commit_after_a_write(world: World) -> None:
+    """The write is applied when the commit comes."""
+    async for stage, (reading, writing) in _stages(world, _ALL):
+        commit = await stage.begin(reading)
+        written = await stage.alone(writing(stage))
+        await asyncio.sleep(HELD_S)
+        _require_before(await commit(), written, reading)
+
+
+async def commit_beside_a_write_in_flight(world: World) -> None:
+    """It is in its leader's log, and no further."""
+    async for stage, (reading, writing) in _stages(world, _NEAR):
+        commit = await stage.begin(reading)
+        hang_syncs(*world.nodes)
+        written = asyncio.ensure_future(stage.alone(writing(stage)))
+        await asyncio.sleep(0.01)
+        for node in world.nodes:
+            node.disk.sync_delay = node.normal_sync_delay
+        _require_before(await commit(), await written, reading)
+
+
+async def commit_after_an_unresolved_write(world: World) -> None:
+    """It is acknowledged, and still an intent."""
+    async for stage, (reading, writing) in _stages(world, _ALL):
+        commit = await stage.begin(reading)
+        for node in world.nodes:
+            settlement = node.cluster.node._settlement
+            require_patchable(settlement, "finish_later")
+            settlement.finish_later = lambda _: None  # type: ignore[method-assign, assignment]
+        written = await stage.from_afar(writing(stage))
+        for node in world.nodes:
+            del node.cluster.node._settlement.finish_later
+        _require_before(await commit(), written, reading)
+
+
+async def commit_when_the_past_is_gone(world: World) -> None:
+    """What it read is deleted, and the deletion collected."""
+    async for stage, (reading, _) in _stages(world, [_ENTITY]):
+        commit = await stage.begin(reading)
+        written = await stage.alone(DeleteNode(stage.x))
+        await asyncio.sleep(3 * world.config.replication.history_retention_ms / 1000)
+        _require_before(await commit(), written, reading)
+
+
+async def _write_while_held(
+    stage: _Stage,
+    reading: str,
+    write: Callable[[], Awaitable[Timestamp]],
+    meanwhile: Callable[[], Awaitable[None]] | None = None,
+) -> None:
+    """The transaction stands still when its participants have prepared."""
+    commit = await stage.begin(reading)
+    transactions = stage.node.cluster.node.executor._transactions
+    require_patchable(transactions, "_prepare")
+    prepare, prepared, go_on = transactions._prepare, asyncio.Event(), asyncio.Event()
+
+    async def slow(*arguments: Any) -> None:
+        del transactions._prepare
+        await prepare(*arguments)
+        prepared.set()
+        await go_on.wait()
+
+    transactions._prepare = slow  # type: ignore[method-assign, assignment]
+    committed = asyncio.ensure_future(commit())
+    await prepared.wait()
+    if meanwhile is not None:
+        await meanwhile()
+    written = asyncio.ensure_future(write())
+    await asyncio.sleep(HELD_S)
+    go_on.set()
+    _require_before(await committed, await written, reading)
+
+
+async def write_what_is_held(world: World) -> None:
+    """By each way that a write can take."""
+    cases = [
+        *((_Stage.alone, case) for case in _ALL),
+        *((_Stage.among_others, case) for case in _NEAR[1:3]),
+        (_Stage.from_afar, _ENTITY),
+        (_Stage.bundled, _INCOMING),
+    ]
+    async for stage, (way, (reading, writing)) in _stages(world, cases):
+        await _write_while_held(stage, reading, lambda: way(stage, writing(stage)))  # noqa: B023
+
+
+async def write_at_a_new_leader(world: World) -> None:
+    """Who checked the premises leads no longer."""
+    async for stage, (reading, writing) in _stages(world, [_ENTITY]):
+
+        async def move(stage: _Stage = stage) -> None:
+            await asyncio.sleep(0.05)
+            await hand_over(world, stage.group, stage.node)
+
+        await _write_while_held(stage, reading, lambda: stage.alone(writing(stage)), move)  # noqa: B023
+
+
+async def detach_what_is_held(world: World) -> None:
+    """The edge that was read goes in a chunk, with the vertex at its other end."""
+    async for stage, reading in _stages(world, [_INCOMING[0]]):
+        for _ in range(world.config.limits.detach_step_edges_max + 1):
+            await stage.alone(CreateEdge("T", stage.y, stage.x))
+        await asyncio.sleep(HELD_S)
+        deletion = DeleteNode(stage.y, detach=True)
+        await _write_while_held(stage, reading, lambda: stage.alone(deletion))  # noqa: B023
+
+
+async def repeat_a_statement(world: World) -> None:
+    """Each run of it would write to another partition."""
+    vertices = await at_home(world)
+    await _cypher(world.nodes[0], "MATCH (t) SET t.n = 1")
+    for number, digest in enumerate(vertices.values()):
+        await execute(world.nodes[0], UpdateNode(digest, {"n": 0, "turn": number}))
+    statement = "MATCH (t {n: 0}) WITH t ORDER BY t.turn LIMIT 1 SET t.n = 1 RETURN t"
+    first, second = [await _cypher(node, statement, "once") for node in world.nodes[:2]]
+    assert sum(await read(world.nodes[0], *vertices.values())) == 1, "it was executed twice"
+    assert (first.timestamp, first.rows[0][0].record) == (
+        second.timestamp,
+        second.rows[0][0].record,
+    )
+
+
+async def repeat_what_finds_nothing_to_do(world: World) -> None:
+    """The first try is held up; the second finds what somebody else has made; that goes again."""
+    await at_home(world)
+    slow, quick, _ = world.nodes
+    statement = "MERGE (t:Tag) ON CREATE SET t.n = 1 RETURN t.n"
+    held = HeldUp(slow.cluster.node.writes._delivery, "transaction")
+    first = asyncio.ensure_future(_cypher(slow, statement, "once"))
+    await held.begun()
+    await _cypher(quick, "CREATE (:Tag {n: 2})")
+    assert (await _cypher(quick, statement, "once")).rows == [[2]]
+    await _cypher(quick, "MATCH (t:Tag) DELETE t")
+    held.release()
+    assert (await first).rows == [[2]], "one request has two answers"
+    assert not (await _cypher(quick, "MATCH (t:Tag) RETURN t")).rows, "it was done after all"
