@@ -14,7 +14,7 @@ from cluster_core.graph.blocks import encode_content, present
 from cluster_core.graph.operations import CreateNode, check_operation
 from cluster_core.graph.ordering import order_key
 from cluster_core.graph.values import Value
-from cluster_core.node.statements.elements import Elements, identity_of, is_new
+from cluster_core.node.statements.elements import Elements, identity_of, is_new, weight_of
 from cluster_core.query.plan import Direction
 from cluster_core.types import EntityId
 
@@ -69,7 +69,8 @@ class _ValueIndex:
 
     def find(self, key: bytes, log: list[Node]) -> list[Node]:
         for node in log[self._followed :]:
-            self._nodes.setdefault(self._key_of(node), {})[node] = None
+            if all(name in (node.properties or ()) for name in self._names):
+                self._nodes.setdefault(self._key_of(node), {})[node] = None
         self._followed = len(log)
         return [node for node in self._nodes.get(key, ()) if self._key_of(node) == key]
 
@@ -124,6 +125,7 @@ class Changes:
         current = element.current_properties()
         checked = self._checked((), properties if replace else {**current, **properties})
         self._touch(element)
+        self._elements.weigh(weight_of(checked.properties) - weight_of(current))
         element.properties = checked.properties
 
     def set_labels(self, node: Node, add: Iterable[str], remove: Iterable[str]) -> None:

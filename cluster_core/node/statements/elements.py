@@ -14,17 +14,23 @@ from cluster_core.config import LimitConfig
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
-from cluster_core.graph.operations import work_of
+from cluster_core.graph.operations import CreateNode, work_of
 from cluster_core.graph.records import EDGE, VERTEX
+from cluster_core.graph.values import Value
 from cluster_core.node.statements.answers import give
 from cluster_core.node.statements.sight import Sight
 from cluster_core.query.gather import CHUNK, in_chunks
 from cluster_core.types import ID_BYTES, EntityId, id_of
 
-__all__ = ["Elements", "identity_of", "is_new"]
+__all__ = ["Elements", "identity_of", "is_new", "weight_of"]
 
 _WEIGHT_OF_WORK: Final = 8
 """Ten values, or 4 kB of text, take about as much memory as so many elements without any."""
+
+
+def weight_of(properties: dict[str, Value] | None) -> int:
+    """In elements without any."""
+    return _WEIGHT_OF_WORK * (work_of(CreateNode((), properties)) - 1) if properties else 0
 
 
 def is_new(element: Element) -> bool:
@@ -60,20 +66,21 @@ class Elements:
         return known or self.keep_relationship(Relationship(id, type, source, target))
 
     def keep_node(self, node: Node) -> Node:
-        self._weigh(1)
+        self.weigh(1 + weight_of(node.properties))
         self._nodes[node.id] = node
         return node
 
     def keep_relationship(self, relationship: Relationship) -> Relationship:
-        self._weigh(1)
+        self.weigh(1 + weight_of(relationship.properties))
         self._relationships[identity_of(relationship)] = relationship
         return relationship
 
-    def _weigh(self, weight: int) -> None:
+    def weigh(self, weight: int) -> None:
+        """So much more is kept. Raises TooLarge."""
         self._weight += weight
         if self._weight > (most := self._limits.query_held_max):
             detail = (
-                f"a transaction that may write keeps what it reads, up to {most} nodes and "
+                f"a transaction that may write keeps all that it meets, up to {most} nodes and "
                 "relationships or fewer large ones; read less, or in one that only reads"
             )
             raise TooLarge.beyond("query_held_max", most, detail)
@@ -91,12 +98,12 @@ class Elements:
         return element
 
     def _read(self, element: Element, entity: Entity | None) -> None:
-        if self._is_kept:
-            self._weigh(_WEIGHT_OF_WORK * (work_of(entity) - 1))
         if entity is None:
             element.deleted = True  # it is of an earlier snapshot
-        else:
-            give(element, entity)
+            return
+        if self._is_kept:
+            self.weigh(weight_of(entity.properties))
+        give(element, entity)
 
     async def load(self, elements: Iterable[Element]) -> None:
         """Read those that are unread; of a deleted one, what it was."""

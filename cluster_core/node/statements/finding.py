@@ -42,6 +42,8 @@ SOUGHT_MAX: Final = 2_000
 RECORDS_PER_SEEK: Final = 50
 """To look for a value in the indexes of 64 partitions takes as long as to read so many records."""
 PAIRS_AT_ONCE: Final = 32
+_KEY_BYTES: Final = 512
+"""Of what was sought: they take as much memory as an element."""
 
 _Fits = Callable[[Sequence[str], Mapping[str, Value]], bool]
 _Wanted = dict[bytes, dict[str, Value]]
@@ -171,6 +173,8 @@ class Finding:
                 missing[key] = properties
             if number % PAUSE_AFTER == 0:
                 await asyncio.sleep(0)
+        if missing and self._remembers:
+            self._elements.weigh(len(missing) + sum(map(len, missing)) // _KEY_BYTES)
         if missing:
             known |= await self._seek(labels, names, missing)
         return [
@@ -275,6 +279,8 @@ class Finding:
             for source, target in pairs
             if not (is_new(source) or is_new(target) or (source.id, target.id, types) in known)
         }
+        if self._remembers:
+            self._elements.weigh(len(missing))
         if types is None:
             known |= await self._of_any_type(missing)
         else:

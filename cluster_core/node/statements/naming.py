@@ -37,6 +37,7 @@ from cluster_core.graph.operations import (
 from cluster_core.graph.parts import NOT_YET
 from cluster_core.graph.several import PlacedOperation
 from cluster_core.graph.unique import UniqueIndexes, partition_of_key, unique_keys
+from cluster_core.graph.values import encode_message
 from cluster_core.node.statements.changes import Changes, differences
 from cluster_core.node.statements.elements import identity_of, is_new
 from cluster_core.node.writing.assembly import CREATIONS_PER_TURN
@@ -153,24 +154,23 @@ class Naming:
     async def operations(self) -> list[PlacedOperation]:
         """The net effect; none where all is as it was. Raises TooLarge."""
         placed: list[PlacedOperation] = []
-        values = work = unpaused = 0
+        values = size = unpaused = 0
         for one in self._operations():
             placed.append(replace(one, index=len(placed)))
             values += values_in(one.operation)
-            work += (more := work_of(one.operation)) - 1
-            self._require_small(values, work)
-            unpaused += more
+            size += len(encode_message(one.operation))
+            self._require_small(values, size)
+            unpaused += work_of(one.operation)
             if unpaused >= CREATIONS_PER_TURN:
                 unpaused = 0
                 await asyncio.sleep(0)
         return placed
 
-    def _require_small(self, values: int, work: int) -> None:
+    def _require_small(self, values: int, size: int) -> None:
         if values > (most := self._limits.transaction_values_max):
             detail = f"a transaction may write {most} properties and items of lists"
             raise TooLarge.beyond("transaction_values_max", most, detail)
-        # Ten values are as much work as 4 kB of text: the rest is that of texts.
-        if (work - values // 10) << 12 > (most := self._limits.body_bytes_max):
+        if size > (most := self._limits.body_bytes_max):
             raise TooLarge.beyond("body_bytes_max", most, f"a transaction may write {most} bytes")
 
     def _operations(self) -> Iterator[PlacedOperation]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
+from functools import cache, partial
 from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -28,14 +29,25 @@ from cluster_core.errors import (
 from cluster_core.graph.operations import TransactionResult
 from cluster_core.graph.several import PlacedOperation
 from cluster_core.hlc import wall_of
+from cluster_core.node.statements.answers import as_remembered, elements_in, recalled, stamp
 from cluster_core.node.statements.rooms import Rooms
 from cluster_core.node.statements.store import SnapshotStore
 from cluster_core.node.writing.delivery import unknown
+from cluster_core.query.gather import CHUNK, in_chunks
 from cluster_core.query.host import ReadAgain
 from cluster_core.replication.router import RETRY_DELAY_S
-from cluster_core.txn.items import TransactionItem
+from cluster_core.txn.items import Recalled, TransactionItem
 
-__all__ = ["Statement", "Tries", "in_time", "lost", "prepared_of", "run_once"]
+__all__ = [
+    "Statement",
+    "Tries",
+    "committed",
+    "in_time",
+    "lost",
+    "prepared_of",
+    "run_once",
+    "writable",
+]
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -108,7 +120,7 @@ class Tries:
 
     def __init__(self, rooms: Rooms, deadline: float) -> None:
         self._rooms = rooms
-        self._deadline = deadline
+        self.deadline = deadline
         self._pause_s = PAUSE_S
         self._has_lost = False
         self._is_unsure = False
@@ -136,14 +148,18 @@ class Tries:
                 except (Outdated, NameTaken):
                     await self.pause()
         except RetryError as error:
-            raise (unknown() if self._is_unsure else error) from None
+            raise self.as_told(error) from None
+
+    def as_told(self, error: RetryError) -> KotobaError:
+        """That the last try was not executed says nothing of one that went unanswered."""
+        return unknown() if self._is_unsure else error
 
     async def _try(
         self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
     ) -> tuple[T, list[PlacedOperation]] | None:
-        store.sight.begin(self._deadline)
+        store.sight.begin(self.deadline)
         try:
-            async with in_time(self._deadline):
+            async with in_time(self.deadline):
                 outcome = await work(store)
                 operations = await store.naming.operations()
         except ReadAgain as again:
@@ -151,7 +167,7 @@ class Tries:
         except (NoLeader, HistoryCollected) as error:
             # A replica has moved, or the run took longer than history is kept.
             is_final = isinstance(error, HistoryCollected) and not is_present
-            if is_final or not self._rooms.router.may_try_again(self._deadline):
+            if is_final or not self._rooms.router.may_try_again(self.deadline):
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
         except OutcomeUnknown as error:
@@ -169,7 +185,7 @@ class Tries:
         self._has_lost = True
         await asyncio.sleep(self._rooms.random.uniform(0, self._pause_s))
         self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
-        if not self._rooms.router.may_try_again(self._deadline):
+        if not self._rooms.router.may_try_again(self.deadline):
             raise lost()
 
     async def commit(
@@ -186,9 +202,38 @@ class Tries:
             premises = notes.premises(store.sight.timestamp) if operations else []
             item = replace(item, operations=operations, premises=premises)
             try:
-                return await self._rooms.writes.statement(item, self._deadline)
+                return await self._rooms.writes.statement(item, self.deadline)
             except RequestError as error:
                 self._is_unsure |= error.extra.pop("unsure", False)
                 error.extra.pop("index", None)  # of an operation that no client has seen
                 if not (error.extra.get("wide") and notes.widen()):
                     raise
+
+
+def writable(rooms: Rooms, partition: int | None = None) -> SnapshotStore:
+    return SnapshotStore(rooms, rooms.sight(noting=True), cache(partial(rooms.origin, partition)))
+
+
+async def committed(
+    tries: Tries,
+    keyed: TransactionItem | None,
+    store: SnapshotStore,
+    result: CypherResult,
+    operations: list[PlacedOperation],
+) -> CypherResult:
+    """``result`` once it counts, or what was answered before under the same key."""
+    if keyed is not None:
+        keyed = replace(keyed, answer=as_remembered(result, 0 if operations else result.timestamp))
+    elif not operations:
+        return result
+    done = await tries.commit(store, operations, keyed)
+    if isinstance(done, Recalled):
+        return recalled(done.answer, done.timestamp)
+    if not operations:
+        return result
+    for number, some in enumerate(in_chunks(elements_in(result.rows), CHUNK)):
+        if number:
+            await asyncio.sleep(0)
+        for element in some:
+            stamp(element, done.timestamp)
+    return replace(result, timestamp=done.timestamp)

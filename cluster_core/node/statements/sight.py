@@ -87,6 +87,8 @@ class Sight:
         self.snapshot: Snapshot | None = None
         self.consistency: ServedConsistency = "strong"
         self.deadline = 0.0
+        self.loaded_bytes = 0
+        """Of all records that were asked for by their names."""
         self._reads = reads
         self._indexes = indexes
         self._limits = limits
@@ -211,14 +213,14 @@ class Sight:
             return []
         gather = await self._reading()
         found: list[Entity | None] = []
-        most, size = LOADED_ANSWERS * self._limits.query_bytes_max, 0
+        most, before = LOADED_ANSWERS * self._limits.query_bytes_max, self.loaded_bytes
         while (at := len(found)) < len(names):
             some, places = names[at : at + CHUNK], gather.homes(sources[at : at + CHUNK])
             if self.notes is not None:
                 self.notes.entities(kind, zip(some, places, strict=True))
             records = await gather.records(some, kind=kind, partitions=places)
-            size += sum(len(one.record) for one in records if one is not None)
-            if size > most:
+            self.loaded_bytes += sum(len(one.record) for one in records if one is not None)
+            if self.loaded_bytes - before > most:
                 detail = f"a statement may read {most} bytes of records at a time"
                 raise TooLarge.beyond("query_bytes_max", most, detail)
             found += await _decoded(records)

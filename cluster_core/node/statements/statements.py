@@ -10,53 +10,41 @@ nothing or was refused, for an earlier one may be on its way still. The first to
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable, Mapping
-from functools import cache, partial
+from collections.abc import Awaitable, Mapping
+from functools import partial
 from hashlib import sha256
-from typing import Any, Final
 
 from msgspec.structs import replace
 
 from cluster_core.cypher.statements import CypherResult
-from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
     IdempotencyKeyReused,
     KotobaError,
-    NameTaken,
     OutcomeUnknown,
-    Outdated,
     RefusedBefore,
     RequestError,
     RetryError,
 )
 from cluster_core.graph.operations import keyed_partition, request_name
-from cluster_core.graph.several import PlacedOperation
 from cluster_core.graph.values import encode_message, invalid
 from cluster_core.node.reading.closed_reads import Freshness
 from cluster_core.node.statements.admission import Admission
-from cluster_core.node.statements.answers import as_remembered, elements_in, give, recalled, stamp
-from cluster_core.node.statements.elements import is_new
+from cluster_core.node.statements.answers import as_remembered, recalled
+from cluster_core.node.statements.batches import Batches
 from cluster_core.node.statements.rooms import Rooms
-from cluster_core.node.statements.running import (
+from cluster_core.node.statements.running import Statement, Tries, committed, in_time, lost, prepared_of, run_once, writable
     Statement,
     Tries,
-    in_time,
-    lost,
     prepared_of,
     run_once,
 )
 from cluster_core.node.statements.store import SnapshotStore
 from cluster_core.node.statements.transactions import OpenTransaction
-from cluster_core.query.gather import CHUNK, in_chunks
 from cluster_core.txn.items import Recalled, TransactionItem
 from cluster_core.types import Timestamp
 
 __all__ = ["Statements"]
-
-GRACE_S: Final = 0.25
-"""A statement of several transactions is ended so much later than the one of them at work."""
 
 
 class Statements:
@@ -92,9 +80,11 @@ class Statements:
             if access != "write":
                 result = await self._read(statement, freshness, as_of, deadline)
             elif idempotency_key is None:
-                result = await self._write(statement, None, deadline)
+                result = await self._write(statement, None, Tries(self._rooms, deadline))
             else:
-                result = await self._write_once(statement, idempotency_key, principal, deadline)
+                result = await self._write_once(
+                    statement, idempotency_key, principal, Tries(self._rooms, deadline)
+                )
         elapsed_ms = (self._rooms.reads.steady_s() - begin_s) * 1000
         return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
 
@@ -117,26 +107,29 @@ class Statements:
     # Writing.
 
     async def _write(
-        self, statement: Statement, keyed: TransactionItem | None, deadline: float
+        self, statement: Statement, keyed: TransactionItem | None, tries: Tries
     ) -> CypherResult:
         if statement.program.in_transactions:
-            return await _Batches(self._rooms, deadline).run(statement)
-        tries = Tries(self._rooms, deadline)
-        make_store = partial(_writable, self._rooms, None if keyed is None else keyed.partition)
+            return await Batches(self._rooms, tries.deadline).run(statement)
+        make_store = partial(writable, self._rooms, None if keyed is None else keyed.partition)
         work = partial(run_once, self._rooms, statement)
-        return await tries.until_done(make_store, work, partial(_committed, tries, keyed))
+        return await tries.until_done(make_store, work, partial(committed, tries, keyed))
 
     async def _write_once(
-        self, statement: Statement, key: str, principal: str, deadline: float
+        self, statement: Statement, key: str, principal: str, tries: Tries
     ) -> CypherResult:
         keyed = self._keyed(statement, key, principal)
         try:
             if statement.program.in_transactions:
                 ending = self._keyed(statement, f"{key}\0end", principal)
-                return await self._write_batches_once(statement, keyed, ending, deadline)
-            return await self._or_refuse(self._write(statement, keyed, deadline), keyed, deadline)
+                return await self._write_batches_once(statement, keyed, ending, tries)
+            return await self._or_refuse(
+                self._write(statement, keyed, tries), keyed, tries.deadline
+            )
         except RefusedBefore as before:
             raise before.refusal from None
+        except RetryError as error:
+            raise tries.as_told(error) from None
 
     def _keyed(self, statement: Statement, key: str, principal: str) -> TransactionItem:
         asked = encode_message(["statement", statement.text, dict(statement.parameters)])
@@ -159,11 +152,12 @@ class Statements:
             return recalled(earlier.answer, earlier.timestamp)
 
     async def _write_batches_once(
-        self, statement: Statement, keyed: TransactionItem, ending: TransactionItem, deadline: float
+        self, statement: Statement, keyed: TransactionItem, ending: TransactionItem, tries: Tries
     ) -> CypherResult:
         """Several commits cannot be remembered with one. So it is remembered who has begun, and
         nobody else does; and under another name how it ended."""
         deliver, mark = self._rooms.writes.statement, self._rooms.random.randbytes(16)
+        deadline = tries.deadline
         begun = await deliver(replace(keyed, answer=mark), deadline)
         if isinstance(begun, Recalled) and begun.answer != mark:
             ended = await deliver(replace(ending, asks=True), deadline)
@@ -171,7 +165,7 @@ class Statements:
                 raise OutcomeUnknown("it was begun under this Idempotency-Key, and has not ended")
             return recalled(ended.answer, ended.timestamp)
         try:
-            result = await self._or_refuse(self._write(statement, None, deadline), ending, deadline)
+            result = await self._or_refuse(self._write(statement, None, tries), ending, deadline)
         except RetryError as error:
             raise OutcomeUnknown(f"{error.detail}; it runs only once under a key") from None
         try:
@@ -190,97 +184,3 @@ def _require_present(freshness: Freshness, as_of: Timestamp | None) -> None:
     why = "is for statements that only read"
     if any(given.values()):
         raise invalid([{"where": name, "why": why} for name, is_given in given.items() if is_given])
-
-
-def _writable(rooms: Rooms, partition: int | None = None) -> SnapshotStore:
-    return SnapshotStore(rooms, rooms.sight(noting=True), cache(partial(rooms.origin, partition)))
-
-
-async def _committed(
-    tries: Tries,
-    keyed: TransactionItem | None,
-    store: SnapshotStore,
-    result: CypherResult,
-    operations: list[PlacedOperation],
-) -> CypherResult:
-    """``result`` once it counts, or what was answered before under the same key."""
-    if keyed is not None:
-        keyed = replace(keyed, answer=as_remembered(result, 0 if operations else result.timestamp))
-    elif not operations:
-        return result
-    done = await tries.commit(store, operations, keyed)
-    if isinstance(done, Recalled):
-        return recalled(done.answer, done.timestamp)
-    if not operations:
-        return result
-    for number, some in enumerate(in_chunks(elements_in(result.rows), CHUNK)):
-        if number:
-            await asyncio.sleep(0)
-        for element in some:
-            stamp(element, done.timestamp)
-    return replace(result, timestamp=done.timestamp)
-
-
-class _Batches:
-    """A statement with ``CALL { … } IN TRANSACTIONS``. What is committed of it stays, so it never
-    runs again as a whole."""
-
-    def __init__(self, rooms: Rooms, deadline: float) -> None:
-        self._rooms = rooms
-        self._deadline = deadline
-        self._committed = 0
-        self._latest: Timestamp = 0
-        sight = rooms.sight(noting=False, lasting=True)
-        sight.begin(deadline)
-        self._store = SnapshotStore(rooms, sight, cache(rooms.origin), self._apart)
-
-    async def run(self, statement: Statement) -> CypherResult:
-        try:
-            return await self._run(statement)
-        except KotobaError as error:
-            if not self._committed:
-                raise
-            detail = f"{error.detail}; {self._committed} of its transactions are committed"
-            if isinstance(error, RetryError):
-                raise OutcomeUnknown(detail, committed=self._committed) from None
-            error.detail, error.extra["committed"] = detail, self._committed
-            raise
-
-    async def _run(self, statement: Statement) -> CypherResult:
-        async with in_time(self._deadline + GRACE_S):
-            result = await run_once(self._rooms, statement, self._store)
-            operations = await self._store.naming.operations()
-        tries = Tries(self._rooms, self._deadline)
-        try:
-            result = await _committed(tries, None, self._store, result, operations)
-        except (Outdated, NameTaken):
-            raise lost() from None
-        return replace(result, timestamp=max(result.timestamp, self._latest))
-
-    async def _apart(self, work: Callable[[Store], Awaitable[Any]]) -> Any:
-        tries = Tries(self._rooms, self._deadline)
-
-        async def whole(store: SnapshotStore) -> Any:
-            return await work(store), await store.finish()
-
-        async def end(store: SnapshotStore, done: Any, operations: list[PlacedOperation]) -> Any:
-            outcome, effects = done
-            timestamp = store.sight.timestamp
-            if operations:
-                timestamp = (await tries.commit(store, operations)).timestamp
-                self._committed += 1
-            self._latest = max(self._latest, timestamp)
-            self._store.add(effects, store.scanned)
-            await _give_records(store, timestamp)
-            return outcome
-
-        return await tries.until_done(partial(_writable, self._rooms), whole, end)
-
-
-async def _give_records(store: SnapshotStore, timestamp: Timestamp) -> None:
-    """To what was created: by these another store knows it."""
-    for some in in_chunks(filter(is_new, store.changes.touched.values()), CHUNK):
-        for element in some:
-            give(element, store.naming.record_of(element))
-            stamp(element, timestamp)
-        await asyncio.sleep(0)

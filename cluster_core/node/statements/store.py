@@ -11,7 +11,7 @@ from cluster_core.cypher.errors import StillConnected
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import Census, Index, Links, Of, Search, Store
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
-from cluster_core.errors import InvalidRequest
+from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import Value
 from cluster_core.node.statements.answers import element_of, elements_in, with_elements
@@ -231,19 +231,26 @@ class SnapshotStore:
 
     async def presented(self, rows: list[list[Datum]]) -> list[list[Datum]]:
         """``rows`` as a client gets them: what comes after changes nothing in them."""
-        await self.load(elements_in(rows))
+        most, before = self._rooms.limits.query_bytes_max, self.sight.loaded_bytes
+        presented: list[list[Datum]] = []
         copies: dict[int, Element] = {}
-        for number, element in enumerate(elements_in(rows), 1):
+        for some in in_chunks(rows, PAGE_MAX):
+            if presented:
+                await asyncio.sleep(0)
+            await self.load(elements_in(some))
+            if self.sight.loaded_bytes - before > most:
+                detail = f"the nodes and relationships of an answer may take {most} bytes"
+                raise TooLarge.beyond("query_bytes_max", most, detail)
+            await self._copy(elements_in(some), copies)
+            presented += with_elements(some, lambda one: copies[id(one)]) if copies else some
+        return presented
+
+    async def _copy(self, elements: Iterable[Element], copies: dict[int, Element]) -> None:
+        """Where nothing can be changed, nothing is copied."""
+        for number, element in enumerate(elements, 1):
             if self.sight.notes is None:
                 self.naming.digest_of(element)  # raises where it is gone
             elif id(element) not in copies:
                 copies[id(element)] = element_of(self.naming.record_of(element))
-            if number % (PAUSE_AFTER if not is_new(element) else CREATIONS_PER_TURN) == 0:
+            if number % (CREATIONS_PER_TURN if is_new(element) else PAGE_MAX) == 0:
                 await asyncio.sleep(0)
-        if not copies:
-            return rows
-        presented = []
-        for some in in_chunks(rows, PAUSE_AFTER):
-            presented += with_elements(some, lambda element: copies[id(element)])
-            await asyncio.sleep(0)
-        return presented

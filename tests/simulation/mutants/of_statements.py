@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.config import ClusterConfig
 from cluster_core.graph.premises import Premises
-from cluster_core.node.statements import statements, transactions
+from cluster_core.node.statements import running, statements, transactions
 from cluster_core.node.statements.notes import Notes
 from cluster_core.node.statements.running import Tries
 from cluster_core.replication import evaluation
@@ -148,12 +148,12 @@ def remembers_where_it_writes(patch: pytest.MonkeyPatch) -> None:
 
 def remembers_no_idle_run(patch: pytest.MonkeyPatch) -> None:
     """A statement that changed nothing leaves nothing under its key."""
-    committed = statements._committed
+    committed = running.committed
 
     def forgetful(tries: Tries, keyed: Any, store: Any, result: Any, operations: Any) -> Any:
         return committed(tries, keyed if operations else None, store, result, operations)
 
-    patch.setattr(statements, "_committed", forgetful)
+    patch.setattr(statements, "committed", forgetful)
 
 
 def _seen_by(

@@ -1,0 +1,108 @@
+"""A statement with ``CALL { … } IN TRANSACTIONS``.
+
+What leads up to the call reads one snapshot, however long it takes. Each batch of its rows is a
+transaction like a statement's, on a snapshot of its own. What is committed stays, so the whole
+never runs again, and from the first commit on no error says that nothing was done.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import cache, partial
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.store import Store
+from cluster_core.errors import (
+    KotobaError,
+    NameTaken,
+    OutcomeUnknown,
+    Outdated,
+    RetryError,
+)
+from cluster_core.graph.several import PlacedOperation
+from cluster_core.node.statements.answers import give, stamp
+from cluster_core.node.statements.elements import is_new
+from cluster_core.node.statements.rooms import Rooms
+from cluster_core.node.statements.running import Statement, Tries, committed, in_time, lost, prepared_of, run_once, writable
+    Statement,
+    Tries,
+    in_time,
+    lost,
+    run_once,
+)
+from cluster_core.node.statements.store import SnapshotStore
+from cluster_core.query.gather import CHUNK, in_chunks
+from cluster_core.types import Timestamp
+
+__all__ = ["Batches"]
+
+GRACE_S: Final = 0.25
+"""A statement of several transactions is ended so much later than the one of them at work."""
+
+
+class Batches:
+    """See the module."""
+
+    def __init__(self, rooms: Rooms, deadline: float) -> None:
+        self._rooms = rooms
+        self._deadline = deadline
+        self._committed = 0
+        self._latest: Timestamp = 0
+        sight = rooms.sight(noting=False, lasting=True)
+        sight.begin(deadline)
+        self._store = SnapshotStore(rooms, sight, cache(rooms.origin), self._apart)
+
+    async def run(self, statement: Statement) -> CypherResult:
+        try:
+            return await self._run(statement)
+        except KotobaError as error:
+            if not self._committed:
+                raise
+            detail = f"{error.detail}; {self._committed} of its transactions are committed"
+            if isinstance(error, RetryError):
+                raise OutcomeUnknown(detail, committed=self._committed) from None
+            error.detail, error.extra["committed"] = detail, self._committed
+            raise
+
+    async def _run(self, statement: Statement) -> CypherResult:
+        async with in_time(self._deadline + GRACE_S):
+            result = await run_once(self._rooms, statement, self._store)
+            operations = await self._store.naming.operations()
+        tries = Tries(self._rooms, self._deadline)
+        try:
+            result = await committed(tries, None, self._store, result, operations)
+        except (Outdated, NameTaken):
+            raise lost() from None
+        return replace(result, timestamp=max(result.timestamp, self._latest))
+
+    async def _apart(self, work: Callable[[Store], Awaitable[Any]]) -> Any:
+        tries = Tries(self._rooms, self._deadline)
+
+        async def whole(store: SnapshotStore) -> Any:
+            return await work(store), await store.finish()
+
+        async def end(store: SnapshotStore, done: Any, operations: list[PlacedOperation]) -> Any:
+            outcome, effects = done
+            timestamp = store.sight.timestamp
+            if operations:
+                timestamp = (await tries.commit(store, operations)).timestamp
+                self._committed += 1
+            self._latest = max(self._latest, timestamp)
+            self._store.add(effects, store.scanned)
+            await _give_records(store, timestamp)
+            return outcome
+
+        return await tries.until_done(partial(writable, self._rooms), whole, end)
+
+
+async def _give_records(store: SnapshotStore, timestamp: Timestamp) -> None:
+    """To what was created: by these another store knows it."""
+    for some in in_chunks(filter(is_new, store.changes.touched.values()), CHUNK):
+        for element in some:
+            give(element, store.naming.record_of(element))
+            stamp(element, timestamp)
+        await asyncio.sleep(0)
