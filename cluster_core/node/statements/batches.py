@@ -27,12 +27,14 @@ from cluster_core.graph.several import PlacedOperation
 from cluster_core.node.statements.answers import give, stamp
 from cluster_core.node.statements.elements import is_new
 from cluster_core.node.statements.rooms import Rooms
-from cluster_core.node.statements.running import Statement, Tries, committed, in_time, lost, prepared_of, run_once, writable
+from cluster_core.node.statements.running import (
     Statement,
     Tries,
+    committed,
     in_time,
     lost,
     run_once,
+    writable,
 )
 from cluster_core.node.statements.store import SnapshotStore
 from cluster_core.query.gather import CHUNK, in_chunks

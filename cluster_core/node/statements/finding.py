@@ -106,15 +106,19 @@ class Finding:
         self, search: Search, first: int, order: OrderBy | None
     ) -> AsyncGenerator[list[Element], None]:
         """Of the snapshot."""
-        equal = _equalities(search.where) if search.of == "nodes" else {}
-        index = _unique_among(await self._sight.indexes_on(search.labels), equal)
+        index = await self._unique_for(search)
         if index is None:
             async for page in self._sight.pages(search, first, order):
                 yield list(map(self._elements.of, page))
             return
-        fits = _fitting(search)
+        fits, equal = _fitting(search), _equalities(search.where)
         owners = await self._sight.owners(index, [[equal[name] for name in index.unique]])
         yield [self._elements.of(one) for one in owners if fits(one.labels, one.properties)]
+
+    async def _unique_for(self, search: Search) -> IndexDefinition | None:
+        """One in which it names a key."""
+        equal = _equalities(search.where) if search.of == "nodes" else {}
+        return _unique_among(await self._sight.indexes_on(search.labels), equal) if equal else None
 
     def _touched(self, of: Of) -> list[Element]:
         kind = Node if of == "nodes" else Relationship
@@ -140,6 +144,8 @@ class Finding:
     async def count(self, search: Search) -> int:
         if not self._is_possible(search):
             return 0
+        if await self._unique_for(search) is not None:
+            return sum([len(page) async for page in self.scan(search, 1, None)])
         (row,) = await self._sight.counts(search)
         if not self._changes.touched:
             return row.count

@@ -33,11 +33,13 @@ from cluster_core.node.statements.admission import Admission
 from cluster_core.node.statements.answers import as_remembered, recalled
 from cluster_core.node.statements.batches import Batches
 from cluster_core.node.statements.rooms import Rooms
-from cluster_core.node.statements.running import Statement, Tries, committed, in_time, lost, prepared_of, run_once, writable
+from cluster_core.node.statements.running import (
     Statement,
     Tries,
+    committed,
     prepared_of,
     run_once,
+    writable,
 )
 from cluster_core.node.statements.store import SnapshotStore
 from cluster_core.node.statements.transactions import OpenTransaction

@@ -223,7 +223,7 @@ async def _write_while_held(
 
     transactions._prepare = slow  # type: ignore[method-assign, assignment]
     committed = asyncio.ensure_future(commit())
-    await prepared.wait()
+    await stage.world.until(prepared.is_set, 5, "participants have prepared", every=0.001)
     if meanwhile is not None:
         await meanwhile()
     written = asyncio.ensure_future(write())

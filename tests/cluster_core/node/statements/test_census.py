@@ -12,7 +12,7 @@ from cluster_core.cypher.store import Census, Store
 from cluster_core.graph.operations import CreateEdge, CreateNode
 from cluster_core.query.plan import Comparison
 from tests.cluster_core.node.statements.programs import perform
-from tests.cluster_core.single_node import execute
+from tests.cluster_core.single_node import count, execute
 
 
 async def test_counts_and_values_are_near_the_truth() -> None:
@@ -26,6 +26,7 @@ async def test_counts_and_values_are_near_the_truth() -> None:
         many = [CreateNode(("Many",), {"id": n, "kind": n % 4}) for n in range(2_000)]
         made = await execute(cluster, [*many, *[CreateNode(("Few",))] * 5])
         await execute(cluster, [CreateEdge("T", one, made[0]) for one in made[:7]])
+        assert await count(cluster, "edges") == 7  # and no longer intents
         nodes, edges, _ = (await perform(cluster, ask, "read")).rows[0][0]
     finally:
         await cluster.stop()

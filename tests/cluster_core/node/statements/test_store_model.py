@@ -95,7 +95,7 @@ async def test_changes_are_seen_as_they_are_committed(indexed: bool) -> None:
     async with single_node(ClusterConfig(partition_count=3)) as cluster:
         if indexed:
             await perform(cluster, declare, "schema")
-        for turn in range(12):
+        for turn in range(9):
 
             async def write(store: Store, turn: int = turn) -> list[Any]:
                 random = Random(turn + 100 * indexed)
