@@ -25,8 +25,11 @@ def ports() -> Iterator[dict[int, int]]:
         yield {8080: http, 7687: bolt}
 
 
-def test_the_terminal_shows_what_the_document_does(tmp_path: Path, ports: dict[int, int]) -> None:
-    (block,) = blocks_of(DOCUMENT, "console", under="In a terminal")
+@pytest.mark.parametrize("section", ["In a terminal", "Writing"])
+def test_the_terminal_shows_what_the_document_does(
+    tmp_path: Path, ports: dict[int, int], section: str
+) -> None:
+    (block,) = blocks_of(DOCUMENT, "console", under=section)
     with Shell(tmp_path, ports) as shell:
         for command in commands_of(block):
             assert comparable(shell.run(command.text)) == comparable(command.shown)
