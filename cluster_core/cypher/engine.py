@@ -35,6 +35,8 @@ T = TypeVar("T")
 STATEMENT_CHARACTERS_MAX: Final = 1 << 20
 LONG_CHARACTERS: Final = 2_000
 """A text takes some 5 µs a character; a longer one is worked on in a thread, beside the loop."""
+_CHARACTERS_PER_PAIR: Final = 8
+"""Of nodes, that the optimizer weighs: it takes as long as for so many characters."""
 _THREAD: Final = ThreadPoolExecutor(1, "cypher")
 """One, so that the loop has half of the interpreter however many send long texts."""
 _REMEMBERED_CHARACTERS_MAX: Final = 1 << 18
@@ -50,7 +52,7 @@ async def prepare(text: str, limits: LimitConfig) -> Program:
         if len(text) > STATEMENT_CHARACTERS_MAX:
             sentence = f"a statement has at most {STATEMENT_CHARACTERS_MAX} characters"
             raise TooLarge(f"{sentence}: send data as parameters", limit=STATEMENT_CHARACTERS_MAX)
-        program = await _beside_the_loop_if_long(text, partial(_program, text, limits))
+        program = await _beside_the_loop_if_long(len(text), partial(_program, text, limits))
         if isinstance(program, _QueryProgram):
             _programs.keep(program)
     return program
@@ -63,8 +65,8 @@ def _program(text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram:
     return SchemaProgram(statement.body, statement.mode)
 
 
-async def _beside_the_loop_if_long(text: str, work: Callable[[], T]) -> T:
-    if len(text) <= LONG_CHARACTERS:
+async def _beside_the_loop_if_long(characters: int, work: Callable[[], T]) -> T:
+    if characters <= LONG_CHARACTERS:
         return work()
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work)
 
@@ -122,7 +124,8 @@ class _QueryProgram:
         planned = self._planned
         if planned is None or planned[0] != census:
             work = partial(plan_statement, self._query, self._findings, self.text, census)
-            planned = self._planned = census, await _beside_the_loop_if_long(self.text, work)
+            characters = len(self.text) + _CHARACTERS_PER_PAIR * self._findings.pairs
+            planned = self._planned = census, await _beside_the_loop_if_long(characters, work)
         return planned[1]
 
 

@@ -31,6 +31,8 @@ class Procedure:
     number of times. It runs in the event loop, and again where its statement does."""
     description: str = ""
     writes: bool = False
+    optional: int = 0
+    """So many of the last arguments may be left out."""
 
     @property
     def accepted(self) -> list[Kind]:
@@ -91,7 +93,7 @@ async def _ping(store: Store) -> Records:
     return [[True]]
 
 
-async def _await_indexes(store: Store) -> Records:
+async def _await_indexes(store: Store, _seconds: int | None = None) -> Records:
     while any(index.state == "building" for index in await store.indexes()):  # noqa: ASYNC110
         await asyncio.sleep(_AWAIT_POLL_S)
     return []
@@ -160,7 +162,14 @@ for _built_in in (
         "The names of properties, from a sample of each label and type.",
     ),
     Procedure("db.ping", {}, {"success": Kind.BOOLEAN}, _ping, "Answers."),
-    Procedure("db.awaitIndexes", {}, {}, _await_indexes, "Waits until all indexes are built."),
+    Procedure(
+        "db.awaitIndexes",
+        {"timeOutSeconds": Kind.INTEGER},
+        {},
+        _await_indexes,
+        "Waits until all indexes are built, as long as the statement may take.",
+        optional=1,
+    ),
     Procedure(
         "dbms.components",
         {},

@@ -49,16 +49,19 @@ def _procedure(call: CallProcedure) -> Procedure:
 def _arguments(
     call: CallProcedure, procedure: Procedure, scope: Scope, *, alone: bool
 ) -> list[Expression]:
-    given = call.arguments
+    given, needed = (
+        call.arguments,
+        list(procedure.takes)[: len(procedure.takes) - procedure.optional],
+    )
     if given is None:
-        if procedure.takes and not alone:
+        if needed and not alone:
             sentence = "beside other clauses a procedure has its arguments in parentheses"
             raise syntax_error("InvalidArgumentPassingMode", sentence, call.start)
-        given = [Parameter(name, start=call.start) for name in procedure.takes]
-    if len(given) != len(procedure.takes):
+        given = [Parameter(name, start=call.start) for name in needed]
+    if not len(needed) <= len(given) <= len(procedure.takes):
         sentence = f"the arguments do not fit {procedure.signature}"
         raise syntax_error("InvalidNumberOfArguments", sentence, call.start)
     return [
         require(check(argument, scope), kind, scope.findings, f"{procedure.name}()")
-        for argument, kind in zip(given, procedure.accepted, strict=True)
+        for argument, kind in zip(given, procedure.accepted, strict=False)
     ]

@@ -29,6 +29,8 @@ class Link:
     each: list[Assignment] = field(default_factory=list)
     """With a length: conditions for every relationship, and the slots in which they expect it."""
     shortest: Literal["one", "all"] | None = None
+    clause: int = 0
+    """No two links of one clause share a relationship."""
 
 
 @dataclass(slots=True)
@@ -40,7 +42,7 @@ class NamedPath:
 
 @dataclass(slots=True)
 class Graph:
-    """The patterns of one ``MATCH``, with its ``WHERE``. No two links share a relationship."""
+    """The patterns of one ``MATCH``, with its ``WHERE``."""
 
     nodes: list[int] = field(default_factory=list)
     links: list[Link] = field(default_factory=list)

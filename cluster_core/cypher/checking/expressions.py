@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final
 
 from cluster_core.cypher.checking.kinds import check_operands, item_kind, require
 from cluster_core.cypher.checking.scopes import Scope, suggestion
@@ -12,7 +11,6 @@ from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Signature
 from cluster_core.cypher.syntax import expressions as tree
 from cluster_core.cypher.syntax.expressions import Call, Expression, Slot, Variable
-from cluster_core.cypher.syntax.lexer import TOKENS_MAX
 from cluster_core.cypher.syntax.reader import NESTING_MAX, too_deep
 from cluster_core.cypher.values import Kind
 
@@ -21,15 +19,11 @@ __all__ = ["check", "check_condition", "conjuncts", "is_aggregate", "is_random",
 Lift = Callable[[Call], Expression]
 """Is given each aggregate, and says what stands for it. Where there is none, none is allowed."""
 
-_EXPRESSIONS_MAX: Final = 2 * TOKENS_MAX
-"""In ``a < b < c`` the middle counts twice, so a short text can be a huge tree."""
-
 
 def check(expression: Expression, scope: Scope, lift: Lift | None = None) -> Expression:
     findings = scope.findings
     findings.depth += 1
-    findings.expressions += 1
-    if findings.depth > NESTING_MAX or findings.expressions > _EXPRESSIONS_MAX:
+    if findings.depth > NESTING_MAX:
         raise too_deep(expression.start)
     checked = _checked(expression, scope, lift)
     findings.depth -= 1

@@ -28,8 +28,9 @@ from cluster_core.cypher.values import Kind
 
 __all__ = ["PATTERN_NODES_MAX", "check_creation", "check_graph", "check_merge"]
 
-PATTERN_NODES_MAX: Final = 200
-"""In the patterns of one clause that searches: the optimizer weighs each against all others."""
+PATTERN_NODES_MAX: Final = 100
+"""In the patterns of one clause that searches; a statement has room for five such clauses."""
+_PAIRS_MAX: Final = 5 * PATTERN_NODES_MAX**2
 
 
 def check_graph(patterns: list[PathPattern], where: Expression | None, scope: Scope) -> Graph:
@@ -46,8 +47,10 @@ class _GraphChecker:
         self.relationship_names: set[str] = set()
 
     def check(self, patterns: list[PathPattern], where: Expression | None) -> Graph:
-        if sum(len(pattern.nodes) for pattern in patterns) > PATTERN_NODES_MAX:
-            sentence = f"one clause searches for at most {PATTERN_NODES_MAX} nodes: make it two"
+        nodes = sum(len(pattern.nodes) for pattern in patterns)
+        self.findings.pairs += nodes**2
+        if nodes > PATTERN_NODES_MAX or self.findings.pairs > _PAIRS_MAX:
+            sentence = f"too much to plan: search for at most {PATTERN_NODES_MAX} nodes at a time"
             raise syntax_error("PatternTooLarge", sentence, patterns[0].start)
         first = len(self.findings.names)
         for pattern in patterns:
@@ -62,7 +65,7 @@ class _GraphChecker:
         for condition in graph.conditions:
             if isinstance(condition, tree.HasLabels):
                 self.findings.labels.update(condition.labels.names("all") or ())
-        self.findings.has_choices |= len(graph.nodes) > 1
+        self.findings.has_choices |= len(graph.nodes) > 1 or self.findings.pairs > nodes**2
         return graph
 
     def _path(self, pattern: PathPattern) -> None:
@@ -102,6 +105,7 @@ class _GraphChecker:
         types = tuple(dict.fromkeys(names)) if names else None
         self.findings.types.update(types or ())
         link = Link(slot, left, left, relationship.direction, types, relationship.length)
+        link.clause = self.findings.pairs
         self.graph.links.append(link)
         self.elements.append((relationship, slot, link))
         return link

@@ -50,7 +50,7 @@ class _ProjectionChecker:
         self.columns: dict[str, int] = {}
         self.computed: dict[str, int] = {}
         """The slots of keys and aggregates, by the ``repr`` of their expressions."""
-        self.whole: dict[str, int] = {}
+        self.whole: list[tuple[Expression, int]] = []
         """Those of items that are known again only as typed: they aggregate, or have variables."""
 
     def check(self) -> checked.Projection:
@@ -64,6 +64,7 @@ class _ProjectionChecker:
         result.order = [
             SortKey(self._sort_key(key.expression, both), key.descending) for key in clause.order
         ]
+        self.findings.has_choices |= bool(clause.order and clause.limit)
         result.skip = check_amount(clause.skip, both, "SKIP")
         result.limit = check_amount(clause.limit, both, "LIMIT")
         if clause.where is not None:
@@ -83,14 +84,15 @@ class _ProjectionChecker:
         if not isinstance(value, Slot):
             self.computed[repr(value)] = slot
         if has_variables:
-            self.whole[repr(item.expression)] = slot
+            self.whole.append((item.expression, slot))
         return slot
 
     def _result(self, item: Item) -> int:
         value = self._replaced(check(item.expression, self.scope, self._lift), only_simple=True)
         if stray := self._dropped(value):
             raise self._ambiguous(stray)
-        slot = self.whole[repr(item.expression)] = self._slot_for(value, item.name)
+        slot = self._slot_for(value, item.name)
+        self.whole.append((item.expression, slot))
         self.checked.results.append((slot, value))
         self.findings.names[slot] = item.name
         return slot
@@ -116,12 +118,12 @@ class _ProjectionChecker:
         raise syntax_error("InvalidAggregation", sentence, call.start)
 
     def _sort_key(self, expression: Expression, both: Scope) -> Expression:
-        key = check(expression, both, lambda call: Constant(None))  # bounds its depth
-        if (slot := self.whole.get(repr(expression))) is not None:
-            return Slot(slot)
-        if aggregates := is_aggregate(expression):
-            key = check(expression, both, self._find)
-        return self._behind(key, aggregates=aggregates)
+        for item, slot in self.whole:
+            if item == expression:
+                return Slot(slot)
+        return self._behind(
+            check(expression, both, self._find), aggregates=is_aggregate(expression)
+        )
 
     def _behind(self, value: Expression, *, aggregates: bool) -> Expression:
         """After ``DISTINCT`` or an aggregate there is only what was projected."""

@@ -35,11 +35,12 @@ class Findings:
     procedures: list[Procedure] = field(default_factory=list)
     has_choices: bool = False
     """Whether some pattern can be searched in several ways."""
+    pairs: int = 0
+    """Of nodes in one clause, in all clauses: the optimizer weighs each against each."""
     writes: int = 0
     """How many clauses do."""
     writes_in_transactions: int = 0
     depth: int = 0
-    expressions: int = 0
 
     def slot(self, kind: Kind = Kind.ANY, name: str = "") -> int:
         self.names.append(name)

@@ -13,6 +13,7 @@ from cluster_core.cypher.planning.estimates import Estimates
 from cluster_core.cypher.planning.wording import Wording
 from cluster_core.cypher.running.formulas import Formula
 from cluster_core.cypher.running.pipeline import Operator, Pipeline, Stage, Subplan
+from cluster_core.query.plan import OrderBy
 
 __all__ = ["Demand", "Draft", "Statement"]
 
@@ -46,8 +47,8 @@ class Demand:
     """Nothing is wanted but how many different nodes are in this slot, by ``slots``."""
     first: int | None = None
     """About so many will do."""
-    order: tuple[int, str, bool] | None = None
-    """They are sorted by this property of this slot, descending or not, and the first are taken."""
+    order: tuple[int, OrderBy] | None = None
+    """They are sorted by a property of this slot, and the ``first`` are taken."""
 
 
 @dataclass(slots=True)

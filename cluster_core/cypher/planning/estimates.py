@@ -67,6 +67,11 @@ class Estimates:
         ]
         return max(fitting, key=lambda it: (it.unique, it.properties[0] in equal), default=None)
 
+    def is_indexed(self, labels: Iterable[str], name: str) -> bool:
+        """Whether there is an index that has the property in order."""
+        ordered = (index for index in self._census.indexes if not index.unique)
+        return any(index.label in labels and index.properties == (name,) for index in ordered)
+
     def share_with(self, labels: Iterable[str]) -> float:
         """Of the nodes at the end of a relationship, those that have the labels. It may be all, or
         as few as among all nodes: this is the mean of the two, by orders of magnitude."""

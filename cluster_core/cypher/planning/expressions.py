@@ -57,8 +57,13 @@ def _composed(expression: Expression, parts: dict[int, Formula], draft: Draft) -
 
     plain = [part for part in parts.values() if isinstance(part, Plain)]
     makes = not isinstance(expression, _MAKING_NOTHING + _PICKING) or any(it.makes for it in plain)
-    whole = Plain(closure_of(expression, closure), 1 + sum(part.size for part in plain), makes)
+    size = _terms(expression.labels) if isinstance(expression, tree.HasLabels) else 1
+    whole = Plain(closure_of(expression, closure), size + sum(part.size for part in plain), makes)
     return formulas.Prepared(ahead, whole) if ahead else whole
+
+
+def _terms(labels: tree.Labels | str) -> int:
+    return 1 if isinstance(labels, str) else 1 + sum(map(_terms, labels.terms))
 
 
 def _case_of(subject: Expression, case: tree.Case, draft: Draft) -> Formula:

@@ -21,6 +21,7 @@ from cluster_core.cypher.running.trails import Reach, Trails
 from cluster_core.cypher.store import Of
 from cluster_core.cypher.syntax import expressions as tree
 from cluster_core.cypher.syntax.expressions import Slot
+from cluster_core.query.plan import OrderBy
 
 __all__ = ["Supply", "plan_graph"]
 
@@ -37,6 +38,8 @@ class Supply(NamedTuple):
     """The slot that says for how many rows one stands."""
     as_set: bool = False
     """The slot of the counted node has a set of ids."""
+    presorted: int | None = None
+    """The slot that says whether the rows come in the order that is demanded."""
 
 
 def plan_graph(graph: Graph, draft: Draft, demand: Demand, *, merging: bool = False) -> Supply:
@@ -165,6 +168,14 @@ class _GraphPlanner:
             stage = partial(finding.ByCid, slot, _of(find), cids, it.several)
             draft.add(f"{noun}ByCid", self.wording.of(it.condition.expression), stage, binds=[slot])
             self._drop([it.condition])
+        elif (order := self._order_of(find)) is not None:
+            self.supply = Supply(presorted=(flag := draft.statement.slot()))
+            scan = partial(
+                finding.OrderedScan, slot, self._sought(find), self._first, False, order, flag
+            )
+            details = f"{self._details(find)} BY {order.property}{' DESC' * order.descending}"
+            draft.add("NodeIndexScanInOrder", details, scan, binds=[slot])
+            self._drop(list(facts.labels.values()))
         else:
             name = "Join" if find.how == "seek" else "Scan"
             if find.by_index is not None:
@@ -180,8 +191,25 @@ class _GraphPlanner:
             names = tuple(it.property for it in find.compared)
             values = [formula_of(it.value, self.draft) for it in find.compared if it.value]
             return partial(finding.Seek, find.slot, find.labels, names, values)
-        first = min(max(self.demand.first or BATCH, _FIRST_PAGE_MIN), BATCH)
-        return partial(finding.Scan, find.slot, self._sought(find), first)
+        first = BATCH if self.demand.order else self._first
+        row_by_row = find.by_index is not None and any(
+            it.needs and it.property in find.by_index.properties for it in find.compared
+        )
+        return partial(finding.Scan, find.slot, self._sought(find), first, row_by_row)
+
+    @property
+    def _first(self) -> int:
+        return min(max(self.demand.first or BATCH, _FIRST_PAGE_MIN), BATCH)
+
+    def _order_of(self, find: Find) -> OrderBy | None:
+        """Where it is all of the first pattern, and an index has it in the order demanded."""
+        graph, estimates = self.pattern.graph, self.draft.statement.estimates
+        if self.demand.order is None or self.draft.operators or graph.nodes != [find.slot]:
+            return None
+        slot, order = self.demand.order
+        better = find.by_index is not None and find.by_index.properties != (order.property,)
+        fits = slot == find.slot and find.how == "scan" and not graph.links and not better
+        return order if fits and estimates.is_indexed(find.labels, order.property) else None
 
     def _sought(self, find: Find) -> finding.Sought:
         pushed = [
@@ -296,6 +324,8 @@ def _of(find: Find) -> Of:
 
 
 def _overlap(one: Link, other: Link) -> bool:
+    if one.clause != other.clause:
+        return False
     return one.types is None or other.types is None or not {*one.types}.isdisjoint(other.types)
 
 

@@ -1,8 +1,8 @@
 """In which order the parts of a pattern are found.
 
-An order is a list of *moves*. From each possible first move the optimizer goes on greedily, by what
-a move costs and how many rows it leaves, and takes the order that costs least in all. Costs are
-about microseconds. Where nothing tells two orders apart, it is the one that was written.
+An order is a list of *moves*. From each of the most promising first moves the optimizer goes on
+greedily, by what a move costs and how many rows it leaves, and takes the order that costs least in
+all. Costs are about microseconds.
 """
 
 from __future__ import annotations
@@ -28,8 +28,7 @@ _NODE: Final = 4.0
 _ROW: Final = 2.0
 _ROW_LATER: Final = 10.0
 """What a row will probably cost the moves to come."""
-_ALL_BEGINNINGS_MAX: Final = 12
-"""With more nodes only the first move that looks best is tried."""
+_BEGINNINGS_MAX: Final = 4
 
 
 class Find(NamedTuple):
@@ -104,9 +103,7 @@ class _Optimizer:
     def best(self, rows: float) -> list[Move]:
         unbound = self.declares - {path.slot for path in self.pattern.graph.paths}
         first = sorted(self._moves(unbound, self.pattern.links, rows), key=_promise)
-        if len(self.pattern.graph.nodes) > _ALL_BEGINNINGS_MAX:
-            del first[1:]
-        orders = [self._from(move, set(unbound)) for move in first]
+        orders = [self._from(move, set(unbound)) for move in first[:_BEGINNINGS_MAX]]
         return min(orders, key=lambda order: sum(move.cost for move in order), default=[])
 
     def _from(self, first: Move, unbound: set[int]) -> list[Move]:

@@ -14,7 +14,8 @@ from cluster_core.cypher.planning.estimates import SHARE_UNKNOWN
 from cluster_core.cypher.planning.expressions import formula_of
 from cluster_core.cypher.planning.matching import Supply
 from cluster_core.cypher.running import grouping, rows
-from cluster_core.cypher.syntax.expressions import Call, Constant, Expression, Slot
+from cluster_core.cypher.syntax.expressions import Call, Constant, Expression, Property, Slot
+from cluster_core.query.plan import OrderBy
 
 __all__ = ["amount_of", "demand_of", "plan_filter", "plan_projection"]
 
@@ -28,7 +29,8 @@ def demand_of(projection: Projection, graph: Graph) -> Demand:
         return Demand()
     first = None if calls or projection.order else _rows_wanted(projection)
     if not calls and not projection.distinct:
-        return Demand(first=first)
+        order = _first_order(projection)
+        return Demand(first=_rows_wanted(projection) if order else first, order=order)
     slots = frozenset().union(*map(slots_of, keys))
     counted = [_counted_slot(call, graph) for call in calls]
     if calls and None not in counted:
@@ -38,6 +40,17 @@ def demand_of(projection: Projection, graph: Graph) -> Demand:
             return Demand(slots, distinct=True, counted_node=counted[0])
     distinct = all(call.distinct or call.name in ("min", "max") for call in calls)
     return Demand(slots.union(*map(slots_of, calls)), distinct=distinct, first=first)
+
+
+def _first_order(projection: Projection) -> tuple[int, OrderBy] | None:
+    if not projection.order or projection.limit is None:
+        return None
+    key = projection.order[0]
+    value = key.expression
+    match dict(projection.values).get(value.index) if isinstance(value, Slot) else value:
+        case Property(Slot(slot), name):
+            return slot, OrderBy(name, key.descending)
+    return None
 
 
 def _counted_slot(call: Call, graph: Graph) -> int | None:
@@ -74,7 +87,7 @@ def plan_projection(projection: Projection, draft: Draft, supply: Supply) -> Non
             draft.add(
                 "Distinct", ", ".join(map(wording.name, slots)), partial(rows.Distinct, slots)
             )
-    _window(projection, draft)
+    _window(projection, draft, supply)
     plan_filter(projection.where, draft)
 
 
@@ -116,7 +129,7 @@ def _aggregation(call: Call, draft: Draft, supply: Supply) -> grouping.Aggregati
     return grouping.Folding(AGGREGATES[call.name], arguments, call.distinct, call.start)
 
 
-def _window(projection: Projection, draft: Draft) -> None:
+def _window(projection: Projection, draft: Draft, supply: Supply) -> None:
     wording = draft.statement.wording
     skip, limit = (
         amount_of(projection.skip, "SKIP", draft),
@@ -131,7 +144,9 @@ def _window(projection: Projection, draft: Draft) -> None:
     if projection.order:
         keys = [(formula_of(it.expression, draft), it.descending) for it in projection.order]
         draft.add(
-            "Top" if limit else "Sort", " ".join(words), partial(rows.Sort, keys, skip, limit)
+            "Top" if limit else "Sort",
+            " ".join(words),
+            partial(rows.Sort, keys, skip, limit, supply.presorted),
         )
     elif skip or limit:
         draft.add("Limit" if limit else "Skip", " ".join(words), partial(rows.Window, skip, limit))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 from functools import partial
+from itertools import takewhile
 from typing import Final
 
 from cluster_core.cypher.checking import checked
@@ -13,6 +14,7 @@ from cluster_core.cypher.checking.scopes import Findings
 from cluster_core.cypher.planning.drafts import Demand, Draft, Statement
 from cluster_core.cypher.planning.estimates import LIST_ITEMS, ROWS_MAX, Estimates
 from cluster_core.cypher.planning.expressions import formula_of, optional_formula
+from cluster_core.cypher.planning.joining import joined
 from cluster_core.cypher.planning.matching import Supply, plan_graph
 from cluster_core.cypher.planning.projections import (
     amount_of,
@@ -30,7 +32,8 @@ from cluster_core.cypher.syntax.expressions import Call, Constant, Expression, L
 
 __all__ = ["Plan", "plan_statement"]
 
-_REMEMBERED: Final = (finding.Seek, expanding.Connect, rows.Filter, expanding.MakePaths)
+_ASKING: Final = (finding.Seek, expanding.Connect)
+_REMEMBERED: Final = (*_ASKING, rows.Filter, rows.Project)
 _WITHOUT_END: Final = (finding.Scan, trails.Trails, trails.Reach)
 """Stages that may find far more than the one row that ``EXISTS`` asks for."""
 
@@ -68,7 +71,7 @@ def _query(query: checked.Query, draft: Draft, demand: Demand | None = None) -> 
 
 
 def _clauses(clauses: list[checked.Clause], draft: Draft, last: Demand | None = None) -> Supply:
-    supply = Supply()
+    supply, clauses = Supply(), joined(clauses)
     for clause, following in zip(clauses, [*clauses[1:], None], strict=False):
         supplied, supply = supply, Supply()
         if isinstance(clause, checked.Projection):
@@ -155,13 +158,23 @@ def _merge(merge: checked.Merge, draft: Draft) -> None:
     stage = partial(
         writing.Merge,
         search.operators,
-        all(operator.stage in _REMEMBERED for operator in search.operators),
+        _foresight(search.operators),
         _creation(merge.create, draft, merging=True),
         _settings(merge.on_create, draft),
         _settings(merge.on_match, draft),
     )
     made = [element.slot for element in merge.create.elements]
     draft.add("Merge", ", ".join(map(draft.statement.wording.name, made)), stage, binds=made)
+
+
+def _foresight(pipeline: Pipeline) -> Pipeline:
+    """Its beginning, as far as the store remembers the answers: what has to be run row by row can
+    ask that for many rows at once first."""
+    beginning = list(takewhile(lambda operator: operator.stage in _REMEMBERED, pipeline))
+    for operator in pipeline[len(beginning) :][:1]:
+        if operator.stage is writing.Merge:
+            beginning += _foresight(operator.inner[0])
+    return beginning if any(operator.stage in _ASKING for operator in beginning) else []
 
 
 def _foreach(foreach: checked.Foreach, draft: Draft) -> None:
@@ -173,7 +186,12 @@ def _foreach(foreach: checked.Foreach, draft: Draft) -> None:
     else:
         _clauses(foreach.clauses, body := outer.branch())
         outer.add(
-            "Apply", "", partial(calling.ApplyWrites, calling.Application(body.subplan(), False))
+            "Apply",
+            "",
+            partial(
+                calling.ApplyWrites,
+                calling.Application(body.subplan(), False, False, _foresight(body.operators)),
+            ),
         )
     draft.add(
         "Foreach", "", partial(calling.ApplyWrites, calling.Application(outer.subplan(), False))
@@ -187,7 +205,9 @@ def _subquery(call: checked.CallSubquery, draft: Draft) -> None:
     if size is None and not call.query.writes:
         _apply("Apply", inner, draft, optional=call.optional, returns=returns)
         return
-    application = calling.Application(inner.subplan(), returns, call.optional)
+    application = calling.Application(
+        inner.subplan(), returns, call.optional, _foresight(inner.operators)
+    )
     if size is None:
         draft.add("Apply", "", partial(calling.ApplyWrites, application))
     else:

@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
-from cluster_core.cypher.running.run import PAUSE_AFTER, Rows, Run, elements_in, size_of
+from typing import Final
+
+from cluster_core.cypher.running.run import (
+    PAUSE_AFTER,
+    WITH_ELEMENTS,
+    Rows,
+    Run,
+    elements_in,
+    size_of,
+)
 from cluster_core.cypher.sizes import ITEM_BYTES
-from cluster_core.cypher.values import Element, Node, Path, Relationship
+from cluster_core.cypher.values import Element
 from cluster_core.errors import TooLarge
 
 __all__ = ["Answer"]
 
-_SMALL = frozenset((type(None), bool, int, float))
-_WITH_ELEMENTS = frozenset((Node, Relationship, Path, list, dict))
+_SMALL: Final = frozenset((type(None), bool, int, float))
 
 
 class Answer:
@@ -45,7 +53,7 @@ class Answer:
             for value in row:
                 if type(value) not in _SMALL:
                     size += (own := run.handle(value)) - ITEM_BYTES
-                    if type(value) in _WITH_ELEMENTS:
+                    if type(value) in WITH_ELEMENTS:
                         elements += elements_in(value)
                         run.work += own // 256
                     if run.work > PAUSE_AFTER:

@@ -19,6 +19,7 @@ from cluster_core.cypher.running.pipeline import (
     Subplan,
     batched,
     flow,
+    foresee,
 )
 from cluster_core.cypher.running.rows import Amount
 from cluster_core.cypher.running.run import BATCH, Row, Rows, Run
@@ -37,8 +38,10 @@ class Application:
     returns: bool
     """Else the rows go on as they came."""
     optional: bool = False
+    foresight: Pipeline = ()
 
     async def apply(self, run: Run, rows: Rows) -> Batches:
+        await foresee(self.foresight, run, rows)
         tag = self.subplan.tag
         answered: set[int] = set()
         held: Rows = []
@@ -154,12 +157,12 @@ class Call(Stage):
 
     def _coerced(self, arguments: list[Datum]) -> list[Datum]:
         procedure = self.procedure
-        for value, kind in zip(arguments, procedure.accepted, strict=True):
+        for value, kind in zip(arguments, procedure.accepted, strict=False):
             if not kind_of(value) & kind:
                 raise type_error(f"{procedure.name}() takes {kind}, not {kind_of(value)}")
         return [
             float(value) if kind is Kind.FLOAT and value is not None else value
-            for value, kind in zip(arguments, procedure.takes.values(), strict=True)
+            for value, kind in zip(arguments, procedure.takes.values(), strict=False)
         ]
 
     def _with(self, row: Row, record: Datum) -> Row:

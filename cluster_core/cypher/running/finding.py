@@ -15,12 +15,14 @@ from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element, kind_of
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import cid_text, parse_cid
+from cluster_core.graph.temporal import Date, DateTime, LocalDateTime
 from cluster_core.graph.values import problem_of
 from cluster_core.query.plan import LITERALS_MAX, AllOf, Comparison, Operator, OrderBy, Where
 from cluster_core.types import Digest
 
 _ALIKE: Final = frozenset((bool, int, float, str))
 """The types that the store compares exactly as Cypher does."""
+_SORTED_ALIKE: Final = ({int, float}, {str}, {Date}, {DateTime}, {LocalDateTime})
 _CID_CHARACTERS_MAX: Final = 100
 
 
@@ -92,19 +94,49 @@ def paired(slot: int, found: Iterable[tuple[Row, Iterable[Datum]]]) -> Iterator[
 class Scan(Stage):
     slot: int
     sought: Sought
-    first: int = BATCH
-    order: OrderBy | None = None
+    first: int
+    row_by_row: bool
+    """An index finds what each row wants."""
 
     async def feed(self, rows: Rows) -> Batches:
-        search, _ = await self.sought.search(self.run, rows)
-        if search is None:
-            return
-        async with aclosing(
-            self.run.store.scan(search, first=self.first, order=self.order)
-        ) as pages:
-            async for page in pages:
-                for batch in paired(self.slot, ((row, page) for row in rows)):
-                    yield batch
+        for some in ([row] for row in rows) if self.row_by_row else [rows]:
+            search, _ = await self.sought.search(self.run, some)
+            if search is None:
+                continue
+            order = await self.order(search, some)
+            async with aclosing(
+                self.run.store.scan(search, first=self.first, order=order)
+            ) as pages:
+                async for page in pages:
+                    for batch in paired(self.slot, ((row, page) for row in some)):
+                        yield batch
+
+    async def order(self, search: Search, rows: Rows) -> OrderBy | None:
+        return None
+
+
+@dataclass
+class OrderedScan(Scan):
+    """Along an index, so that who sorts can stop early. The store orders the types otherwise than
+    Cypher: so this is done only where the least and the greatest value are of one."""
+
+    by_row = False
+
+    wanted: OrderBy
+    presorted: int
+    """The slot in which it says so."""
+
+    async def order(self, search: Search, rows: Rows) -> OrderBy | None:
+        name, types = self.wanted.property, set()
+        for descending in (False, True):
+            pages = self.run.store.scan(search, first=1, order=OrderBy(name, descending))
+            async with aclosing(pages):
+                for element in (await anext(pages, ()))[:1]:
+                    types.add(type(element.current_properties().get(name)))
+        if len(rows) > 1 or not any(types <= family for family in _SORTED_ALIKE):
+            return None
+        rows[0][self.presorted] = True
+        return self.wanted
 
 
 @dataclass

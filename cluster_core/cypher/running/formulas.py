@@ -18,8 +18,8 @@ from cluster_core.cypher.functions.lists import integers
 from cluster_core.cypher.operators import truth
 from cluster_core.cypher.running.closures import Closure
 from cluster_core.cypher.running.pipeline import Subplan
-from cluster_core.cypher.running.run import BATCH, BULKY, PAUSE_AFTER, Row, Rows, Run
-from cluster_core.cypher.sizes import ITEM_BYTES, require_room
+from cluster_core.cypher.running.run import BATCH, BULKY, PAUSE_AFTER, Row, Rows, Run, row_bytes
+from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.values import Datum, Element, Unread, kind_of
 
 _LAZY_RANGE: Final = replace(FUNCTIONS["range"], body=integers).call
@@ -72,7 +72,7 @@ class Plain(Formula):
         self, run: Run, rows: Rows, values: list[Datum], unread: dict[int, Element]
     ) -> dict[int, Element]:
         """Read what was missed, and try those rows again; they may miss something else."""
-        await run.store.load(unread.values())
+        await run.load(unread.values())
         still: dict[int, Element] = {}
         for index, element in unread.items():
             try:
@@ -179,9 +179,10 @@ class Loop(Formula):
                 owners.append(index)
                 if len(turns) == BATCH:
                     passing = run.passing_bytes
+                    run.take(passing=BATCH * row_bytes(turn))
                     yield owners, turns
                     owners, turns, run.passing_bytes = [], [], passing
-                    await run.spend(BATCH)
+                    await run.spend(BATCH * row_bytes(turn) // 512)
         if turns:
             yield owners, turns
 
@@ -193,21 +194,22 @@ class _Lists:
         self.run = run
         self.lists: list[list[Datum]] = [[] for _ in range(count)]
         self.sizes = [0] * count
+        self.kept = 0
 
     async def extend(self, owners: list[int], values: list[Datum]) -> None:
         run, added = self.run, 0
         for owner, value in zip(owners, values, strict=True):
-            size = run.handle(value) if type(value) in BULKY else ITEM_BYTES
-            added += size
-            self.sizes[owner] += size
+            added += run.held(value)
+            self.sizes[owner] += weight(value)
             require_room(self.sizes[owner])
             self.lists[owner].append(value)
             if run.work > PAUSE_AFTER:
                 await run.pause()
         run.take(kept=added)
+        self.kept += added
 
     async def done(self) -> list[list[Datum]]:
-        self.run.take(kept=-sum(self.sizes), passing=sum(self.sizes))
+        self.run.take(kept=-self.kept, passing=self.kept)
         for items in self.lists:
             self.run.handle(items)  # it is deeper than its items
             await self.run.spend(0)
@@ -275,8 +277,10 @@ class Reduce(Loop):
             await run.spend(2)
             turn += 1
             if any(len(items) == turn for _, items in going):
+                passing += sum(
+                    weight(row[self.accumulator]) for row, it in going if len(it) == turn
+                )
                 going = [(row, items) for row, items in going if len(items) > turn]
-                passing += (run.passing_bytes - passing) // (len(going) + 1)
         outcomes = zip(rows, lists, strict=True)
         return [None if items is None else row[self.accumulator] for row, items in outcomes]
 

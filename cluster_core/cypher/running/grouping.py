@@ -11,7 +11,7 @@ from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import Accumulator, Aggregate
 from cluster_core.cypher.running.formulas import Formula
 from cluster_core.cypher.running.pipeline import Batches, Stage
-from cluster_core.cypher.running.run import BATCH, BULKY, PAUSE_AFTER, Row, Rows, size_of
+from cluster_core.cypher.running.run import BATCH, BULKY, PAUSE_AFTER, Row, Rows
 from cluster_core.cypher.values import Datum
 
 __all__ = ["Aggregation", "Folding", "Group", "Tally", "Union"]
@@ -96,7 +96,9 @@ class Group(Stage):
                 row[slot] = value
             group = self.groups[key] = _Group(row, [_start(it) for _, it in self.aggregations])
             self.keep(
-                _GROUP_BYTES * (1 + len(group.states)) + 8 * len(row) + sum(map(size_of, values))
+                _GROUP_BYTES * (1 + len(group.states))
+                + 8 * len(row)
+                + sum(map(self.run.held, values))
             )
             self.run.work += 2 + len(group.states)
         return group
@@ -117,7 +119,7 @@ class Group(Stage):
             elif type(value) in BULKY:
                 (run.examine if folding.function.by_item else run.handle)(value)
             if holds:
-                self.keep(size_of(value) + _MEMBER_BYTES * folding.distinct)
+                self.keep(run.held(value) + _MEMBER_BYTES * folding.distinct)
             accumulator: Accumulator = group.states[place]
             try:
                 accumulator.add(*values)

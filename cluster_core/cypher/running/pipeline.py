@@ -11,30 +11,18 @@ The loop has a stack of its own, so a statement may have any number of clauses.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from typing import ClassVar, Final, TypeAlias, TypeVar
 
-from cluster_core.cypher.running.run import (
-    BATCH,
-    PAUSE_AFTER,
-    Row,
-    Rows,
-    Run,
-    Spent,
-    size_of,
-)
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.running.run import BATCH, PAUSE_AFTER, Row, Rows, Run, Spent, row_bytes
 from cluster_core.cypher.sizes import ITEM_BYTES
-
-__all__ = ["Batches", "Gathering", "Operator", "Pipeline", "Stage", "Subplan", "batched", "flow"]
 
 Batches: TypeAlias = AsyncGenerator[Rows, None]
 T = TypeVar("T")
 
-ROW_BYTES: Final = 64
-_SLOT_BYTES: Final = 8
 _STEP_WORK: Final = 3
-_SLOTS_PER_WORK: Final = 100
 
 
 @dataclass(kw_only=True)
@@ -85,14 +73,14 @@ class Gathering(Stage):
     async def count(self, rows: Rows) -> None:
         run, counted = self.run, self._counted
         for row in rows:
-            size = ROW_BYTES + _SLOT_BYTES * len(row)
+            size = row_bytes(row)
             for value in row:
                 if value is not None and id(value) not in counted:
-                    size += (own := size_of(value))
+                    size += (own := run.held(value))
                     if own > 4 * ITEM_BYTES:
                         counted.add(id(value))
             self.keep(size)
-            run.work += 2 + size // 256
+            run.work += 2 + len(row) // 16
             if run.work > PAUSE_AFTER:
                 await run.pause()
 
@@ -123,20 +111,24 @@ async def flow(pipeline: Pipeline, run: Run, rows: Rows) -> Batches:
         yield rows
         return
     seed, passing = rows[0].copy(), run.passing_bytes
-    stages = [operator.open(run=run, seed=seed) for operator in pipeline]
-    unfinished = [index for index in reversed(range(len(stages))) if stages[index].gathers]
+    stages = {index: operator.open(run=run, seed=seed) for index, operator in enumerate(pipeline)}
+    unfinished = [index for index in reversed(stages) if stages[index].gathers]
     stack = [(0, stages[0].feed(rows), passing)]
-    row_work = 1 + len(seed) // _SLOTS_PER_WORK
+    each_bytes, ended = row_bytes(seed), 0
     try:
         while stack or unfinished:
             if not stack:
-                stack.append((unfinished[-1], stages[unfinished.pop()].finish(), passing))
+                index = unfinished.pop()
+                while ended < index:  # what they hold can go
+                    stages.pop(ended).release()
+                    ended += 1
+                stack.append((index, stages[index].finish(), passing))
             index, batches, passing_before = stack[-1]
             if run.profile is None:
                 batch = await anext(batches, None)
             else:
                 batch = await _profiled(batches, run, run.profile, pipeline[index])
-            run.work += _STEP_WORK + (len(batch) * row_work if batch else 0)
+            run.work += _STEP_WORK + (len(batch) * (1 + each_bytes // 512) if batch else 0)
             if run.work > PAUSE_AFTER:
                 await run.pause()
             if batch is None:
@@ -144,17 +136,15 @@ async def flow(pipeline: Pipeline, run: Run, rows: Rows) -> Batches:
                 run.passing_bytes = passing_before
                 if stages[index].satisfied:
                     await _close(stack)
-                elif stages[index].gathers and index not in unfinished[-1:]:
-                    stages[index].release()
-            elif batch and index + 1 == len(stages):
+            elif batch and index + 1 == len(pipeline):
                 yield batch
             elif batch:
                 stack.append((index + 1, stages[index + 1].feed(batch), run.passing_bytes))
+                run.take(passing=len(batch) * each_bytes)
     finally:
         await _close(stack)
-        for stage in stages:
-            if stage.kept_bytes:
-                stage.release()
+        for stage in stages.values():
+            run.kept_bytes -= stage.kept_bytes
 
 
 async def _close(stack: list[tuple[int, Batches, int]]) -> None:
@@ -176,6 +166,17 @@ async def _profiled(
     spent.scanned += scanned
     spent.rows += len(batch or ())
     return batch
+
+
+async def foresee(pipeline: Pipeline, run: Run, rows: Rows) -> None:
+    """Run it for nothing but that the store remembers what it has read."""
+    if pipeline and len(rows) > 1:
+        profile, run.profile = run.profile, None
+        with suppress(CypherError):  # the row that it is of says so in its turn
+            async with aclosing(flow(pipeline, run, [row.copy() for row in rows])) as batches:
+                async for _ in batches:
+                    pass
+        run.profile = profile
 
 
 @dataclass(frozen=True, slots=True)

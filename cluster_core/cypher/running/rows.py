@@ -12,8 +12,8 @@ from typing import Any, Final
 from cluster_core.cypher.comparing import sort_key
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.running.formulas import Formula, assign
-from cluster_core.cypher.running.pipeline import ROW_BYTES, Batches, Gathering, Stage
-from cluster_core.cypher.running.run import BATCH, BULKY, PAUSE_AFTER, Row, Rows, size_of
+from cluster_core.cypher.running.pipeline import Batches, Gathering, Stage
+from cluster_core.cypher.running.run import BATCH, BULKY, PAUSE_AFTER, Row, Rows, row_bytes
 from cluster_core.cypher.values import kind_of
 
 _KEY_BYTES: Final = 120
@@ -70,7 +70,7 @@ class Distinct(Stage):
             values = [row[slot] for slot in self.slots]
             if (key := run.key_of(values)) not in self.seen:
                 self.seen.add(key)
-                self.keep(ROW_BYTES + sum(map(size_of, values)))
+                self.keep(row_bytes(values) + sum(map(run.held, values)))
                 batch.append(row)
             run.work += len(values)
             if run.work > PAUSE_AFTER:
@@ -146,6 +146,8 @@ class Sort(Gathering):
     keys: list[tuple[Formula, bool]]
     skip: Amount | None
     limit: Amount | None
+    presorted: int | None
+    """The slot that says whether the rows come in the order of the first key."""
     bounds: tuple[int, int | None] | None = None
     sorted_runs: list[list[tuple[Any, Row]]] = field(default_factory=list)
 
@@ -159,9 +161,15 @@ class Sort(Gathering):
             self.release()
         pairs.sort(key=itemgetter(0), reverse=self._descending)
         self.sorted_runs.append(pairs[:end])
+        if picking and self.presorted is not None and rows[0][self.presorted]:
+            self.satisfied = self._has_all(pairs, end or 1, columns[0][-1])
         await self.run.spend(2 * len(pairs))
         await self.count([row for _, row in pairs[:end]] if picking else rows)
         yield []
+
+    def _has_all(self, pairs: list[tuple[Any, Row]], end: int, latest: Any) -> bool:
+        """Whether no row behind that with the ``latest`` first key can be among the first."""
+        return len(pairs) >= end and (len(self.keys) == 1 or pairs[end - 1][0][0] != latest)
 
     @property
     def _descending(self) -> bool:

@@ -15,12 +15,10 @@ from typing import Final, TypeAlias
 from cluster_core.config import LimitConfig
 from cluster_core.cypher.comparing import equivalence_key
 from cluster_core.cypher.functions import World
-from cluster_core.cypher.sizes import ITEM_BYTES, weight
+from cluster_core.cypher.sizes import weight
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.errors import TooLarge
-
-__all__ = ["BATCH", "BULKY", "PAUSE_AFTER", "Row", "Rows", "Run", "Spent", "elements_in", "size_of"]
 
 Row: TypeAlias = list[Datum]
 """A value for each slot. It belongs to the operator that has it, which may write into it."""
@@ -36,7 +34,8 @@ BULKY: Final = frozenset((list, dict, str, bytes, Path))
 """The types whose values have no fixed size."""
 _BYTES_PER_WORK: Final = 512
 _BYTES_PER_EXAMINATION: Final = 48
-_ELEMENT_BYTES: Final = 400
+_ELEMENT_BYTES: Final = 250
+WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))
 
 
 @dataclass(slots=True)
@@ -59,6 +58,8 @@ class Run:
         """Since the last pause."""
         self.kept_bytes = 0
         self.passing_bytes = 0
+        self._held_unread: set[int] = set()
+        """The ``id`` of elements that are kept, and grow when they are read."""
         self.profile: dict[object, Spent] | None = None
         self.lists: dict[object, tuple[list[Datum], frozenset[Hashable] | None]] = {}
         """For each ``IN`` the long list that it saw last, and from the second time on its set."""
@@ -119,13 +120,33 @@ class Run:
         unread = [it for it in values if isinstance(it, Element) and it.properties is None]
         if unread:
             await self.store.load(unread)
+        for element in unread if self._held_unread else ():
+            if id(element) in self._held_unread:
+                self._held_unread.remove(id(element))
+                self.take(kept=size_of(element) - _ELEMENT_BYTES)
+                await self.spend(3)
+
+    def held(self, value: Datum) -> int:
+        """The bytes of a value that is going to be kept."""
+        if type(value) not in WITH_ELEMENTS:
+            return weight(value)
+        size = self.handle(value)
+        for element in elements_in(value):
+            size += size_of(element)
+            self.work += 1
+            if element.properties is None:
+                self._held_unread.add(id(element))
+        return size
 
 
-def size_of(value: Datum) -> int:
-    """About its bytes; of an element with its properties, where they were read."""
-    if type(value) is Node or type(value) is Relationship:
-        return _ELEMENT_BYTES + sum(map(weight, (value.properties or {}).values()))
-    return weight(value) if type(value) in BULKY else ITEM_BYTES
+def size_of(element: Element) -> int:
+    """About its bytes, with those of its properties where they were read."""
+    return _ELEMENT_BYTES + sum(map(weight, (element.properties or {}).values()))
+
+
+def row_bytes(row: Row) -> int:
+    """Without its values."""
+    return 64 + 8 * len(row)
 
 
 def elements_in(value: Datum) -> Iterator[Element]:
@@ -136,9 +157,6 @@ def elements_in(value: Datum) -> Iterator[Element]:
         yield from value.relationships
     elif type(value) is list or type(value) is dict:
         items = value.values() if isinstance(value, dict) else value
-        if not _WITH_ELEMENTS.isdisjoint(map(type, items)):
+        if not WITH_ELEMENTS.isdisjoint(map(type, items)):
             for item in items:
                 yield from elements_in(item)
-
-
-_WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))

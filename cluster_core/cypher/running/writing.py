@@ -3,22 +3,29 @@ before the next stage sees one."""
 
 from __future__ import annotations
 
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from cluster_core.cypher.checking.checked import NamedPath, NewNode, NewRelationship
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.operators import stored
 from cluster_core.cypher.running.expanding import make_paths
 from cluster_core.cypher.running.formulas import Formula
-from cluster_core.cypher.running.pipeline import Batches, Gathering, Pipeline, batched, flow
+from cluster_core.cypher.running.pipeline import (
+    Batches,
+    Gathering,
+    Pipeline,
+    batched,
+    flow,
+    foresee,
+)
 from cluster_core.cypher.running.run import Row, Rows, Run, elements_in
 from cluster_core.cypher.syntax.clauses import Change, SetLabels, SetProperty
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
 from cluster_core.graph.values import Value
 
-_CHANGE_WORK = 10
+_CHANGE_WORK: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,8 +162,7 @@ class Merge(Gathering):
     """Row by row, for each sees what those before it have made."""
 
     search: Pipeline
-    foreseen: bool
-    """The store remembers what the search asks: so it is asked for many rows at once first."""
+    foresight: Pipeline
     creation: Creation
     on_create: Settings
     on_match: Settings
@@ -164,12 +170,10 @@ class Merge(Gathering):
     async def finish(self) -> Batches:
         run, given, self.rows = self.run, self.rows, []
         for batch in batched(given):
-            if self.foreseen and len(batch) > 1:
-                with suppress(CypherError):  # the row that it is of says so in its turn
-                    await self._matches(batch, keep=False)
+            await foresee(self.foresight, run, batch)
             for row in batch:
                 passing = run.passing_bytes
-                if matches := await self._matches([row], keep=True):
+                if matches := await self._matches(row):
                     await self.on_match.apply(run, matches)
                 else:
                     await self.creation.apply(run, [row])
@@ -179,11 +183,10 @@ class Merge(Gathering):
         for batch in batched(self.rows):
             yield batch
 
-    async def _matches(self, rows: Rows, *, keep: bool) -> Rows:
+    async def _matches(self, row: Row) -> Rows:
         matches: Rows = []
-        async with aclosing(flow(self.search, self.run, [row.copy() for row in rows])) as batches:
+        async with aclosing(flow(self.search, self.run, [row.copy()])) as batches:
             async for batch in batches:
-                if keep:
-                    await self.count(batch)
-                    matches += batch
+                await self.count(batch)
+                matches += batch
         return matches

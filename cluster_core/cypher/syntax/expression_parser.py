@@ -32,6 +32,9 @@ _FLOATS: Final = {"NaN": math.nan, "Infinity": math.inf, "Inf": math.inf}
 
 
 class ExpressionParser(PatternParser):
+    chains = 0
+    """Of comparisons, so far."""
+
     @abstractmethod
     def query(self) -> Query: ...
 
@@ -73,12 +76,16 @@ class ExpressionParser(PatternParser):
     def _comparisons(self, left: Expression) -> Expression:
         """``a < b < c`` is ``a < b AND b < c``."""
         chain: list[Expression] = []
+        chains_before = self.chains
         while _LEVELS.get(self.key) == _COMPARISON:
             if self.key == "!=":
                 raise self.refusal("unequal is written `<>`")
+            if chain and self.chains > chains_before:  # each would double the work of the next
+                raise self.unsupported("a < b < c cannot stand inside of another: write AND")
             operator, right = self.take().key, self.expression(_COMPARISON)
             chain.append(self.placed(tree.Binary(operator, left, right), left.start))
             left = right
+        self.chains += len(chain) > 1
         return chain[0] if len(chain) == 1 else tree.Connective("AND", chain)
 
     def postfixed(self) -> Expression:
