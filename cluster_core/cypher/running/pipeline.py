@@ -140,7 +140,8 @@ async def flow(pipeline: Pipeline, run: Run, rows: Rows) -> Batches:
                 yield batch
             elif batch:
                 stack.append((index + 1, stages[index + 1].feed(batch), run.passing_bytes))
-                run.take(passing=len(batch) * each_bytes)
+                run.take(passing=0 if batch is rows else len(batch) * each_bytes)
+                rows = batch
     finally:
         await _close(stack)
         for stage in stages.values():

@@ -1,0 +1,83 @@
+"""What is wrong with a statement whatever the data is refused before it runs, with its place."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.config import LimitConfig
+from cluster_core.cypher.engine import prepare
+from cluster_core.cypher.errors import CypherError
+
+REFUSED = [
+    ("MATCH (a) WITH a.x AS x RETURN »a", "UndefinedVariable"),
+    ("RETURN [x IN [1] | x] + »x", "UndefinedVariable"),
+    ("MATCH (a) WHERE (a)-->(»b) RETURN a", "UndefinedVariable"),
+    ("MATCH (a) CALL { RETURN »a AS b } RETURN b", "UndefinedVariable"),
+    ("MATCH (a), (b) CALL (a) { RETURN »b AS c } RETURN c", "UndefinedVariable"),
+    ("MATCH (a) RETURN a.x, count(*) ORDER BY »a.y", "UndefinedVariable"),
+    ("MATCH (a) UNWIND [1] AS »a RETURN a", "VariableAlreadyBound"),
+    ("MATCH (a) CALL { »RETURN 1 AS a } RETURN a", "VariableAlreadyBound"),
+    ("MATCH (a) MERGE (»a:L)-[:T]->()", "VariableAlreadyBound"),
+    ("MATCH ()-[r]->(»r) RETURN r", "VariableTypeConflict"),
+    ("MATCH ()-[r]->(), ()-[»r]->() RETURN r", "RelationshipUniquenessViolation"),
+    ("MATCH (a) RETURN »a.x + count(*)", "AmbiguousAggregationExpression"),
+    ("RETURN [x IN [1] | »sum(x)]", "InvalidAggregation"),
+    ("RETURN max(»min(1))", "NestedAggregation"),
+    ("RETURN toUpper(»1)", "InvalidArgumentType"),
+    ("RETURN true AND »'yes'", "InvalidArgumentType"),
+    ("RETURN »size(1, 2)", "InvalidNumberOfArguments"),
+    ("RETURN 1 AS a, »2 AS a", "ColumnNameConflict"),
+    ("WITH »1 + 1 RETURN 2", "NoExpressionAlias"),
+    ("»RETURN *", "NoVariablesInScope"),
+    ("MATCH (a) RETURN a SKIP »a.x", "NonConstantExpression"),
+    ("CREATE ()»-[:T]-()", "RequiresDirectedRelationship"),
+    ("»MATCH (a)", "InvalidClauseComposition"),
+    ("»RETURN 1 MATCH (a) RETURN a", "InvalidClauseComposition"),
+    ("FOREACH (x IN [1] | »MATCH (a))", "InvalidClauseComposition"),
+    ("RETURN »COUNT { CREATE () }", "InvalidClauseComposition"),
+    ("»CREATE () CALL { CREATE () } IN TRANSACTIONS", "InvalidClauseComposition"),
+    ("CALL { »CALL { CREATE () } IN TRANSACTIONS }", "InvalidClauseComposition"),
+    ("RETURN 1 AS a UNION »RETURN 1 AS b", "DifferentColumnsInUnion"),
+    ("CALL db.labels() YIELD »name RETURN name", "UndefinedVariable"),
+    ("MATCH »" + "()--" * 100 + "() RETURN 1", "PatternTooLarge"),
+]
+
+
+@pytest.mark.parametrize(("marked", "reason"), REFUSED, ids=[text[:50] for text, _ in REFUSED])
+async def test_it_is_refused(marked: str, reason: str) -> None:
+    with pytest.raises(CypherError) as caught:
+        await prepare(marked.replace("»", ""), LimitConfig())
+    error = caught.value
+    assert (error.reason, error.phase, error.offset) == (reason, "compile time", marked.index("»"))
+
+
+@pytest.mark.parametrize(
+    ("statement", "meant"),
+    [
+        ("MATCH (person) RETURN persons", "person"),
+        ("RETURN colect(1)", "collect"),
+        ("CALL db.label()", "db.labels"),
+    ],
+)
+async def test_a_slip_of_the_finger_gets_a_suggestion(statement: str, meant: str) -> None:
+    with pytest.raises(CypherError, match=f"did you mean `{meant}`"):
+        await prepare(statement, LimitConfig())
+
+
+@pytest.mark.parametrize(
+    ("statement", "access"),
+    [
+        ("MATCH (n) RETURN n", "read"),
+        ("SHOW INDEXES", "read"),
+        ("EXPLAIN CREATE ()", "read"),
+        ("PROFILE CREATE ()", "write"),
+        ("RETURN 1 AS a UNION CALL { FOREACH (x IN [] | DELETE x) } RETURN 1 AS a", "write"),
+        ("DROP INDEX i", "schema"),
+    ],
+)
+async def test_the_text_tells_what_a_statement_may_do(statement: str, access: str) -> None:
+    assert (await prepare(statement, LimitConfig())).access == access
+
+
+async def test_a_text_is_understood_once() -> None:
+    assert await prepare("RETURN $x", LimitConfig()) is await prepare("RETURN $x", LimitConfig())

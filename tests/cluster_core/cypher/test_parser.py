@@ -1,0 +1,94 @@
+"""Texts that mean the same give the same tree, and a mistake is found where it is."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.syntax import expressions as tree
+from cluster_core.cypher.syntax.clauses import CreateIndex, DropIndex, Projection, Query
+from cluster_core.cypher.syntax.lexer import TOKENS_MAX
+from cluster_core.cypher.syntax.parser import parse
+from cluster_core.errors import TooLarge
+
+
+def expression(text: str) -> tree.Expression:
+    query = parse(f"RETURN {text}").body
+    assert isinstance(query, Query)
+    (clause,) = query.branches[0]
+    assert isinstance(clause, Projection)
+    return clause.items[0].expression
+
+
+@pytest.mark.parametrize(
+    ("text", "meaning"),
+    [
+        ("a OR b XOR c AND NOT d = e", "a OR (b XOR (c AND (NOT (d = e))))"),
+        ("a = b + c IN d IS NULL", "a = (((b + c) IN d) IS NULL)"),
+        ("a - b - c * -d ^ e ^ f", "(a - b) - (c * (((-d) ^ e) ^ f))"),
+        ("a < b <= c", "(a < b) AND (b <= c)"),
+        ("(a) - [1][0] - (b)", "(a - ([1][0])) - b"),
+        ("(a)--1", "a - (-1)"),
+        ("[a IN b, c]", "[(a IN b), c]"),
+        ("[x IN l WHERE x:A|B | x]", "[x IN l WHERE (x:A|B) | x]"),
+        ("n:A:B", "n:A&B"),
+        ("n {.a, b}", "n {a: n.a, b: b}"),
+        ("0x1e-0o7 + 1_000 + .5e1", "30 - 7 + 1000 + 5.0"),
+        (r"'\uD83D\uDE00\t\d'", '"😀\t\\\\d"'),
+        ("`a``b` /* so */ // and so", "`a``b`"),
+        ("exists(n.a)", "n.a IS NOT NULL"),
+        ("exists((a)-->())", "EXISTS { MATCH (a)-->() }"),
+        ("(a)-[:T]->{2,}()", "(a)-[:T*2..]->()"),
+    ],
+)
+def test_it_means_what_the_other_spells_out(text: str, meaning: str) -> None:
+    assert expression(text) == expression(meaning)
+
+
+def test_true_one_and_one_point_zero_are_three_things() -> None:
+    assert expression("true") != expression("1") != expression("1.0")
+
+
+def test_commands_about_the_schema() -> None:
+    assert parse("create index for ()-[r:T]-() on (r.a)").body == CreateIndex(
+        None, "T", ["a"], False, False
+    )
+    assert parse("CREATE CONSTRAINT c IF NOT EXISTS FOR (n:L) REQUIRE (n.a, n.b) IS UNIQUE;").body == (
+        CreateIndex("c", "L", ["a", "b"], True, True)
+    )
+    assert parse("DROP INDEX i IF EXISTS").body == DropIndex("i", False, True)
+    assert isinstance(parse("CREATE index = ()").body, Query)
+
+
+@pytest.mark.parametrize(
+    ("marked", "said"),
+    [
+        ("»", "expected a clause"),
+        ("MATCH (n »RETURN n", "expected `)`, but found `RETURN`"),
+        ("RETURN [1, 2»", "expected `,` or `]`, but found the end"),
+        ("RETURN »'abc", "string has no end"),
+        ("RETURN 1 »/* abc", "comment has no end"),
+        (r"RETURN »'\uD83D'", "digits of a character"),
+        ("RETURN »12ab", "no number"),
+        ("RETURN »017", "no number"),
+        ("RETURN »" + "9" * 5000, "64 bits"),
+        ("RETURN 1 »!= 2", "`<>`"),
+        ("RETURN 1; »RETURN 2", "one statement"),
+        ("RETURN 1 < (1 < 2 < 3) »< 4", "write AND"),
+        ("MATCH ()-[*»$n]->() RETURN 1", "in digits"),
+        ("MATCH (»(a)-->(b))+ RETURN 1", "cannot be repeated"),
+        ("»LOAD CSV FROM 'x' AS r RETURN r", "kotoba import"),
+        ("CREATE CONSTRAINT FOR (n:L) REQUIRE n.a »IS NOT NULL", "only constraint"),
+    ],
+    ids=lambda text: text[:30],
+)
+def test_a_mistake_is_told_with_its_place(marked: str, said: str) -> None:
+    with pytest.raises(CypherError) as caught:
+        parse(marked.replace("»", ""))
+    assert said in caught.value.detail
+    assert caught.value.offset == marked.index("»")
+
+
+def test_a_statement_has_so_many_tokens() -> None:
+    with pytest.raises(TooLarge, match="parameters"):
+        parse("RETURN " + "1," * (TOKENS_MAX // 2))

@@ -1,0 +1,111 @@
+"""What statements that write leave behind."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.config import ClusterConfig
+from cluster_core.cypher.errors import CypherError
+from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.cluster_core.single_node import single_node
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+VALUES = "MATCH (n) WITH n ORDER BY n.v RETURN collect(n.v)"
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def running() -> AsyncIterator[KotobaCluster]:
+    async with single_node(ClusterConfig(partition_count=4)) as node:
+        yield node
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def node(running: KotobaCluster) -> KotobaCluster:
+    await running.execute_cypher("MATCH (n) DETACH DELETE n")
+    await running.execute_cypher("CREATE (:A {v: 1})-[:T]->(:B {v: 2})")
+    return running
+
+
+LEFT: list[tuple[str, list[Any]]] = [
+    ("MATCH (n) CREATE ({v: n.v + 2})", [1, 2, 3, 4]),
+    ("CREATE (a {v: 3})-[:T]->({v: a.v + 1}) RETURN a LIMIT 0", [1, 2, 3, 4]),
+    ("MATCH (a:A) UNWIND range(1, 3) AS i SET a.v = a.v * 2", [2, 8]),
+    ("MATCH (a)-->(b) WITH a, b, a.v AS old SET a = b, b['v'] = old + 10", [2, 11]),
+    ("MATCH (a:A) SET a += {v: null} REMOVE a:A WITH 1 AS x MATCH (c:A) SET c.v = 7", [2]),
+    ("MATCH p = ()-->() DELETE p", []),
+    ("MATCH (a:A) DETACH DELETE a WITH 1 AS x MATCH (n) SET n.v = COUNT { (n)--() }", [0]),
+    ("UNWIND [1, 3, 3] AS v MERGE (n:A {v: v})", [1, 2, 3]),
+    ("UNWIND [1, 2, 3] AS i MERGE (n:C) ON CREATE SET n.v = 10 ON MATCH SET n.v = n.v + i", [1, 2, 15]),
+    ("UNWIND [1, 1] AS v MERGE (n:A {v: v}) ON MATCH SET n.v = 5", [1, 2, 5]),
+    ("MERGE (:A {v: 1})-[:S]->(:B {v: 2})", [1, 1, 2, 2]),
+    ("MATCH (b:B) MERGE (b)-[:T]-(a) SET a.v = 0", [0, 2]),
+    ("FOREACH (x IN [3, 4] | FOREACH (y IN [x, null][..1] | CREATE ({v: y})))", [1, 2, 3, 4]),
+    ("MATCH (a:A) FOREACH (x IN [1, 2] | SET a.v = a.v + x SET a.v = a.v * 2)", [2, 12]),
+    ("UNWIND [1, 2] AS i CALL { MATCH (n) WITH count(n) AS c CREATE ({v: c + 1}) }", [1, 2, 3, 4]),
+    ("MATCH (n) CALL (n) { SET n.v = -n.v } IN TRANSACTIONS OF 1 ROW", [-2, -1]),
+]
+
+
+@pytest.mark.parametrize(("statement", "values"), LEFT, ids=range(len(LEFT)))
+async def test_it_leaves(node: KotobaCluster, statement: str, values: list[Any]) -> None:
+    await node.execute_cypher(statement)
+    assert await value_of(node, VALUES) == values
+
+
+@pytest.mark.parametrize(
+    ("statement", "reason"),
+    [
+        ("CREATE ({v: 3}), ({v: {a: 1}})", "InvalidPropertyType"),
+        ("UNWIND [3, null] AS v MERGE ({v: v})", "MergeReadOwnWrites"),
+        ("OPTIONAL MATCH (a:Nobody) CREATE (a)-[:T]->({v: 3})", "InvalidArgumentType"),
+        ("MATCH (a:A) DELETE a", "DeleteConnectedNode"),
+        ("MATCH (a:A) DETACH DELETE a SET a.v = 3", "DeletedEntityAccess"),
+        ("MATCH (a:A) DELETE a.v", "InvalidArgumentType"),
+    ],
+)
+async def test_one_that_fails_leaves_nothing(node: KotobaCluster, statement: str, reason: str) -> None:
+    with pytest.raises(CypherError) as caught:
+        await node.execute_cypher(statement)
+    assert caught.value.reason == reason
+    assert await value_of(node, VALUES) == [1, 2]
+
+
+async def test_transactions_before_the_one_that_fails_stay(node: KotobaCluster) -> None:
+    with pytest.raises(CypherError):
+        await node.execute_cypher(
+            "UNWIND [2, 3, 6, 0] AS x CALL (x) { CREATE ({v: 18 / x}) } IN TRANSACTIONS OF 2 ROWS"
+        )
+    assert await value_of(node, VALUES) == [1, 2, 6, 9]
+
+
+async def test_what_transactions_return_is_seen_behind_them(node: KotobaCluster) -> None:
+    statement = """MATCH (a:A) UNWIND [5, 6, 5] AS v
+        CALL (a, v) { MERGE (c:C {v: v}) CREATE (a)-[:S]->(c) RETURN c } IN TRANSACTIONS OF 2 ROWS
+        RETURN c.v, COUNT { (a)-->(c) }"""
+    assert await rows_of(node, statement) == [[5, 2], [6, 1], [5, 2]]
+
+
+async def test_an_index_and_a_constraint_come_and_go(node: KotobaCluster) -> None:
+    await node.execute_cypher("CREATE INDEX FOR (n:X) ON (n.a)")
+    await node.execute_cypher("CREATE CONSTRAINT one FOR (n:X) REQUIRE n.b IS UNIQUE")
+    await node.execute_cypher("CREATE INDEX IF NOT EXISTS FOR (n:X) ON (n.a)")
+    with pytest.raises(CypherError, match="IF NOT EXISTS"):
+        await node.execute_cypher("CREATE INDEX FOR (n:X) ON (n.a)")
+    await node.execute_cypher("CALL db.awaitIndexes(10)")
+    assert await rows_of(node, "SHOW INDEXES YIELD name, state") == [
+        ["index_X_a", "ONLINE"],
+        ["one", "ONLINE"],
+    ]
+    assert await rows_of(node, "SHOW CONSTRAINTS") == [["one", "UNIQUENESS", "NODE", ["X"], ["b"]]]
+
+    await node.execute_cypher("DROP CONSTRAINT one")
+    await node.execute_cypher("DROP INDEX other IF EXISTS")
+    with pytest.raises(CypherError, match="no constraint is called"):
+        await node.execute_cypher("DROP CONSTRAINT index_X_a")
+    assert await rows_of(node, "SHOW CONSTRAINTS") == []
