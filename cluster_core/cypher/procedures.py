@@ -80,7 +80,7 @@ async def _property_keys(store: Store) -> Records:
         labels = sorted(await store.count_by_label(of))[:_LABELS_SAMPLED]
         for search in (Search(of), *(Search(of, (label,)) for label in labels)):
             async with aclosing(store.scan(search, first=_KEYS_SAMPLED)) as pages:
-                for element in await anext(pages, ()):
+                for element in await anext(pages, None) or ():
                     keys.update(element.current_properties())
     return [[key] for key in sorted(keys)]
 

@@ -65,7 +65,8 @@ class _GraphChecker:
         for condition in graph.conditions:
             if isinstance(condition, tree.HasLabels):
                 self.findings.labels.update(condition.labels.names("all") or ())
-        self.findings.has_choices |= len(graph.nodes) > 1 or self.findings.pairs > nodes**2
+        is_first = self.findings.pairs == nodes**2
+        self.findings.has_choices |= not (is_first and _has_one_beginning(graph))
         return graph
 
     def _path(self, pattern: PathPattern) -> None:
@@ -126,6 +127,20 @@ class _GraphChecker:
             link.each = [(slot, condition) for condition in conditions]
         else:
             self.graph.conditions += conditions
+
+
+def _has_one_beginning(graph: Graph) -> bool:
+    """A single node, or one hop from a CID: no census could tell a better way."""
+    if len(graph.nodes) != 2 or len(graph.links) != 1:
+        return len(graph.nodes) == 1 and not graph.links
+    return any(
+        isinstance(it, tree.Binary)
+        and it.operator == "="
+        and isinstance(it.left, tree.Call)
+        and it.left.name in ("elementid", "id")
+        and isinstance(it.right, tree.Parameter | tree.Constant)
+        for it in graph.conditions
+    )
 
 
 def _slot_of(element: ElementPattern, kind: Kind, scope: Scope) -> int:

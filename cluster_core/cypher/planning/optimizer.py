@@ -122,7 +122,15 @@ class _Optimizer:
         moves = [
             move for link in links if not link.shortest for move in self._along(link, unbound, rows)
         ]
-        moves += [self._find(node, None, unbound, rows) for node in nodes]
+        # All trails are walked whether or not their end is known: for each end again.
+        ahead = {
+            node
+            for move in moves
+            if (link := move.what.link) and link.length is not None
+            for node in move.binds
+        }
+        finds = (self._find(node, None, unbound, rows) for node in nodes)
+        moves += [it for it in finds if it.binds.isdisjoint(ahead) or it.rows < 1.5 * rows]
         if moves or not links:
             return moves
         return [Move(Follow(links[0], False), {links[0].slot}, rows * _SCAN, rows, rows)]

@@ -131,7 +131,7 @@ class OrderedScan(Scan):
         for descending in (False, True):
             pages = self.run.store.scan(search, first=1, order=OrderBy(name, descending))
             async with aclosing(pages):
-                for element in (await anext(pages, ()))[:1]:
+                for element in (await anext(pages, None) or ())[:1]:
                     types.add(type(element.current_properties().get(name)))
         if len(rows) > 1 or not any(types <= family for family in _SORTED_ALIKE):
             return None

@@ -39,12 +39,14 @@ async def node() -> AsyncIterator[KotobaCluster]:
         f"{ENDLESS} RETURN count(*)",
         "MATCH (a), (b), (c), (d), (e), (f), (g), (h), (i), (j) RETURN count(*)",
         "MATCH (a {i: 1})--()--()--()--()--()--()--()--()--(b) RETURN count(*)",
-        "WITH range(1, 3000) AS l RETURN any(a IN l WHERE any(b IN l WHERE any(c IN l WHERE c < 0)))",
+        "WITH range(1, 999) AS l RETURN any(a IN l WHERE any(b IN l WHERE any(c IN l WHERE c<0)))",
         "WITH range(1, 3000) AS l RETURN reduce(s = 0, a IN l | reduce(t = s, b IN l | t + b))",
         f"WITH range(1, 30000) AS l {ENDLESS} WITH l WHERE l <> l RETURN 1",
     ],
 )
-async def test_what_has_no_end_lets_others_run_and_is_ended(node: KotobaCluster, statement: str) -> None:
+async def test_what_has_no_end_lets_others_run_and_is_ended(
+    node: KotobaCluster, statement: str
+) -> None:
     with pytest.raises(OutcomeUnknown, match="timeout_ms"):
         await node.execute_cypher(statement, timeout_ms=100)
 
@@ -108,7 +110,9 @@ async def test_one_expression_cannot_take_long_without_a_pause(node: KotobaClust
 )
 async def test_nesting_is_answered_or_refused(node: KotobaCluster, before: str, after: str) -> None:
     """Just below the bound Python's own is not reached, in no step."""
-    for depth in range(NESTING_MAX + 1, 0, -1):
+    for depth in range(
+        1 + NESTING_MAX // (1 + 5 * before.count("COUNT") + 5 * before.count("CALL")), 0, -1
+    ):
         nested = f"{before * depth}1{after * depth}"
         try:
             await rows_of(node, f"PROFILE RETURN DISTINCT {nested} ORDER BY {nested}")

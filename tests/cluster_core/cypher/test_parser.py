@@ -53,9 +53,9 @@ def test_commands_about_the_schema() -> None:
     assert parse("create index for ()-[r:T]-() on (r.a)").body == CreateIndex(
         None, "T", ["a"], False, False
     )
-    assert parse("CREATE CONSTRAINT c IF NOT EXISTS FOR (n:L) REQUIRE (n.a, n.b) IS UNIQUE;").body == (
-        CreateIndex("c", "L", ["a", "b"], True, True)
-    )
+    assert parse(
+        "CREATE CONSTRAINT c IF NOT EXISTS FOR (n:L) REQUIRE (n.a, n.b) IS UNIQUE;"
+    ).body == (CreateIndex("c", "L", ["a", "b"], True, True))
     assert parse("DROP INDEX i IF EXISTS").body == DropIndex("i", False, True)
     assert isinstance(parse("CREATE index = ()").body, Query)
 

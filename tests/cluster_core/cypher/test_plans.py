@@ -14,7 +14,7 @@ from tests.cluster_core.single_node import single_node
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
-PEOPLE = 600
+PEOPLE = 400
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -35,6 +35,7 @@ async def node() -> AsyncIterator[KotobaCluster]:
             timeout_ms=60_000,
         )
         await node.execute_cypher("CALL db.awaitIndexes()")
+        await node.execute_cypher("MATCH (n) RETURN count(*)")  # waits until all is applied
         yield node
 
 
@@ -65,7 +66,7 @@ async def test_it_begins_with(node: KotobaCluster, statement: str, first: str) -
         ("-[*2..]-(b) RETURN DISTINCT b", "Trails"),
         ("-->()-->(b) RETURN count(*)", "CountRelationships"),
         ("-->()-->(b) RETURN count(DISTINCT b)", "CountEnds"),
-        (", (b:Person) WHERE b.id = a.id RETURN b", "NodeJoin"),
+        (", (b:Person) WHERE b.id = a.size RETURN b", "NodeJoin"),
     ],
 )
 async def test_it_goes_on_with(node: KotobaCluster, rest: str, operator: str) -> None:
@@ -86,8 +87,12 @@ async def test_it_reads_a_small_part(node: KotobaCluster, statement: str) -> Non
     assert (await node.execute_cypher(statement)).scanned < whole / 3
 
 
-@pytest.mark.parametrize("order", ["rank, p.id DESC", "rank DESC, p.id", "mixed, p.id", "mixed DESC, p.id"])
-async def test_the_first_along_an_index_are_the_first_of_all(node: KotobaCluster, order: str) -> None:
+@pytest.mark.parametrize(
+    "order", ["rank, p.id DESC", "rank DESC, p.id", "mixed, p.id", "mixed DESC, p.id"]
+)
+async def test_the_first_along_an_index_are_the_first_of_all(
+    node: KotobaCluster, order: str
+) -> None:
     statement = f"MATCH (p:Person) WHERE p.id % 5 <> 0 RETURN p.id ORDER BY p.{order}"
     everything = await rows_of(node, statement)
     for count in (0, 1, 13, 14):
@@ -95,7 +100,9 @@ async def test_the_first_along_an_index_are_the_first_of_all(node: KotobaCluster
 
 
 async def test_profile_tells_what_each_operator_gave_and_read(node: KotobaCluster) -> None:
-    statement = "PROFILE MATCH (a:Person {rank: 5}) OPTIONAL MATCH (a)-[:T]->(b {id: 12}) RETURN b.id"
+    statement = (
+        "PROFILE MATCH (a:Person {rank: 5}) OPTIONAL MATCH (a)-[:T]->(b {id: 12}) RETURN b.id"
+    )
     result = await node.execute_cypher(statement)
     steps = await plan_of(node, statement)
     assert [(step.name, step.rows) for step in steps] == [

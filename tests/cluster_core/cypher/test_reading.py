@@ -56,7 +56,10 @@ ANSWERS: list[tuple[str, list[Any]]] = [
     # Shortest paths
     (f"{ADA_AND_CY}, p = shortestPath((a)-[*]->(c)) RETURN {NAMES}", [["Ada", "Cy"]]),
     (f"{ADA_AND_CY}, p = allShortestPaths((a)-[*]-(c)) RETURN length(p)", [1, 1]),
-    (f"{ADA_AND_CY}, p = ANY SHORTEST (a)-[:LIVES_IN]-+(c) RETURN {NAMES}", [["Ada", "Rome", "Cy"]]),
+    (
+        f"{ADA_AND_CY}, p = ANY SHORTEST (a)-[:LIVES_IN]-+(c) RETURN {NAMES}",
+        [["Ada", "Rome", "Cy"]],
+    ),
     (
         f"{ADA_AND_CY}, p = shortestPath((a)-[r*]->(c)) "
         f"WHERE all(x IN r WHERE x.since < 5) RETURN {NAMES}",
@@ -67,7 +70,10 @@ ANSWERS: list[tuple[str, list[Any]]] = [
         f"WHERE none(n IN nodes(p) WHERE n:Cook) RETURN {NAMES}",
         [["Rome", "Ada", "Bob"]],
     ),
-    (f"{ADA_AND_CY}, p = allShortestPaths((a)-[*]-(c)) WHERE length(p) > 1 RETURN length(p)", [2, 2]),
+    (
+        f"{ADA_AND_CY}, p = allShortestPaths((a)-[*]-(c)) WHERE length(p) > 1 RETURN length(p)",
+        [2, 2],
+    ),
     (f"{ADA_AND_CY}, p = shortestPath((a)-[*]-(c)) WHERE length(p) > 9 RETURN p", []),
     (f"{ADA}, (d {{name: 'Di'}}) RETURN shortestPath((a)-[*]-(d))", [None]),
     (f"{ADA} RETURN length(shortestPath((a)-[*0..]-(a)))", [0]),
@@ -75,7 +81,10 @@ ANSWERS: list[tuple[str, list[Any]]] = [
     ("MATCH (a:Person) WHERE NOT (a)--() RETURN a.name", ["Di"]),
     ("MATCH (a:Person) WHERE EXISTS { (a)-[*]->(:City) } RETURN count(*)", [3]),
     ("MATCH (a:Person) RETURN COUNT { (a)-[:KNOWS]->() }", [0, 1, 1, 2]),
-    (f"{ADA} RETURN COLLECT {{ MATCH (a)-->(b) RETURN b.name ORDER BY b.name }}", [["Bob", "Cy", "Rome"]]),
+    (
+        f"{ADA} RETURN COLLECT {{ MATCH (a)-->(b) RETURN b.name ORDER BY b.name }}",
+        [["Bob", "Cy", "Rome"]],
+    ),
     (f"{ADA} RETURN [k IN [1, 2] | [(a)-[{{since: k}}]->(b) | b.name]]", [[["Bob"], []]]),
     ("MATCH (a:Person) CALL (a) { MATCH (a)-->(b) RETURN count(b) AS n } RETURN n", [0, 1, 2, 3]),
     (
@@ -93,7 +102,10 @@ ANSWERS: list[tuple[str, list[Any]]] = [
     ("UNWIND [0, 2] AS x RETURN x = 0 OR any(y IN [4] WHERE y / x = 2)", [True, True]),
     ("UNWIND [[], [1], [1, 2]] AS l RETURN reduce(sum = 10, x IN l | sum + x)", [10, 11, 13]),
     ("MATCH ()-[r {since: 2}]->() RETURN startNode(r).name + endNode(r).name", ["BobCy"]),
-    (f"{ADA} RETURN a {{.*, age: null, old: a.age > 30}}", [{"name": "Ada", "age": None, "old": True}]),
+    (
+        f"{ADA} RETURN a {{.*, age: null, old: a.age > 30}}",
+        [{"age": None, "name": "Ada", "old": True}],
+    ),
     ("WITH range(0, 30) + [null] AS l UNWIND [1, 2, 40] AS x RETURN x IN l", [None, True, True]),
     # Counts
     ("MATCH (n:Person) WHERE n.age >= 36 RETURN count(n)", [2]),
@@ -142,7 +154,9 @@ async def test_a_parameter_is_missed_before_anything_runs(town: KotobaCluster) -
         await rows_of(town, "MATCH (a:Nobody) RETURN $name")
 
 
-async def test_a_procedure_of_ones_own_is_called_until_it_is_taken_away(town: KotobaCluster) -> None:
+async def test_a_procedure_of_ones_own_is_called_until_it_is_taken_away(
+    town: KotobaCluster,
+) -> None:
     async def halves(store: Store, whole: float) -> list[list[float]]:
         return [[whole / 2], [whole]]
 

@@ -41,7 +41,10 @@ LEFT: list[tuple[str, list[Any]]] = [
     ("MATCH p = ()-->() DELETE p", []),
     ("MATCH (a:A) DETACH DELETE a WITH 1 AS x MATCH (n) SET n.v = COUNT { (n)--() }", [0]),
     ("UNWIND [1, 3, 3] AS v MERGE (n:A {v: v})", [1, 2, 3]),
-    ("UNWIND [1, 2, 3] AS i MERGE (n:C) ON CREATE SET n.v = 10 ON MATCH SET n.v = n.v + i", [1, 2, 15]),
+    (
+        "UNWIND [1, 2, 3] AS i MERGE (n:C) ON CREATE SET n.v = 10 ON MATCH SET n.v = n.v + i",
+        [1, 2, 15],
+    ),
     ("UNWIND [1, 1] AS v MERGE (n:A {v: v}) ON MATCH SET n.v = 5", [1, 2, 5]),
     ("MERGE (:A {v: 1})-[:S]->(:B {v: 2})", [1, 1, 2, 2]),
     ("MATCH (b:B) MERGE (b)-[:T]-(a) SET a.v = 0", [0, 2]),
@@ -69,7 +72,9 @@ async def test_it_leaves(node: KotobaCluster, statement: str, values: list[Any])
         ("MATCH (a:A) DELETE a.v", "InvalidArgumentType"),
     ],
 )
-async def test_one_that_fails_leaves_nothing(node: KotobaCluster, statement: str, reason: str) -> None:
+async def test_one_that_fails_leaves_nothing(
+    node: KotobaCluster, statement: str, reason: str
+) -> None:
     with pytest.raises(CypherError) as caught:
         await node.execute_cypher(statement)
     assert caught.value.reason == reason
