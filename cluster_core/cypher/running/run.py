@@ -10,12 +10,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final, TypeAlias
 
 from cluster_core.config import LimitConfig
 from cluster_core.cypher.comparing import equivalence_key
 from cluster_core.cypher.functions import World
-from cluster_core.cypher.sizes import weight
+from cluster_core.cypher.sizes import ITEM_BYTES, weight
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.errors import TooLarge
@@ -131,12 +132,12 @@ class Run:
         if type(value) not in WITH_ELEMENTS:
             return weight(value)
         size = self.handle(value)
-        for element in elements_in(value):
-            size += size_of(element)
-            self.work += 1
-            if element.properties is None:
-                self._held_unread.add(id(element))
-        return size
+        sample = list(islice(elements_in(value), BATCH))
+        self._held_unread.update(id(it) for it in sample if it.properties is None)
+        self.work += 2 * len(sample)
+        # A longer list was made by something that has held its elements one by one.
+        times = 1 if len(sample) < BATCH else size // (ITEM_BYTES * BATCH)
+        return size + times * sum(map(size_of, sample))
 
 
 def size_of(element: Element) -> int:
