@@ -23,6 +23,7 @@ from cluster_core.status import (
     ListedMember,
     PinStatus,
     RebalancingStatus,
+    RestoreStatus,
 )
 from cluster_core.types import NodeId, NodeName, name_of, title_of
 
@@ -61,6 +62,8 @@ Code = Literal[
     "removal_waits",
     "rebalancing_paused",
     "index_conflicted",
+    "restore_waits",
+    "restoring",
     "backup_failed",
     "backup_late",
     "backups_differ",
@@ -179,6 +182,7 @@ class Facts:
     indexes: Sequence[IndexStatus] = ()
     backups: Sequence[BackupJobStatus] = ()
     pins: Sequence[PinStatus] = ()
+    restore: RestoreStatus | None = None
     history_retention_s: float = 86_400
 
     @property
@@ -537,6 +541,29 @@ def _index_conflicted(facts: Facts) -> Iterator[Issue]:
 # Backups. Every reader sees these: they name no target.
 
 
+def _restore(facts: Facts) -> Iterator[Issue]:
+    restore = facts.restore
+    if restore is None or restore.state in ("done", "given_up"):
+        return
+    if restore.problem:
+        yield Issue(
+            code="restore_waits",
+            severity="critical",
+            summary=f"the cluster answers nobody, and its restore does not go on ({restore.state})",
+            action="See what is in its way; mend that, insist, or give it up",
+            command="kotoba restore",
+        )
+    else:
+        what = "first load" if restore.initial else "restore"
+        yield Issue(
+            code="restoring",
+            severity="warning",
+            summary=f"the cluster answers nobody until its {what} is done ({restore.state})",
+            action="Wait; where kotoba import --initial was interrupted, give that command again",
+            command="kotoba restore --watch",
+        )
+
+
 def _backups(facts: Facts) -> Iterator[Issue]:
     for job in facts.backups:
         saved = "nothing is saved there"
@@ -679,6 +706,7 @@ _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
     _disk_nearly_full,
     _disk_slow,
     _index_conflicted,
+    _restore,
     _backups,
     _pin_old,
     _certificates,

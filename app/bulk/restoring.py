@@ -11,7 +11,7 @@ from app.bulk.progress import Meter
 from app.client import CommandFailed
 from app.client.api import Api
 
-__all__ = ["PATH", "Status", "last_restore", "require_done", "watch"]
+__all__ = ["PATH", "Status", "counts_of", "last_restore", "require_done", "watch"]
 
 PATH: Final = "/v1/restore"
 
@@ -60,6 +60,12 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
     return status
 
 
+def counts_of(status: Status) -> str:
+    """``2 nodes and 1 edge``."""
+    counts = ((status["nodes"], "node"), (status["edges"], "edge"))
+    return " and ".join(f"{count:,} {what}{'s' * (count != 1)}" for count, what in counts)
+
+
 def require_done(status: Status) -> None:
     """Raise CommandFailed with what keeps the cluster from having the graph, and what to do."""
     problem = status["problem"]
@@ -72,7 +78,7 @@ def require_done(status: Status) -> None:
         case "differs":
             raise CommandFailed(
                 f"the cluster stays shut: {problem}. kotoba restore --insist opens it with "
-                f"{status['nodes']:,} nodes and {status['edges']:,} edges, {_GIVE_UP}"
+                f"{counts_of(status)}, {_GIVE_UP}"
             )
         case "given_up":
             raise CommandFailed("it was given up" + (f": {problem}" if problem else ""))

@@ -6,6 +6,7 @@ Here they are named and explained, one file a subject; :mod:`app.commands` is wh
 
 from __future__ import annotations
 
+import gc
 import os
 import re
 import sys
@@ -36,6 +37,8 @@ def client() -> None:
 
     # httpx brings a command line of its own, if it can: 0.1 s, and nobody wants it here.
     sys.modules["httpx._main"] = None  # type: ignore[assignment]
+    # An import holds thousands of rows at a time: to look at them again and again took a seventh.
+    gc.set_threshold(50_000, 20, 50)
     raise SystemExit(run(client_app, "kotoba", sys.argv[1:] or ["--help"]))
 
 

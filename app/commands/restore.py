@@ -11,7 +11,7 @@ import os
 from typing import Any, Final, Literal, get_args
 
 from app.bulk.progress import metered
-from app.bulk.restoring import PATH, Status, require_done, watch
+from app.bulk.restoring import PATH, Status, counts_of, require_done, watch
 from app.client import CommandFailed
 from app.client.api import Api
 from app.client.node import request
@@ -90,8 +90,7 @@ def _told(status: Status) -> str:
         case "done" if status["nodes"] is None:
             return "the cluster is open, for who has one of these API keys"
         case "done":
-            counts = f"{status['nodes']:,} nodes and {status['edges']:,} edges"
-            return f"the cluster was opened with {counts}, as of {_moment(status)}"
+            return f"opened with {counts_of(status)}, as of {_moment(status)}"
         case "given_up":
             return "the restore was given up: the cluster is open, and has nothing of it"
         case "waiting":
@@ -104,7 +103,7 @@ def _told(status: Status) -> str:
 def _what(status: Status) -> str:
     if status["initial"]:
         return "a first load, whose pages kotoba import --initial sends"
-    return f"cluster {status['cluster'][:12]} as of {_moment(status)} from {status['target']}"
+    return f"cluster {status['cluster'][:12]} as of {_moment(status)}"
 
 
 def _moment(status: Status) -> str:

@@ -37,6 +37,8 @@ def print_status(console: Console, status: dict[str, Any], health: dict[str, Any
     )
     for reason in health.get("reasons", []):
         console.print(Text(f"  {reason}", "red"))
+    if status.get("mode", "open") != "open":
+        console.print(Text(f"  {status['mode']}: it takes no writes", "yellow"))
     cautions = status.get("cautions", [])
     for caution in cautions:
         console.print(Text(f"  {status['node_id']}: {caution}", "yellow"), soft_wrap=True)

@@ -14,9 +14,10 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 import msgspec
 from cbor2 import loads
+from libipld import decode_dag_cbor
 
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.blocks import NONCE_BYTES, decode_block, link_of, linked_digest
+from cluster_core.graph.blocks import NONCE_BYTES, decode_block, first_edge_block, first_node_block, link_of, linked_digest
 from cluster_core.graph.cid import PREFIX, cid_text, is_cid
 from cluster_core.graph.records import (
     EDGE,
@@ -128,13 +129,39 @@ def content_of(row: Row) -> Content:
     """Of a row that is no deletion. Raises BackupDamaged unless this database could have written
     its block, for this entity: whatever passes can be stored and read."""
     try:
-        loads(row.block, semantic_decoders=_REFUSED_TAGS, max_depth=8, allow_indefinite=False)
-        content = _checked(row, decode_block(row.block))
+        content = _plain(row.block) if row.version == row.entity else None
+        if content is None:
+            loads(row.block, semantic_decoders=_REFUSED_TAGS, max_depth=8, allow_indefinite=False)
+            content = _checked(row, decode_block(row.block))
     except Exception:  # whatever a decoder makes of bytes that were made to harm it
         content = None
     if content is None:
         raise BackupDamaged(f"the block of {cid_text(row.entity)} is none of a node or an edge")
     return content
+
+
+_PLAIN_BYTES_MAX: Final = 1 << 10
+
+
+def _plain(block: bytes) -> Content | None:
+    """Of a small first block with nothing but texts, integers and booleans: most are, and to write
+    one again takes less than half as long as to look at each part. None says nothing."""
+    try:
+        found = decode_dag_cbor(block) if len(block) <= _PLAIN_BYTES_MAX else {}
+        properties, nonce = found["properties"], found["nonce"]
+        for value in properties.values():
+            if type(value) not in (str, int, bool) or problem_of(value) is not None:
+                return None
+        if "labels" in found:
+            content = Content(VERTEX, tuple(found["labels"]), properties, None)
+            written = first_node_block(content.labels, properties, nonce)
+        else:
+            ends = Ends(found["label"], found["source"][-32:], found["target"][-32:])
+            content = Content(EDGE, (ends.label,), properties, ends)
+            written = first_edge_block(*ends, properties, nonce)
+    except Exception:  # as in content_of
+        return None
+    return content if written == block and all(map(is_label, content.labels)) else None
 
 
 def _refuse(*_: object) -> NoReturn:

@@ -80,6 +80,7 @@ class Examination:
             timekeepers=node.acquaintances.members.timekeepers,
             rebalancing=rebalancing,
             indexes=indexes or (),
+            restore=node.restores.known(),
             backups=node.backups.known(),
             pins=node.backups.pins.known(),
             history_retention_s=node.config.replication.history_retention_ms / 1000,

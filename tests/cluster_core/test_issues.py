@@ -24,6 +24,7 @@ from cluster_core.issues import (
     Surroundings,
     issues_in,
 )
+from cluster_core.node.restoring.job import Job
 from cluster_core.status import IndexStatus, ListedMember, RebalancingStatus
 from tests.app.fake_database import BACKUP_JOB, PIN
 
@@ -242,6 +243,15 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     (
         replace(WELL, indexes=[*WELL.indexes, TWINS]),
         [("warning", "index_conflicted", "Person.(country, number) is to be unique")],
+    ),
+    (replace(WELL, restore=Job(1, state="done", problem="it differed").status()), []),
+    (
+        replace(WELL, restore=Job(1, initial="mine", state="loading").status()),
+        [("warning", "restoring", "the cluster answers nobody until its first load is done")],
+    ),
+    (
+        replace(WELL, restore=Job(1, state="damaged", problem="a page is missing").status()),
+        [("critical", "restore_waits", "the cluster answers nobody, and its restore does not")],
     ),
     (replace(WELL, backups=[BACKUP_JOB], pins=[PIN]), []),
     (

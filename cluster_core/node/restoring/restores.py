@@ -49,12 +49,14 @@ __all__ = ["INITIAL_PATTERN", "Restores"]
 
 INITIAL_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}$"
 
+_NEVER: Final = "this cluster was never restored"
+
 
 class _Asked(msgspec.Struct, array_like=True, frozen=True):
     """Of the job that there is. An obstacle is to be passed; ``initial`` and ``total`` go with
     ``finish``."""
 
-    what: Literal["show", "give_up", "finish", "damaged", "differs", "waiting"]
+    what: Literal["give_up", "finish", "damaged", "differs", "waiting"]
     initial: str = ""
     total: Digest = b""
 
@@ -97,6 +99,7 @@ class Restores:
             on_change=on_change,
         )
         meta.serve("restore.begin", self._serve_begin)
+        meta.serve("restore.job", self._serve_job)
         meta.serve("restore.change", self._serve_change)
 
     # Beginning.
@@ -169,8 +172,13 @@ class Restores:
 
     # While it is under way.
 
+    def known(self) -> RestoreStatus | None:
+        """As this node has it, which may be old."""
+        job = self.driver.applied()
+        return None if job is None else job.status()
+
     async def status(self, deadline: float) -> RestoreStatus:
-        return (await self._ask(_Asked("show"), deadline)).status()
+        return (await self._job(deadline)).status()
 
     async def insist(self, state: Obstacle, deadline: float) -> RestoreStatus:
         return (await self._ask(_Asked(state), deadline)).status()
@@ -180,7 +188,7 @@ class Restores:
 
     async def add_page(self, initial: str, packed: bytes, deadline: float) -> int:
         """Return how many rows it has, when the partitions have them."""
-        job = await self._ask(_Asked("show"), deadline)
+        job = await self._job(deadline)
         _require_loading(job, initial)
         page = decode_page(packed)
         for row in page.rows:
@@ -192,6 +200,18 @@ class Restores:
     async def finish(self, initial: str, total: int, deadline: float) -> RestoreStatus:
         return (await self._ask(_Asked("finish", initial, sum_bytes(total)), deadline)).status()
 
+    async def _job(self, deadline: float) -> Job:
+        job: Job = decode_job(await self._meta.ask("restore.job", b"", deadline))
+        return job
+
+    async def _serve_job(self, peer: NodeId, body: bytes) -> bytes:
+        replica, evaluation = self._meta.leading()
+        job = evaluation.plain(JOB_KEY)
+        await confirm(replica)
+        if job is None:
+            raise NotFound(_NEVER)
+        return job
+
     async def _ask(self, asked: _Asked, deadline: float) -> Job:
         job: Job = decode_job(await self._meta.ask("restore.change", _encode(asked), deadline))
         return job
@@ -201,10 +221,8 @@ class Restores:
 
         def changed(job: Job | None, evaluation: Evaluation, draft: Draft) -> Job:
             if job is None:
-                raise NotFound("this cluster was never restored")
+                raise NotFound(_NEVER)
             match asked.what:
-                case "show":
-                    return job
                 case "give_up":
                     return _given_up(job, evaluation, draft)
                 case "finish":

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.node.restoring import partitions
+from cluster_core.node.restoring import pages, partitions
 from cluster_core.node.restoring.checking import Checking
 from cluster_core.node.restoring.job import Job
 from cluster_core.node.restoring.partitions import Partitions
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from tests.simulation.mutants.hunt import Everywhere, Mutant
-from tests.simulation.schedules import restoring
+from tests.simulation.schedules import restoring, successors
 
 __all__ = ["MUTANTS"]
 
@@ -56,6 +56,16 @@ def knows_no_gap(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Mode, "kept", lambda self, seen, who: max(seen, self.begins))
 
 
+def leaves_keys_behind(patch: pytest.MonkeyPatch) -> None:
+    """What the old cluster remembered of requests is not loaded."""
+    patch.setattr(pages, "_remembered", lambda key, partition_count: [])
+
+
+def opens_to_lost_retries(patch: pytest.MonkeyPatch) -> None:
+    """Keys that cannot be found are not waited for."""
+    patch.setattr(Job, "opens_at", property(lambda self: self.as_of))
+
+
 MUTANTS = [
     Mutant(broken=broken, area="Restoring", rule=rule, scenario=scenario, within=3, quick=False)
     for broken, rule, scenario in (
@@ -98,6 +108,16 @@ MUTANTS = [
             knows_no_gap,
             "who has seen a time that a restore passed over is told",
             Everywhere(restoring.look_into_the_gap),
+        ),
+        (
+            leaves_keys_behind,
+            "Idempotency-Keys come back with a restore",
+            Everywhere(successors.retry_at_a_successor, config=successors.REMEMBERS_A_MINUTE),
+        ),
+        (
+            opens_to_lost_retries,
+            "a restored cluster stays shut while retries would not find their keys",
+            Everywhere(successors.retry_at_more_partitions, config=successors.REMEMBERS_A_MINUTE),
         ),
     )
 ]

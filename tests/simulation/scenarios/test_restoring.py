@@ -18,7 +18,7 @@ from cluster_core.graph.operations import CreateEdge
 from cluster_core.hlc import first_of_ms
 from tests.cluster_core.archive.examples import created
 from tests.simulation.harness.world import SIM_CONFIG, World, play
-from tests.simulation.schedules import restoring
+from tests.simulation.schedules import restoring, successors
 from tests.simulation.schedules.pasts import shelve
 from tests.simulation.schedules.restoring import (
     FORGETFUL,
@@ -58,6 +58,13 @@ def test_a_restore_goes_on_whoever_crashes_at_whichever_step(seed: int, nodes: i
 )
 def test_a_restore_keeps_its_rules(schedule: Schedule) -> None:
     play(0, schedule)
+
+
+@pytest.mark.parametrize(
+    "schedule", [successors.retry_at_a_successor, successors.retry_at_more_partitions]
+)
+def test_a_retry_is_not_executed_again_by_a_restored_cluster(schedule: Schedule) -> None:
+    play(0, schedule, config=successors.REMEMBERS_A_MINUTE)
 
 
 def test_nothing_is_collected_before_all_is_there() -> None:
@@ -104,6 +111,7 @@ def test_a_damaged_page_keeps_the_cluster_shut(then: str) -> None:
         content[name] = whole[:99] + bytes((whole[99] ^ 1,)) + whole[100:]
         await begin(node)
         assert "is damaged" in (await come_to(world, "damaged")).problem
+        assert "restore_waits" in [issue.code for issue in await node.ask(KotobaCluster.issues)]
         with pytest.raises(AlreadyExists, match="another restore"):
             await begin(node, as_of=past.times[40])
         if then == "mend":

@@ -1,0 +1,112 @@
+"""``kotoba import --initial`` and ``kotoba restore`` at a real node."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+
+from app.cli import run
+from app.cli.client import client_app
+from app.dev_cluster import LocalCluster
+from cluster_core.archive.pages import Page, encode_page
+from cluster_core.hlc import parse_timestamp
+from tests.cluster_core.archive.examples import vertex
+
+pytestmark = pytest.mark.process
+
+PEOPLE = """\
+:ID,name,mail,born:date
+p1,Alice,a@x,1990-01-31
+p2,Bob,b@x,never
+p3,Alice,c@x,
+p4,Dora,c@x,
+p1,Eve,e@x,
+p5,Fay,a@x,
+p6,Fay,f@x,
+"""
+KNOWS = ":START_ID,:END_ID,since:int\np1,p4,2020\np1,p3,2021\np6,p6,\n"
+
+
+@pytest.fixture
+def url(tmp_path: Path) -> Iterator[str]:
+    with LocalCluster(1, folder=tmp_path / "data", options={"partition_count": 4}) as cluster:
+        cluster.wait_ready(60)
+        yield cluster.urls[0]
+
+
+def kotoba(url: str, *arguments: str) -> int:
+    return run(client_app, "kotoba", ["--url", url, *arguments])
+
+
+def found(url: str, kind: str) -> list[dict[str, Any]]:
+    answer = httpx.post(f"{url}/v1/query", json={"query": {"kind": kind}})
+    rows: list[dict[str, Any]] = answer.raise_for_status().json()["rows"]
+    return rows
+
+
+def test_a_first_load_is_interrupted_given_up_and_done(
+    url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    people, knows = tmp_path / "people.csv", tmp_path / "knows.csv"
+    people.write_text(PEOPLE)
+    knows.write_text(KNOWS)
+    for name in ("name", "mail"):
+        index = {"label": "Person", "property": name, "unique": True}
+        httpx.post(f"{url}/v1/indexes", json=index).raise_for_status()
+    load = ["import", "--initial", f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]
+    stumbling = [*load, "--chunk=2", "--connections=1", "--errors-max=1"]
+    assert kotoba(url, *stumbling) == 1
+    refused = httpx.post(f"{url}/v1/operations", json={"op": "create_node"})
+    assert (refused.status_code, refused.json()["mode"]) == (503, "restoring")
+    assert kotoba(url, "restore", "--give-up") == 0
+    assert found(url, "find_nodes") == []
+    assert kotoba(url, *stumbling) == 1
+    assert kotoba(url, *load) == 3
+    errors = (tmp_path / "people.csv.kotoba-state.errors.ndjson").read_text().splitlines()
+    assert [(error["line"], error["code"]) for error in map(json.loads, errors)] == [
+        (3, "unreadable"),
+        (4, "already_exists"),
+        (6, "repeated_key"),
+        (7, "already_exists"),
+        (3, "unknown_key"),
+    ]
+    names = sorted(json.dumps(row).split('"name": "')[1][:3] for row in found(url, "find_nodes"))
+    assert names == ["Ali", "Dor", "Fay"]
+    assert len(found(url, "find_edges")) == 2
+    capsys.readouterr()
+    assert kotoba(url, *load) == 3
+    assert "nothing was left to do" in capsys.readouterr().out
+    knows.write_text(":START_ID,:END_ID\np4,p6\n")
+    assert kotoba(url, "import", f"--state={people}.kotoba-state", f"--edges=KNOWS={knows}") == 0
+    assert kotoba(url, *load, "--again") == 1
+    assert "this cluster has nodes" in capsys.readouterr().err
+
+
+def test_who_sends_pages_is_held_to_his_sum(url: str, capsys: pytest.CaptureFixture[str]) -> None:
+    as_of = parse_timestamp(httpx.put(f"{url}/v1/loads/mine").json()["as_of"])
+
+    def send(name: str, page: bytes) -> httpx.Response:
+        zstd = {"content-type": "application/zstd"}
+        while True:
+            answer = httpx.put(f"{url}/v1/loads/{name}/pages", content=page, headers=zstd)
+            if answer.status_code != 503:
+                return answer
+
+    _, page = encode_page(Page([vertex("Alice", as_of)]))
+    assert send("mine", page).json() == send("mine", page).json() == {"rows": 1}
+    assert send("other", page).status_code == 404
+    for bad in (page[:-1], encode_page(Page([vertex("Bob", as_of + 1)]))[1]):
+        assert send("mine", bad).json()["code"] == "backup_damaged"
+    assert httpx.put(f"{url}/v1/loads/other").status_code == 409
+    assert httpx.post(f"{url}/v1/loads/mine/finish", json={"sum": "0" * 64}).status_code == 202
+    assert kotoba(url, "restore", "--watch") == 1
+    assert "stays shut: the sum" in capsys.readouterr().err
+    assert send("mine", page).status_code == 422
+    assert kotoba(url, "restore", "--insist") == 0
+    assert len(found(url, "find_nodes")) == 1
+    assert kotoba(url, "restore", "--insist") == 1
