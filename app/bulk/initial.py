@@ -16,7 +16,7 @@ from app.bulk.creations import Creations, unknown
 from app.bulk.ledger import Ledger, Place, RowError
 from app.bulk.loader import Arrived
 from app.bulk.progress import Meter
-from app.bulk.restoring import Status, last_restore, require_done, watch
+from app.bulk.restoring import last_restore, require_done, watch
 from app.bulk.sources import EdgeRow, Key, NodeRow, Row
 from app.client.api import Api
 from cluster_core.archive import rows as archived
@@ -70,14 +70,14 @@ class FirstLoad:
         indexes = (await self._api.request("GET", "/v1/indexes")).json()["indexes"]
         self._unique = _unique_among(indexes)
 
-    async def finish(self) -> Status:
+    async def finish(self) -> None:
         """Return when the cluster has checked all, and is open."""
         total = archived.added(*self._ledger.sums())
         body = {"sum": f"{total:064x}"}
         answer = await self._api.request("POST", f"{self._path}/finish", body=body)
         status = await watch(self._api, self._meter, answer.json())
         require_done(status)
-        return status
+        self._ledger.finish_first_load()
 
     async def carry(self, file: int, key: str | None, rows: Sequence[Row]) -> Arrived:
         """All rows are judged before the first pause: so in the order of the chunks."""

@@ -162,8 +162,24 @@ class Ledger:
             self.forget()
         elif self._db.execute("SELECT 1 FROM files").fetchone() is not None:
             raise LedgerFailed(f"{self.path} is of an import without --initial, which goes on")
-        self._set("initial", "yes")
+        self._set("initial", "begun")
         self._commit()
+
+    def finish_first_load(self) -> None:
+        self._set("initial", "done")
+        self._commit()
+
+    def require_no_first_load(self) -> None:
+        """Raise LedgerFailed while one is not done: what it has sent may be given up."""
+        if self._fact("initial") != "begun":
+            return
+        if self._db.execute("SELECT 1 FROM files").fetchone() is None:
+            self.forget()  # it was refused
+        else:
+            raise LedgerFailed(
+                f"{self.path} is of a first load that is not done: go on with --initial, or, where "
+                "that was given up, add --again"
+            )
 
     def sums(self) -> Iterator[int]:
         """Of the finished chunks of a first load."""

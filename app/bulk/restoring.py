@@ -10,6 +10,7 @@ from typing import Any, Final
 from app.bulk.progress import Meter
 from app.client import CommandFailed
 from app.client.api import Api
+from cluster_core.hlc import parse_timestamp, rfc3339
 
 __all__ = ["PATH", "Status", "counts_of", "last_restore", "require_done", "watch"]
 
@@ -18,7 +19,9 @@ PATH: Final = "/v1/restore"
 Status = dict[str, Any]
 """The answer of ``GET /v1/restore``."""
 
-_POLL_S: Final = 0.2
+_POLL_S: Final = 0.1
+_POLL_S_MAX: Final = 2.0
+"""Each look is a line in the audit log: they get rarer while a state lasts."""
 _ENDS: Final = ("done", "given_up", "damaged", "differs")
 """From these it does not go on by itself."""
 _UNITS: Final = {"loading": "pages", "checking": "partitions"}
@@ -33,7 +36,7 @@ async def last_restore(api: Api) -> Status | None:
 
 async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] = ()) -> Status:
     """The first status that is an end, or one of ``until``."""
-    shown, done = "", 0
+    shown, done, pause_s = "", 0, _POLL_S
     while status["state"] not in (*_ENDS, *until):
         state = status["state"]
         if state in _UNITS and status["count"]:
@@ -43,14 +46,16 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
                 shown, done = state, status["done"]
             meter.advance(status["done"], status["done"] - done)
             done = status["done"]
-        await asyncio.sleep(_POLL_S)
+        await asyncio.sleep(pause_s)
         # With the API keys of the backup, who had none is locked out in the very last step.
         locked = (HTTPStatus.UNAUTHORIZED,) if status["api_keys"] else ()
         answer = await api.request("GET", PATH, accept=locked)
         if answer.status in locked:
             return {**status, "state": "done", "nodes": None}
         before, status = status, answer.json()
-        if status["state"] == before["state"] == "waiting":
+        is_same = status["state"] == before["state"]
+        pause_s = min(1.2 * pause_s, _POLL_S_MAX) if is_same else _POLL_S
+        if status["opens_at"] not in (None, rfc3339(parse_timestamp(status["as_of"]))):
             meter.waiting(
                 f"it opens at {status['opens_at']}, when no retry can be executed twice; kotoba "
                 "restore --insist opens it now"

@@ -94,6 +94,8 @@ def import_files(url: str, options: ImportOptions) -> int:
         try:
             if options.again:
                 ledger.forget()
+            if not options.initial:
+                ledger.require_no_first_load()
             outcome = asyncio.run(_load(url, options, sources, keys, ledger))
         finally:
             _write_errors(ledger, errors_path)

@@ -32,7 +32,7 @@ WANTED: Final = (
     *("Statistics", "OperationAnswer", "Problem"),
     *("CypherStatistics", "PlanStep"),
     *("Change", "Resolved", "ClusterEvent"),
-    *("ClusterStatus", "Index", "BackupJob"),
+    *("ClusterStatus", "Index", "BackupJob", "Restore"),
 )
 """With all that these refer to. What is sent is written by hand: ``operations.py``."""
 

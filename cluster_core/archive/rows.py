@@ -17,7 +17,14 @@ from cbor2 import loads
 from libipld import decode_dag_cbor
 
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.blocks import NONCE_BYTES, decode_block, first_edge_block, first_node_block, link_of, linked_digest
+from cluster_core.graph.blocks import (
+    NONCE_BYTES,
+    decode_block,
+    first_edge_block,
+    first_node_block,
+    link_of,
+    linked_digest,
+)
 from cluster_core.graph.cid import PREFIX, cid_text, is_cid
 from cluster_core.graph.records import (
     EDGE,

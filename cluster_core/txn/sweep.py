@@ -114,6 +114,8 @@ class Sweep:
     async def _forget(self, replica: Replica) -> None:
         """Refusals and ABORTED records behind the horizon, which itself moves first; and dedupe
         entries older than they are promised to be kept."""
+        if replica.mode.name == "restoring":
+            return  # the answers of a batch may yet come, and nothing would lead to them
         horizon = self._ago(self._config.transaction_horizon_ms)
         oldest = self._ago(self._config.dedupe_retention_ms)
 

@@ -43,7 +43,9 @@ def test_a_backup_of_three_nodes_is_restored_into_five(tmp_path: Path) -> None:
         told = json.loads(run(new, "restore", "--watch", "--json"))
         assert (told["state"], told["nodes"]) == ("done", ROWS - 1)
         assert exported(new, tmp_path) == before
-        assert write(new, op="create_node", labels=["Person"], properties={"n": -1}).status_code == 409
+        assert (
+            write(new, op="create_node", labels=["Person"], properties={"n": -1}).status_code == 409
+        )
         assert write(new, op="create_node", labels=["Person"], properties={"n": 1}).is_success
         refused = kotoba(new, "restore", str(backups))
         assert (refused.returncode, refused.stderr.count("\n")) == (1, 1)

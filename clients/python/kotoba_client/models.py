@@ -47,6 +47,8 @@ __all__ = [
     "ProblemCode",
     "Replication",
     "Resolved",
+    "Restore",
+    "RestoreState",
     "Statistics",
     "StatisticsConsistency",
     "Storage",
@@ -115,6 +117,19 @@ if TYPE_CHECKING:
         "unavailable",
         "unsupported_media_type",
     ]
+    RestoreState: TypeAlias = Literal[
+        "preparing",
+        "indexing",
+        "loading",
+        "damaged",
+        "checking",
+        "differs",
+        "waiting",
+        "opening",
+        "done",
+        "emptying",
+        "given_up",
+    ]
     StatisticsConsistency: TypeAlias = Literal["strong", "read_your_writes", "eventual", "as_of"]
     StorageState: TypeAlias = Literal["ok", "full", "failed"]
 else:  # a newer database may say more
@@ -127,6 +142,7 @@ else:  # a newer database may say more
     IndexState = str
     MemberRole = str
     ProblemCode = str
+    RestoreState = str
     StatisticsConsistency = str
     StorageState = str
 
@@ -461,6 +477,34 @@ class Resolved(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     type: str
     timestamp: str
+
+
+class Restore(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The restore or first load that is under way, or the last one."""
+
+    state: RestoreState
+    """``damaged`` and ``differs`` wait for an operator, ``waiting`` for ``opens_at``; ``done`` and
+    ``given_up`` are the end."""
+    target: str | None
+    cluster: str | None
+    """That of the backups."""
+    initial: str | None
+    """What a first load is called."""
+    as_of: str
+    began_at: str
+    done: int
+    count: int
+    """Pages while it loads, then partitions."""
+    rows: int
+    """That were loaded from a backup."""
+    nodes: int
+    """That the check has counted, as ``edges``."""
+    edges: int
+    opens_at: str | None
+    api_keys: list[str]
+    """Those that come with it: id, name, role."""
+    problem: str | None
+    """What is, or was, in its way."""
 
 
 class Statistics(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -41,6 +41,7 @@ import type {
   OperationAnswer,
   OrderBy,
   PathRow,
+  Restore,
   TransactionAnswer,
   Version,
   Where,
@@ -574,6 +575,33 @@ export class Client {
 
   async stopBackupJob(id: string): Promise<void> {
     await this.request("DELETE", `/v1/backups/${encodeURIComponent(id)}`);
+  }
+
+  /**
+   * Gives a cluster without data the graph of a backup. Resolves when that is decided; it answers again
+   * when {@link restoring} says `done`.
+   */
+  async restore(
+    target: string,
+    {
+      asOf,
+      cluster,
+      withKeys,
+      forgetKeys,
+    }: {
+      readonly asOf?: string;
+      readonly cluster?: string;
+      readonly withKeys?: boolean;
+      readonly forgetKeys?: boolean;
+    } = {},
+  ): Promise<Restore> {
+    const body = { target, as_of: asOf, cluster, with_keys: withKeys, forget_keys: forgetKeys };
+    return (await this.request("POST", "/v1/restore", { body })) as Restore;
+  }
+
+  /** The last restore. Throws NotFound where there never was one. */
+  async restoring(): Promise<Restore> {
+    return (await this.request("GET", "/v1/restore")) as Restore;
   }
 
   /**

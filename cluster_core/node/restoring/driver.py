@@ -18,10 +18,10 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from cluster_core.archive.chains import Chain, sums_of
-from cluster_core.archive.manifests import Span
+from cluster_core.archive.manifests import Manifest, Span
 from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.targets import Targets
-from cluster_core.deadlines import Looks
+from cluster_core.deadlines import Looks, within
 from cluster_core.errors import (
     AlreadyExists,
     BackupDamaged,
@@ -67,6 +67,9 @@ RETRY_S: Final = 2.0
 
 PASSING_S: Final = 10.0
 """What an election mends is told when it has come again for so long."""
+
+LISTED_S: Final = 60.0
+"""A target may have thousands of manifests: not every try reads them again."""
 
 WORKS_PER_NODE: Final = 2
 """Pages or partitions at a time: one is worked on while the other waits for disks."""
@@ -118,8 +121,11 @@ class Driver:
         self._clock = clock
         self._on_change = on_change
         self._seen: tuple[int, Job | None] = (-1, None)
+        self._listed: tuple[int, float, tuple[Manifest, ...]] = (0, 0.0, ())
+        """For which turn, and until when, these are the backups."""
 
-    def _applied(self) -> Job | None:
+    def applied(self) -> Job | None:
+        """The last job, as this node knows it."""
         replica = self._meta.replica
         if replica is not None and replica.applied != self._seen[0]:
             value, (index, before) = replica.state(JOB), self._seen
@@ -135,14 +141,14 @@ class Driver:
         stuck: tuple[Job | None, float] = (None, 0.0)
         while True:
             await looks.next()
-            job, replica = self._applied(), self._meta.replica
+            job, replica = self.applied(), self._meta.replica
             if job is None or job.is_over or replica is None or replica.evaluation is None:
                 continue
             try:
                 await self._step(job, replica.mode)
             except KotobaError as error:
-                if stuck[0] != self._applied():
-                    stuck = (self._applied(), now())
+                if stuck[0] != self.applied():
+                    stuck = (self.applied(), now())
                 if not isinstance(error, _PASSING) or now() > stuck[1] + PASSING_S:
                     await self._complain(job, error)
             except Exception:
@@ -151,7 +157,7 @@ class Driver:
 
     async def _complain(self, before: Job, error: KotobaError) -> None:
         """Say what is in the way; it is tried again all the same."""
-        job = self._applied()
+        job = self.applied()
         assert job is not None
         is_loading = job.state in ("loading", "damaged")
         if job.turn == before.turn and (is_loading or job.state == before.state):
@@ -194,7 +200,7 @@ class Driver:
         job = decide(job, evaluation, draft)
         draft.put(JOB_KEY, encode_job(job))
         await self._meta.propose(replica, draft)
-        self._applied()
+        self.applied()
         return job
 
     async def _note(self, job: Job, then: Job) -> Job:
@@ -219,7 +225,7 @@ class Driver:
             await self._note(job, replace(job, state="loading", is_loaded=True, problem=""))
 
     async def _load(self, job: Job) -> None:
-        backups = (await chain_in(self._targets, job.target, job.cluster, job.as_of)).backups
+        backups = await self._backups_of(job)
         chain = digest_of(" ".join(backup.span.folder for backup in backups).encode())
         pages = [(backup.span, name) for backup in backups for name in backup.pages]
         if chain != job.chain:
@@ -228,6 +234,13 @@ class Driver:
             job = await self._note(job, anew)
         job = await self._work_off(job, partial(self._fetch, job, pages))
         await self._note(job, replace(job, state="checking", done=0, count=self._partitions.count))
+
+    async def _backups_of(self, job: Job) -> tuple[Manifest, ...]:
+        turn, until, backups = self._listed
+        if turn != job.turn or asyncio.get_running_loop().time() > until:
+            backups = (await chain_in(self._targets, job.target, job.cluster, job.as_of)).backups
+            self._listed = (job.turn, within(LISTED_S), backups)
+        return backups
 
     async def _fetch(self, job: Job, pages: list[tuple[Span, Digest]], number: int) -> Tally:
         try:

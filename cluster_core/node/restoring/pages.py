@@ -12,19 +12,20 @@ from typing import Final
 import msgspec
 
 from cluster_core.archive.manifests import Span
-from cluster_core.archive.pages import Page
+from cluster_core.archive.pages import Page, RequestKey
 from cluster_core.archive.rows import Row, content_of, home_of, record_of, sum_of
 from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.targets import Targets
 from cluster_core.config import ClusterConfig
 from cluster_core.deadlines import within
 from cluster_core.errors import BackupDamaged, KotobaError
+from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
 from cluster_core.hlc import first_of_ms
 from cluster_core.node.restoring.job import Job, Tally, sum_bytes
 from cluster_core.node.restoring.partitions import TIMEOUT_S, Partitions
 from cluster_core.replication.mesh import Mesh, decoded
-from cluster_core.txn.memory import remembered_key
+from cluster_core.txn.memory import Remembered, decode_remembered, encode_remembered, remembered_key
 from cluster_core.types import Digest, NodeId, Timestamp, group_of
 
 __all__ = ["Pages", "pairs_of"]
@@ -62,6 +63,19 @@ def pairs_of(row: Row, partition_count: int) -> list[Pair]:
     return pairs
 
 
+def _remembered(key: RequestKey, partition_count: int) -> list[Pair]:
+    """The answer to an operation of a batch comes with an entry that leads to it: the backup may
+    have that only as it was renewed after the moment that is restored."""
+    if key.partition >= partition_count:
+        raise BackupDamaged("a page has an Idempotency-Key of no partition")
+    group, batch = group_of(key.partition), key.name[:NONCE_BYTES]
+    pairs = [(remembered_key(group, key.name), key.entry)]
+    if batch != key.name:
+        entry = Remembered(decode_remembered(key.entry).fingerprint, [], key.written)
+        pairs.append((remembered_key(group, batch), encode_remembered(entry)))
+    return pairs
+
+
 class Pages:
     """See the module."""
 
@@ -71,7 +85,7 @@ class Pages:
         self._partitions = partitions
         self._mesh = mesh
         self._targets = targets
-        self._remembered = first_of_ms(config.replication.dedupe_retention_ms)
+        self._retention = first_of_ms(config.replication.dedupe_retention_ms)
         mesh.handle("restore.page", self._serve_page, cancellable=True)
 
     @property
@@ -113,13 +127,9 @@ class Pages:
             await asyncio.sleep(0)
             for row in rows[at : at + ROWS_PER_TURN]:
                 pairs += pairs_of(row, count)
-        keys = [key for key in page.keys if as_of - self._remembered < key.written <= as_of]
+        keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
         if keeps_keys:
-            if any(key.partition >= count for key in keys):
-                raise BackupDamaged("a page has an Idempotency-Key of no partition")
-            pairs += [
-                (remembered_key(group_of(key.partition), key.name), key.entry) for key in keys
-            ]
+            pairs += [pair for key in keys for pair in _remembered(key, count)]
         await self._partitions.put(turn, pairs)
         later = sum_of(row for row in page.rows if row.written > as_of)
         return Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))

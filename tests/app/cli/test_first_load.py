@@ -65,6 +65,7 @@ def test_a_first_load_is_interrupted_given_up_and_done(
     assert (refused.status_code, refused.json()["mode"]) == (503, "restoring")
     assert kotoba(url, "restore", "--give-up") == 0
     assert found(url, "find_nodes") == []
+    assert kotoba(url, "import", f"--nodes=Person={people}") == 2
     assert kotoba(url, *stumbling) == 1
     assert kotoba(url, *load) == 3
     errors = (tmp_path / "people.csv.kotoba-state.errors.ndjson").read_text().splitlines()

@@ -61,7 +61,9 @@ async def _graph(node: SimNode) -> set[str]:
     return {repr(row) for result in found for row in result.rows}
 
 
-async def _lose_all(world: World, partition_count: int) -> tuple[list[Digest], list[object], set[str]]:
+async def _lose_all(
+    world: World, partition_count: int
+) -> tuple[list[Digest], list[object], set[str]]:
     """Some vertices, answers, and the graph that was backed up last; the nodes are new ones."""
     archive, node = await Archive(world).open(), world.nodes[0]
     await archive.back_up()

@@ -30,6 +30,7 @@ const SENTENCES: Readonly<Record<ClusterEventType, (event: ClusterEvent) => stri
   ReplicaRebuilt: ({ node_id, partition }) =>
     `The copy of partition ${partition} at ${node_id} is good again`,
   CertificateRefused: ({ node_id }) => `The new certificate of ${node_id} is no good`,
+  RestoreChanged: ({ detail }) => `Restore: ${(detail ?? "").replace("_", " ")}`,
   BackupFinished: () => "A backup is whole",
   BackupFailed: () => "A backup failed",
 };

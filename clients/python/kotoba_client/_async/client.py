@@ -30,6 +30,7 @@ from kotoba_client.models import (
     OperationAnswer,
     PathRow,
     Problem,
+    Restore,
     TraversedNode,
     Version,
     entity_from_json,
@@ -506,6 +507,25 @@ class AsyncClient:
 
     async def stop_backup_job(self, id: str) -> None:
         await self.request("DELETE", f"/v1/backups/{quote(id, safe='')}")
+
+    async def restore(
+        self,
+        target: str,
+        *,
+        as_of: str | None = None,
+        cluster: str | None = None,
+        with_keys: bool = False,
+        forget_keys: bool = False,
+    ) -> Restore:
+        """Give a cluster without data the graph of a backup. Returns when that is decided; it
+        answers again when :meth:`restoring` says ``done``."""
+        keys = {"with_keys": with_keys, "forget_keys": forget_keys}
+        body = {"target": target, "as_of": as_of, "cluster": cluster, **keys}
+        return await self._answer(_plain("POST", "/v1/restore", body), Restore)
+
+    async def restoring(self) -> Restore:
+        """The last restore. Raises NotFound where there never was one."""
+        return await self._answer(_plain("GET", "/v1/restore"), Restore)
 
     async def request(
         self,

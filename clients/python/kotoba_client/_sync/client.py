@@ -32,6 +32,7 @@ from kotoba_client.models import (
     OperationAnswer,
     PathRow,
     Problem,
+    Restore,
     TraversedNode,
     Version,
     entity_from_json,
@@ -504,6 +505,25 @@ class Client:
 
     def stop_backup_job(self, id: str) -> None:
         self.request("DELETE", f"/v1/backups/{quote(id, safe='')}")
+
+    def restore(
+        self,
+        target: str,
+        *,
+        as_of: str | None = None,
+        cluster: str | None = None,
+        with_keys: bool = False,
+        forget_keys: bool = False,
+    ) -> Restore:
+        """Give a cluster without data the graph of a backup. Returns when that is decided; it
+        answers again when :meth:`restoring` says ``done``."""
+        keys = {"with_keys": with_keys, "forget_keys": forget_keys}
+        body = {"target": target, "as_of": as_of, "cluster": cluster, **keys}
+        return self._answer(_plain("POST", "/v1/restore", body), Restore)
+
+    def restoring(self) -> Restore:
+        """The last restore. Raises NotFound where there never was one."""
+        return self._answer(_plain("GET", "/v1/restore"), Restore)
 
     def request(
         self,
