@@ -121,7 +121,7 @@ class _Counts(ProgressColumn):
 def metered(*, quiet: bool = False) -> Iterator[Meter]:
     """A meter, with a bar while the block runs if stderr is a terminal."""
     console = Console(stderr=True, highlight=False)
-    if quiet or not console.is_terminal:
+    if quiet or not console.is_terminal or console.is_dumb_terminal:
         yield Meter(None)
         return
     columns = (TextColumn("{task.description}"), BarColumn(), _Counts())
