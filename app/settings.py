@@ -60,6 +60,8 @@ _DEFAULTS: Final = ClusterConfig()
 _HOST: Final = re.compile(r"[A-Za-z0-9._-]+|[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*")
 _WILDCARD_HOSTS: Final = ("0.0.0.0", "::")
 SECRET_LENGTH_MIN: Final = 16
+_SECRETS: Final = ("cluster_secret", "accepted_secret")
+"""Each may be in a file, which a setting of the same name with ``_file`` names."""
 
 
 def parse_address(text: str) -> tuple[str, int]:
@@ -181,6 +183,14 @@ class NodeSettings(BaseSettings):
     )
     cluster_secret_file: Path | None = Field(
         None, description="A file with the cluster secret and nothing else."
+    )
+    accepted_secret: SecretStr | None = Field(
+        None,
+        description="A second secret by which peers are let in, while the cluster's is exchanged: "
+        "first the new one, then the old one.",
+    )
+    accepted_secret_file: Path | None = Field(
+        None, description="A file with the accepted secret and nothing else."
     )
     admin_key_file: KeyFile = Field(
         None,
@@ -376,13 +386,16 @@ class NodeSettings(BaseSettings):
 
     @model_validator(mode="before")
     @classmethod
-    def _read_secret(cls, values: dict[str, Any]) -> dict[str, Any]:
-        path = values.get("cluster_secret_file")
-        if not path:
-            return values
-        if values.get("cluster_secret") is not None:
-            raise ValueError("the cluster secret is given twice, by itself and by a file")
-        return {**values, "cluster_secret": _secret_in(Path(path))}
+    def _read_secrets(cls, values: dict[str, Any]) -> dict[str, Any]:
+        for name in _SECRETS:
+            if path := values.get(f"{name}_file"):
+                if values.get(name) is not None:
+                    what = name.replace("_", " ")
+                    raise ValueError(f"the {what} is given twice, by itself and by a file")
+                values = {**values, name: _secret_in(Path(path))}
+        if values.get("accepted_secret") and not values.get("cluster_secret"):
+            raise ValueError("an accepted secret goes with a cluster secret, and there is none")
+        return values
 
     @field_validator("peers", "allowed_hosts", mode="before")
     @classmethod
@@ -413,7 +426,7 @@ class NodeSettings(BaseSettings):
             parse_address(value)
         return value
 
-    @field_validator("cluster_secret")
+    @field_validator(*_SECRETS)
     @classmethod
     def _check_secret(cls, value: SecretStr | None) -> SecretStr | None:
         """Who has listened may guess as long as it takes."""
@@ -492,7 +505,7 @@ class NodeSettings(BaseSettings):
 
     def given(self) -> dict[str, Any]:
         """What somebody has set; it makes the same settings again."""
-        read = {"cluster_secret"} if self.cluster_secret_file else None
+        read = {name for name in _SECRETS if getattr(self, f"{name}_file")}
         return self.model_dump(exclude_unset=True, exclude_none=True, exclude=read)
 
     def cluster_config(self) -> ClusterConfig:

@@ -176,9 +176,10 @@ def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
     # Here, so that a wrong option is reported before half a second of imports.
     from app.peers.transport import HttpTransport
 
-    secret = settings.cluster_secret
+    secret, accepted = settings.cluster_secret, settings.accepted_secret
     return HttpTransport(
         secret=secret.get_secret_value() if secret else "",
+        accepted_secret=accepted.get_secret_value() if accepted else "",
         config=settings.cluster_config().raft,
         random=random.Random(),
         peer_address=settings.peer_address,

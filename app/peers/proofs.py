@@ -22,6 +22,9 @@ Not defended without TLS:
   has proven itself, and relay calls to another node than the one that was meant.
 - All nodes share one secret: one of them can pose as another one. Certificates tell them apart.
 
+While the secret is exchanged a node accepts a second one. It asks by its own alone, and answers by
+the one that it was asked by.
+
 Without a secret all this goes on with a key that everybody knows, and proves nothing.
 """
 
@@ -50,6 +53,8 @@ class Asked(NamedTuple):
 
     proof: bytes
     digest: bytes
+    secret: ClusterSecret
+    """The one that the asker knows."""
 
     def is_for(self, body: bytes) -> bool:
         return hmac.compare_digest(self.digest, _digest(body))
@@ -85,8 +90,8 @@ class ClusterSecret:
 class Door:
     """What a node remembers to judge the proofs of those who ask it."""
 
-    def __init__(self, secret: ClusterSecret) -> None:
-        self._secret = secret
+    def __init__(self, *secrets: ClusterSecret) -> None:
+        self._secrets = secrets
         self._seen: dict[bytes, set[bytes]] = {}
         """The proofs of the newest challenge and of the one before, which may be under way."""
         self._draw()
@@ -101,14 +106,21 @@ class Door:
         claim, _, mac = proof.rpartition(b".")
         challenge, _, rest = claim.partition(b".")
         seen = self._seen.get(challenge)
-        if seen is None or not hmac.compare_digest(mac, self._secret.of_claim(claim, path)):
+        if seen is None or mac in seen:
             return None
-        if mac in seen:
+        secret = self._secret_of(mac, claim, path)
+        if secret is None:
             return None
         seen.add(mac)
         if len(self._seen[self.challenge]) >= CALLS_PER_CHALLENGE:
             self._draw()
-        return Asked(proof, rest.rpartition(b".")[2])
+        return Asked(proof, rest.rpartition(b".")[2], secret)
+
+    def _secret_of(self, mac: bytes, claim: bytes, path: str) -> ClusterSecret | None:
+        for secret in self._secrets:
+            if hmac.compare_digest(mac, secret.of_claim(claim, path)):
+                return secret
+        return None
 
     def _draw(self) -> None:
         self._seen = dict([*self._seen.items()][-1:])

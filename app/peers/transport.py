@@ -71,16 +71,17 @@ class HttpTransport:
     """:class:`~cluster_core.ports.Transport` over HTTP/1.1.
 
     ``app`` answers every path but ``/internal/``; it may be set until :meth:`listen`. An empty
-    ``secret`` accepts everybody: for development only. A peer that is silent for an election
-    timeout is down; to be heard, something is sent at least every third tick. ``peer_address`` is
-    where peers are served, apart from everybody else; with ``tls`` there is no other place for
-    them.
+    ``secret`` accepts everybody: for development only. Peers may ask by ``accepted_secret`` as
+    well, while one is exchanged for the other. A peer that is silent for an election timeout is
+    down; to be heard, something is sent at least every third tick. ``peer_address`` is where peers
+    are served, apart from everybody else; with ``tls`` there is no other place for them.
     """
 
     def __init__(
         self,
         *,
         secret: str = "",
+        accepted_secret: str = "",
         app: ASGIApp | None = None,
         config: RaftConfig | None = None,
         random: Random,
@@ -90,7 +91,8 @@ class HttpTransport:
         config = config or RaftConfig()
         self.app = app
         self._secret = ClusterSecret(secret)
-        self._door = Door(self._secret)
+        also = [ClusterSecret(accepted_secret)] if accepted_secret else []
+        self._door = Door(self._secret, *also)
         self._random = random
         self._keep_alive_s = KEEP_ALIVE_TICKS * config.tick_ms / 1000
         self._silence_s = config.election_ticks * config.tick_ms / 1000
@@ -328,7 +330,7 @@ class HttpTransport:
             status, kind, close = error.status, _PROBLEM, True
             answer = orjson.dumps(problem_of(error))
         headers = {
-            PROOF_HEADER: self._secret.answer(asked.proof, status, answer),
+            PROOF_HEADER: asked.secret.answer(asked.proof, status, answer),
             CHALLENGE_HEADER: self._door.challenge,
         }
         await _answer(send, status, kind, answer, headers, close=close)
@@ -338,7 +340,7 @@ class HttpTransport:
         if not asked.is_for(body):
             raise InvalidRequest("the proof is for another body", errors=[])
         if path == HELLO:
-            return self._greeted(body, certified=scope.get("certified"))
+            return self._greeted(body, asked.secret, certified=scope.get("certified"))
         if path.startswith(CALL):
             if self._receiver is None or self._closed:
                 raise Unavailable("this node is stopping")
@@ -346,7 +348,7 @@ class HttpTransport:
             return await self._receiver.on_call(method, body, certified=scope.get("certified"))
         raise NotFound(f"there is no {path}")
 
-    def _greeted(self, body: bytes, *, certified: NodeName | None) -> bytes:
+    def _greeted(self, body: bytes, secret: ClusterSecret, *, certified: NodeName | None) -> bytes:
         """Accept a hello, or raise why not. ``certified``: the name in the peer's certificate,
         where the server speaks TLS and has put it into the scope."""
         try:
@@ -360,7 +362,7 @@ class HttpTransport:
         if link is None or self._hello is None:
             raise Unavailable("this node is not (yet) a member of a cluster")
         session = secrets.token_bytes(SESSION_BYTES)
-        link.greeted(self._secret.stream(session))
+        link.greeted(secret.stream(session))
         return encode(Welcome(self._hello, session))
 
     async def _receive_stream(self, scope: Scope, receive: Receive) -> None:

@@ -90,7 +90,7 @@ def test_the_database_gets_what_was_set() -> None:
 def test_every_setting_is_read_somewhere() -> None:
     code = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "app").rglob("*.py"))
     names = {name for name, _, _ in chain(*described_settings().values())}
-    names.remove("cluster_secret_file")  # it is read into cluster_secret
+    names -= {"cluster_secret_file", "accepted_secret_file"}  # they are read into the secrets
     assert not [name for name in names if not re.search(rf"\.{name}\b", code)]
 
 
@@ -169,6 +169,23 @@ def test_a_secret_may_be_in_a_file(tmp_path: Path) -> None:
     assert settings.cluster_secret.get_secret_value() == "hush, hush, hush"
     with pytest.raises(SettingError, match="given twice"):
         load_settings(NodeSettings, {**given, "cluster_secret": "another, another"})
+
+
+def test_an_accepted_secret_is_held_to_the_same_and_does_not_go_alone(tmp_path: Path) -> None:
+    (tmp_path / "next").write_text("the next, the next\n")
+    own, by_file = (
+        {"cluster_secret": "hush, hush, hush"},
+        {"accepted_secret_file": tmp_path / "next"},
+    )
+    settings = load_settings(NodeSettings, own | by_file)
+    assert settings.accepted_secret is not None
+    assert settings.accepted_secret.get_secret_value() == "the next, the next"
+    assert load_settings(NodeSettings, settings.given()) == settings
+    with pytest.raises(SettingError, match="16 characters") as refused:
+        load_settings(NodeSettings, own | {"accepted_secret": "the next"})
+    assert "the next" not in str(refused.value)
+    with pytest.raises(SettingError, match="goes with a cluster secret"):
+        load_settings(NodeSettings, by_file)
 
 
 def test_a_file_without_a_secret_is_refused(tmp_path: Path) -> None:

@@ -49,12 +49,16 @@ class Node:
         address: str | None = None,
         *,
         secret: str = SECRET,
+        accepted: str = "",
         config: RaftConfig = QUICK,
     ) -> None:
         self.node_id = node_id
         self.address = address or free_address()
         self.transport = HttpTransport(
-            secret=secret, config=config, random=random.Random(f"seed of {node_id}")
+            secret=secret,
+            accepted_secret=accepted,
+            config=config,
+            random=random.Random(f"seed of {node_id}"),
         )
         self.hello = Hello(SPOKEN, "", node_id, "")
         self.frames: list[tuple[str, bytes]] = []

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import re
 from collections.abc import AsyncIterator
+from itertools import pairwise
 
 import httpx
 import msgspec
@@ -38,6 +39,32 @@ async def test_another_secret_is_refused_and_said_once(caplog: pytest.LogCapture
         assert caplog.text.count("has another cluster secret") == 2, caplog.messages
         with pytest.raises(Refused, match="another cluster secret"):
             await a.transport.call(b.address, "forming", b"", timeout=1)
+
+
+EXCHANGE = [("old", ""), ("old", "new"), ("new", "old"), ("new", "")]
+"""A node's secret, and the one that it accepts beside, from one restart to the next."""
+
+
+@pytest.mark.parametrize(("behind", "ahead"), list(pairwise(EXCHANGE)))
+async def test_the_secret_is_exchanged_node_by_node(
+    behind: tuple[str, str], ahead: tuple[str, str]
+) -> None:
+    a = Node("a", secret=behind[0], accepted=behind[1])
+    b = Node("b", secret=ahead[0], accepted=ahead[1])
+    async with closing(a, b):
+        await a.start(b)
+        await b.start(a)
+        await until(lambda: a.is_up(b) and b.is_up(a))
+        await exchange(a, b)
+
+
+@pytest.mark.parametrize(("stranger", "accepted"), [("old", ""), ("", ""), ("other", "old")])
+async def test_no_other_secret_is_accepted(stranger: str, accepted: str) -> None:
+    a, b = Node("a", secret=stranger), Node("b", secret="new", accepted=accepted)
+    async with closing(a, b):
+        await b.start()
+        with pytest.raises(Refused, match="another cluster secret"):
+            await a.transport.call(b.address, "forming", b"", timeout=5)
 
 
 async def test_a_secret_may_be_any_text() -> None:

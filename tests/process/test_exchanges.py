@@ -1,0 +1,44 @@
+"""What nodes know each other by is exchanged while they run: the secret, a certificate."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from app.dev_cluster import HOST, LocalCluster
+from kotoba_client import Client, ClusterEvent
+
+pytestmark = [pytest.mark.process, pytest.mark.operations]
+
+
+def test_nodes_with_the_old_and_the_new_secret_are_one_cluster(tmp_path: Path) -> None:
+    """As half-way through the second round of docs/security.md; neither can write alone."""
+    cluster = LocalCluster(2, folder=tmp_path, options={"partition_count": 2})
+    old, new = tmp_path / "cluster-secret", "the new secret, the new secret"
+    cluster.nodes["node1"].command += [f"--accepted-secret={new}"]
+    cluster.nodes["node2"].command += [f"--cluster-secret={new}", f"--accepted-secret-file={old}"]
+    with cluster:
+        cluster.wait_ready(60)
+        with Client(cluster.urls[0]) as one, Client(cluster.urls[1]) as other:
+            assert other.get_node(one.create_node("Person").cid).labels == ["Person"]
+
+
+def test_a_bad_certificate_is_an_event_and_the_old_one_serves_on(tmp_path: Path) -> None:
+    certs = tmp_path / "certs"
+    nodes = [f"--node=node{number}={HOST}" for number in (1, 2)]
+    make = [Path(sys.executable).with_name("kotoba-cluster"), "certs", f"--out={certs}", *nodes]
+    subprocess.run(make, check=True, capture_output=True)
+    with LocalCluster(1, options={"partition_count": 2}, certs=certs) as cluster:
+        cluster.wait_ready(60)
+        with Client(*cluster.urls, tls=certs / "ca.crt") as db:
+            for event in db.events("Change", "CertificateRefused"):
+                if isinstance(event, ClusterEvent):
+                    break
+                if (certs / "node2.key").exists():  # at the first Resolved: now we are told
+                    shutil.move(certs / "node2.key", certs / "node1.key")
+        with Client(*cluster.urls, tls=certs / "ca.crt") as db:
+            assert "is not the key of" in " ".join(db.request("GET", "/v1/status")["cautions"])
