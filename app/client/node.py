@@ -13,7 +13,7 @@ from app.client import CommandFailed
 from app.client.key import api_key
 from app.client.trust import tls_for
 from kotoba_client import Client, KotobaError, ProblemError, Request, Unreachable
-from kotoba_client.routing import ANSWER_S
+from kotoba_client.routing import ANSWER_S_MAX
 
 __all__ = ["failure_line", "first_in_reach", "request"]
 
@@ -53,7 +53,7 @@ def request(
     idempotency_key: str | None = None,
     parameters: Mapping[str, str] | None = None,
     accept: tuple[int, ...] = (),
-    answer_s: float = ANSWER_S,
+    answer_s: float = ANSWER_S_MAX,
 ) -> dict[str, Any]:
     """The answer. ``accept``: statuses that are one, beside those of success. Raises CommandFailed
     with a problem, and where there is none within ``answer_s`` and a moment."""
@@ -68,7 +68,7 @@ def request(
         body=content,
         idempotency_key=idempotency_key,
         accept=frozenset(accept),
-        answer_s=answer_s,
+        once_s=answer_s,
         timed=False,
     )
     try:

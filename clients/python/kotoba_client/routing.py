@@ -187,6 +187,8 @@ class Request:
     given."""
     answer_s: float = ANSWER_S
     """How long a node may take at first; twice as long each time that this was not enough."""
+    once_s: float = ANSWER_S_MAX
+    """The same where there is no second attempt."""
     timed: bool = True
     """Whether it can say how long it may take: a query in its body, all others in a parameter."""
     forwarded: bool = False
@@ -214,7 +216,7 @@ class Request:
 
 class Attempts:
     """See the module. ``timeout_s``: after that no other attempt is made; with 0 there is only one,
-    which may take as long as it likes."""
+    which may take the request's ``once_s``."""
 
     def __init__(self, cluster: Cluster, request: Request, timeout_s: float, now: float) -> None:
         self._cluster = cluster
@@ -231,7 +233,7 @@ class Attempts:
 
     def place(self, now: float) -> Place:
         """Who is asked next."""
-        answer_s = ANSWER_S_MAX
+        answer_s = self._request.once_s
         if self._timeout_s:
             answer_s = max(0.1, min(self._answer_s, ANSWER_S_MAX, self._deadline - now))
         if self._leader is not None and self._cluster.answers(self._leader, now):

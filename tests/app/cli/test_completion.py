@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import threading
@@ -14,7 +15,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
+import typer
 
+from app.cli import completion
+from app.cli.client import client_app
 from app.settings import child_environment
 
 MEMBERS: Final = {
@@ -106,3 +110,11 @@ def test_nobody_waits_where_there_is_no_cluster(shell: str, tmp_path: Path) -> N
     line = "kotoba --url http://127.0.0.1:1 members remove "
     (tmp_path / "people.csv").touch()
     assert proposed(shell, line, tmp_path) in ([], [""], ["FILES"], ["people.csv"])
+
+
+@pytest.mark.timeout(30)  # a command would wait for a minute
+def test_nor_for_a_node_that_is_frozen() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        context = typer.Context(typer.main.get_command(client_app))
+        context.params = {"url": [f"http://127.0.0.1:{silent.getsockname()[1]}"]}
+        assert completion.members(context) == []
