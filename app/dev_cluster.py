@@ -24,12 +24,11 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Literal
 
-import httpx
-
 from app.private_files import close_to_others
 from app.settings import child_environment, option_of
 from cluster_core.data_format import check_folder
 from cluster_core.errors import StorageFailed
+from kotoba_client import Client, Request, Unreachable
 
 __all__ = [
     "ClusterFailed",
@@ -47,6 +46,9 @@ PORTS = (20_000, 32_000)
 _STOP_S: Final = 10.0
 """A node that has not stopped this long after SIGTERM is killed."""
 _POLL_S: Final = 0.02
+_READY: Final = Request(
+    method="GET", path="/readyz", accept=frozenset(range(400, 600)), once_s=1.0, timed=False
+)
 _RESERVE_BYTES: Final = 16 << 20
 """Of each node: temporary folders may be in memory."""
 
@@ -259,11 +261,11 @@ class LocalCluster:
     def wait_ready(self, timeout_s: float = 30.0, node_id: str | None = None) -> float:
         """Wait until the nodes that should run are ready; the seconds that it took."""
         began = time.monotonic()
-        with httpx.Client(timeout=2.0, verify=self.tls) as http:
-            for node in self._chosen(node_id):
-                if node.expected:
-                    for url in self._urls_of(node):
-                        self._wait_node(http, node, url, began + timeout_s)
+        for node in self._chosen(node_id):
+            if node.expected:
+                for url in self._urls_of(node):
+                    with Client(url, tls=self.tls or None, timeout_s=0) as client:
+                        self._wait_node(client, node, began + timeout_s)
         return time.monotonic() - began
 
     def dead(self) -> list[LocalNode]:
@@ -314,14 +316,14 @@ class LocalCluster:
             )
         node.expected = True
 
-    def _wait_node(self, http: httpx.Client, node: LocalNode, url: str, deadline: float) -> None:
+    def _wait_node(self, client: Client, node: LocalNode, deadline: float) -> None:
         missing = "it does not answer"
         while time.monotonic() < deadline:
             if not node.is_running:
                 raise ClusterFailed(f"{node.node_id} ended:\n{node.log_tail()}")
-            with contextlib.suppress(httpx.HTTPError):
-                answer = http.get(f"{url}/readyz")
-                if answer.status_code == httpx.codes.OK:
+            with contextlib.suppress(Unreachable):
+                answer = client.ask(_READY)
+                if answer.is_success:
                     return
                 missing = answer.text
             time.sleep(_POLL_S)

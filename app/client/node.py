@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import ssl
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -15,9 +16,10 @@ from app.client.trust import tls_for
 from kotoba_client import Client, KotobaError, ProblemError, Request, Unreachable
 from kotoba_client.routing import ANSWER_S_MAX
 
-__all__ = ["failure_line", "first_in_reach", "request"]
+__all__ = ["failure_line", "first_in_reach", "listens_at", "request"]
 
-_PROBE_S: Final = 2.0
+_PROBE_S: Final = 1.0
+"""The client allows another second for the way."""
 
 _ADVICE: Final = {
     "unauthorized": "; set KOTOBA_API_KEY, or say kotoba --key-file FILE",
@@ -32,16 +34,35 @@ def first_in_reach(urls: Sequence[str]) -> str:
     answering = None
     for url in urls:
         try:
-            with httpx.Client(
-                verify=tls_for(url) or True, timeout=_PROBE_S, trust_env=False
-            ) as http:
-                answer = http.get(f"{url}/readyz")
-        except httpx.HTTPError:
+            _probe(url, "/readyz", tls_for(url))
+        except Unreachable:
             continue
-        if answer.is_success:
+        except ProblemError:
+            answering = answering or url
+        else:
             return url
-        answering = answering or url
     return answering or urls[0]
+
+
+def listens_at(address: str) -> bool:
+    """Whether a node of any cluster does, be it too busy to answer."""
+    anybody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
+    for scheme in ("http", "https"):
+        try:
+            if b"is_live" in _probe(f"{scheme}://{address}", "/livez", anybody):
+                return True
+        except Unreachable as error:
+            if isinstance(error.why, httpx.ReadTimeout | httpx.WriteTimeout):
+                return True
+        except ProblemError:
+            continue
+    return False
+
+
+def _probe(url: str, path: str, tls: ssl.SSLContext | None) -> bytes:
+    with Client(url, tls=tls, timeout_s=0) as node:
+        return node.ask(Request(method="GET", path=path, once_s=_PROBE_S, timed=False)).content
 
 
 def request(

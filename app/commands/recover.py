@@ -12,14 +12,14 @@ import time
 from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
-import httpx
 import msgspec
 from rich.table import Table
 from rich.text import Text
 
 from app.client import CommandFailed
+from app.client.node import listens_at
 from app.commands.client import console, print_json
 from app.private_files import write_privately
 from cluster_core.data_format import has_data
@@ -31,9 +31,6 @@ from cluster_core.types import Timestamp
 from cluster_core.wire import UNREADABLE
 
 __all__ = ["apply_plan", "inspect_node", "make_plan", "recover"]
-
-PROBE_S: Final = 2.0
-"""How long a node that is said to be lost has time to answer."""
 
 T = TypeVar("T")
 
@@ -153,8 +150,9 @@ def _read(file: Path, kind: type[T]) -> T:
 async def _planned(remains: Sequence[Remains]) -> Refounding:
     """Raises CommandFailed where somebody lives who is said to be lost."""
     refounding = plan(remains)
-    async with httpx.AsyncClient(verify=False, timeout=PROBE_S, trust_env=False) as http:
-        alive = await asyncio.gather(*(_answers(http, one.address) for one in refounding.gone))
+    alive = await asyncio.gather(
+        *(asyncio.to_thread(listens_at, one.address) for one in refounding.gone)
+    )
     for one, answers in zip(refounding.gone, alive, strict=True):
         if answers:
             raise CommandFailed(
@@ -162,20 +160,6 @@ async def _planned(remains: Sequence[Remains]) -> Refounding:
                 f"as ever, so that they go on together; or stop {one.name} first"
             )
     return refounding
-
-
-async def _answers(http: httpx.AsyncClient, address: str) -> bool:
-    """Whether a node listens there, be it too busy to answer."""
-    for scheme in ("http", "https"):
-        try:
-            answer = await http.get(f"{scheme}://{address}/livez")
-        except (httpx.ReadTimeout, httpx.WriteTimeout):
-            return True
-        except (httpx.HTTPError, httpx.InvalidURL):
-            continue
-        if b"is_live" in answer.content:
-            return True
-    return False
 
 
 # What people are told.

@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from statistics import mean, median
 from typing import Final
 
-import httpx
 import msgspec
 import orjson
 
@@ -16,6 +15,7 @@ from app.dev_cluster import LocalCluster
 from benchmarks.command import say
 from benchmarks.load import run_load
 from benchmarks.usage import core_percent, cpu_s, resident_mib
+from kotoba_client import Client, Request
 
 __all__ = ["Costs", "Growth", "grow"]
 
@@ -69,17 +69,13 @@ def grow(partitions: int, sizes: Sequence[int], seconds: int) -> Growth:
 def _create(cluster: LocalCluster, count: int) -> int:
     """About ``count`` vertices; how many. The file ``names`` gets those that will be read."""
     body, urls = orjson.dumps({"operations": _OPERATIONS}), cluster.urls
+    batch = Request(method="POST", path="/v1/operations/batch", body=body, once_s=30.0)
 
-    def post(number: int) -> list[str]:
-        url = f"{urls[number % len(urls)]}/v1/operations/batch?timeout_ms=30000"
-        results = orjson.loads(http.post(url, content=body).raise_for_status().content)["results"]
+    def post(_number: int) -> list[str]:
+        results = orjson.loads(db.ask(batch).content)["results"]
         return [result["cid"] for result in results if "cid" in result]
 
-    headers = {"Content-Type": "application/json"}
-    with (
-        httpx.Client(headers=headers, timeout=60, trust_env=False) as http,
-        ThreadPoolExecutor(2 * len(urls)) as pool,
-    ):
+    with Client(*urls, timeout_s=0) as db, ThreadPoolExecutor(2 * len(urls)) as pool:
         cids = [cid for made in pool.map(post, range(-(-count // BATCH))) for cid in made]
     if not cids:
         raise RuntimeError("the cluster takes no more vertices; is its disk full?")
