@@ -45,6 +45,7 @@ PORTS = (20_000, 32_000)
 """Below the range from which Linux takes ports for outgoing connections."""
 _STOP_S: Final = 10.0
 """A node that has not stopped this long after SIGTERM is killed."""
+_SECRET_FILE: Final = "cluster-secret"
 _POLL_S: Final = 0.02
 _READY: Final = Request(
     method="GET", path="/readyz", accept=frozenset(range(400, 600)), once_s=1.0, timed=False
@@ -212,6 +213,11 @@ class LocalCluster:
         if self._certs is None:
             return False
         return ssl.create_default_context(cafile=str(self._certs / "ca.crt"))
+
+    @property
+    def secret_file(self) -> Path:
+        """By what is in it the nodes know each other."""
+        return self.folder / _SECRET_FILE
 
     @property
     def urls(self) -> list[str]:
@@ -382,7 +388,7 @@ def _check_folders(folders: Iterable[Path]) -> None:
 
 def _lasting_secret(folder: Path) -> str:
     """The secret that the nodes of this folder share, the same when the folder is used again."""
-    path = folder / "cluster-secret"
+    path = folder / _SECRET_FILE
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     if not path.exists():
         path.touch(mode=0o600)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import shlex
 import signal
+import socket
 import sys
 import threading
 from pathlib import Path
@@ -22,6 +25,7 @@ _PLAIN_WIDTH: Final = 100
 
 def dev(nodes: int, port: int, data_dir: Path | None) -> None:
     """Start ``nodes`` nodes on ``port`` and the ports after it; stop them on Ctrl-C or SIGTERM."""
+    _check_ports(port, nodes)
     stopped = _stop_event()
     console = Console(highlight=False)
     if not console.is_terminal:
@@ -36,6 +40,20 @@ def dev(nodes: int, port: int, data_dir: Path | None) -> None:
             console.print("stopping …")
     except ClusterFailed as error:
         raise CommandFailed(_one_line(error)) from None
+
+
+def _check_ports(first: int, count: int) -> None:
+    """Else another cluster at these ports would be taken for ours, and be ready at once."""
+    for port in range(first, first + count):
+        try:
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError as error:
+            why = os.strerror(error.errno or 0).lower()
+            raise CommandFailed(
+                f"cannot listen on port {port}: {why}; does a cluster run already? "
+                "--port says where another one begins",
+                exit_code=2,
+            ) from None
 
 
 def _stop_event() -> threading.Event:
@@ -80,6 +98,7 @@ def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:
     first, second = (cluster.urls * 2)[:2]
     console.print(f"[bold]ready in {seconds:.1f} s[/bold]\n")
     console.print(table)
+    console.print(_how_to_join(cluster), markup=False, soft_wrap=True)
     console.print(
         "\nTry, in another terminal (a write goes to any node; -L follows the redirect to the "
         "leader):\n"
@@ -94,6 +113,19 @@ def _introduce(console: Console, cluster: LocalCluster, seconds: float) -> None:
         console.print(line, markup=False, soft_wrap=True)
     console.print(f"\nThe whole API, to try in a browser: {first}/docs", soft_wrap=True)
     console.print("Ctrl-C stops the cluster" + _what_stays(cluster))
+
+
+def _how_to_join(cluster: LocalCluster) -> str:
+    """Nobody could guess that these nodes have a secret, nor where it is."""
+    *_, last = cluster.nodes.values()
+    host, _, port = last.address.rpartition(":")
+    name = f"node{len(cluster.nodes) + 1}"
+    return (
+        "\nOne more joins them with:\n\n"
+        f"  kotoba-cluster --node-id={name} --address={host}:{int(port) + 1} "
+        f"--peers={last.address} \\\n"
+        f"    --cluster-secret-file={shlex.quote(str(cluster.secret_file))}"
+    )
 
 
 def _what_stays(cluster: LocalCluster) -> str:

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.process, pytest.mark.operations]
 def test_nodes_with_the_old_and_the_new_secret_are_one_cluster(tmp_path: Path) -> None:
     """As half-way through the second round of docs/security.md; neither can write alone."""
     cluster = LocalCluster(2, folder=tmp_path, options={"partition_count": 2})
-    old, new = tmp_path / "cluster-secret", "the new secret, the new secret"
+    old, new = cluster.secret_file, "the new secret, the new secret"
     cluster.nodes["node1"].command += [f"--accepted-secret={new}"]
     cluster.nodes["node2"].command += [f"--cluster-secret={new}", f"--accepted-secret-file={old}"]
     with cluster:

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ from app.cli.anywhere import hoisted
 from app.cli.client import client_app
 from app.cli.examples import used
 from app.cli.server import server_app
+from app.dev_cluster import free_ports
 from app.settings import NodeSettings, option_of
 from app.version import build_kind, package_version
 
@@ -49,6 +51,17 @@ def test_a_bad_option_is_one_line_and_exit_code_2(
     assert captured.err.startswith("kotoba-cluster: ")
     assert said in captured.err
     assert captured.err.count("\n") == 1
+
+
+def test_dev_does_not_take_what_listens_already_for_its_own(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    with socket.create_server(("127.0.0.1", free_ports(1)[0])) as other:
+        port = other.getsockname()[1]
+        assert server("dev", "--nodes=1", f"--port={port}") == 2
+    captured = capsys.readouterr()
+    assert captured.out == ""
+    assert f"cannot listen on port {port}: address already in use" in captured.err
 
 
 def test_every_setting_of_a_node_is_an_option(capsys: pytest.CaptureFixture[str]) -> None:

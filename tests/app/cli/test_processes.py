@@ -89,6 +89,7 @@ def test_dev_ends_with_0_on_ctrl_c_and_leaves_nothing_running(tmp_path: Path) ->
         assert process.stdout is not None
         seen = _read_until(process.stdout, "Ctrl-C stops the cluster")
         assert f"curl -L http://127.0.0.1:{port}/v1/operations" in seen
+        assert f"--cluster-secret-file={tmp_path / 'cluster-secret'}" in seen
         process.send_signal(signal.SIGINT)
         try:
             assert process.wait(15.0) == 0
