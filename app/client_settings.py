@@ -31,6 +31,11 @@ KEY_CHARACTERS_MIN: Final = 32
 """128 bits in hexadecimal: fewer may be a password, and the cluster keeps but a plain hash."""
 KEY_CHARACTERS_MAX: Final = 256
 
+_URL: Final = re.compile(
+    r"https?://(?:[\w-]{1,63}(?:\.[\w-]{1,63})*\.?|\[[0-9A-Fa-f:.]+\])(?::(?P<port>[0-9]{1,5}))?/?"
+)
+_PORT_MAX: Final = 65_535
+
 
 class SettingError(ValueError):
     """A setting that cannot be: one line that names the option and says why."""
@@ -66,7 +71,8 @@ def key_in(path: Path) -> str:
 def _urls(text: str) -> str:
     urls = [one.strip() for one in text.split(",")]
     for url in urls:
-        if not re.fullmatch(r"https?://[^/\s]+/?", url):
+        found = _URL.fullmatch(url)
+        if found is None or int(found["port"] or 0) > _PORT_MAX:
             raise ValueError(f"must be like http://127.0.0.1:8080, not {url!r}")
     return ",".join(url.rstrip("/") for url in urls)
 
