@@ -259,6 +259,8 @@ class _Lines:
 
 
 def _csv_columns(source: Source, header: Sequence[str]) -> list[Column]:
+    if len(header) == 1 and not source.columns:
+        _check_delimiter(source, header[0])
     columns = [_column(source, text) for text in header]
     # Text has no types of its own: without one said, it is a string.
     columns = [
@@ -267,6 +269,15 @@ def _csv_columns(source: Source, header: Sequence[str]) -> list[Column]:
     ]
     _check_columns(source, columns)
     return columns
+
+
+def _check_delimiter(source: Source, only_column: str) -> None:
+    """Many spreadsheets write ``.csv`` with semicolons: each row would become one long string."""
+    for other, typed in ((";", "';'"), ("\t", "tab")):
+        if other in only_column:
+            raise BadSource(
+                f"{source.path}: its only column is {only_column[:40]!r}; say --delimiter {typed}"
+            )
 
 
 def _column(source: Source, text: str) -> Column:

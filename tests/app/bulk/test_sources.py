@@ -120,6 +120,8 @@ def test_a_file_without_a_header_gets_one(tmp_path: Path) -> None:
     ("text", "kind", "said"),
     [
         ("", "nodes", "has no header"),
+        ("name;born\nAda;1815\n", "nodes", "say --delimiter ';'"),
+        ("name\tborn\n", "nodes", "say --delimiter tab"),
         ("a,a\n", "nodes", "two columns are the property 'a'"),
         (":ID,x:ID\n", "nodes", ":ID stands more than once"),
         (":START_ID\n", "nodes", ":START_ID does not belong into a file of nodes"),
