@@ -22,7 +22,12 @@ FOLDERS: Final = (
     "compiling",
 )
 DOCUMENTS: Final = sorted(
-    [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("tests/**/*.md")]
+    [
+        *ROOT.glob("*.md"),
+        *ROOT.glob("docs/*.md"),
+        *ROOT.glob("compiling/*.md"),
+        *ROOT.glob("tests/**/*.md"),
+    ]
 )
 
 
