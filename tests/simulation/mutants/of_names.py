@@ -8,16 +8,16 @@ from typing import Any
 import pytest
 
 from cluster_core.errors import Conflict, NameTaken
-from cluster_core.graph import evaluate, operations
+from cluster_core.graph import evaluate, operations, several
 from cluster_core.graph.operations import CreateEdge, CreateNode, Creation, create
-from cluster_core.graph.parts import Part, PutEdge
+from cluster_core.graph.parts import Lock, Part, PutEdge, PutVertex, locks_of
 from cluster_core.node.writing import assembly, delivery
 from cluster_core.ports import DATA, Batch
 from cluster_core.replication.command import Command
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
-from cluster_core.txn import participant, transactions
+from cluster_core.txn import executor, participant, transactions
 from cluster_core.txn.participant import LocksHeld
 from cluster_core.types import Digest, Timestamp
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
@@ -39,6 +39,19 @@ def takes_every_id_for_free(patch: pytest.MonkeyPatch) -> None:
         return view.newest(key) if view.owner(key) == digest else None
 
     patch.setattr(evaluate, "_earlier", careless)
+
+
+def locks_whole_digests(patch: pytest.MonkeyPatch) -> None:
+    """What is new is locked by all of its digest, so namesakes are prepared side by side."""
+
+    def whole(part: Part) -> list[Lock]:
+        locks = locks_of(part)
+        if isinstance(part, PutEdge | PutVertex):
+            locks[0] = (part.digest, locks[0][1])
+        return locks
+
+    for module in (executor, participant, several):
+        patch.setattr(module, "locks_of", whole)
 
 
 def takes_locks_for_namesakes(patch: pytest.MonkeyPatch) -> None:
@@ -120,6 +133,13 @@ MUTANTS = [
         rule="a creation takes no id that another entity has",
         scenario=CROWDED,
         quick=False,
+    ),
+    Mutant(
+        broken=locks_whole_digests,
+        area=AREA,
+        rule="locks name ids, as keys do",
+        scenario=Everywhere(create_under_taken_names),
+        within=3,
     ),
     Mutant(
         broken=takes_locks_for_namesakes,
