@@ -32,7 +32,9 @@ KEY_CHARACTERS_MIN: Final = 32
 KEY_CHARACTERS_MAX: Final = 256
 
 _URL: Final = re.compile(
-    r"https?://(?:[\w-]{1,63}(?:\.[\w-]{1,63})*\.?|\[[0-9A-Fa-f:.]+\])(?::(?P<port>[0-9]{1,5}))?/?"
+    r"https?://(?:[^/\s@\[\]]+@)?"
+    r"(?:[\w-]{1,63}(?:\.[\w-]{1,63})*\.?|\[[0-9A-Fa-f:.]+(?:%\w+)?\])"
+    r"(?::(?P<port>[0-9]{1,5}))?/?"
 )
 _PORT_MAX: Final = 65_535
 
