@@ -10,8 +10,10 @@ import os
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, fields
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 __all__ = [
     "PREFIX",
@@ -31,12 +33,7 @@ KEY_CHARACTERS_MIN: Final = 32
 """128 bits in hexadecimal: fewer may be a password, and the cluster keeps but a plain hash."""
 KEY_CHARACTERS_MAX: Final = 256
 
-_URL: Final = re.compile(
-    r"https?://(?:[^/\s@\[\]]+@)?"
-    r"(?:[\w-]{1,63}(?:\.[\w-]{1,63})*\.?|\[[0-9A-Fa-f:.]+(?:%\w+)?\])"
-    r"(?::(?P<port>[0-9]{1,5}))?/?"
-)
-_PORT_MAX: Final = 65_535
+_HOST_NAME: Final = re.compile(r"(?:[\w-]{1,63}\.)*(?![0-9]+$)[\w-]{1,63}\.?")
 
 
 class SettingError(ValueError):
@@ -73,10 +70,19 @@ def key_in(path: Path) -> str:
 def _urls(text: str) -> str:
     urls = [one.strip() for one in text.split(",")]
     for url in urls:
-        found = _URL.fullmatch(url)
-        if found is None or int(found["port"] or 0) > _PORT_MAX:
+        if not re.fullmatch(r"https?://[^/\s]+/?", url) or not _names_a_place(url):
             raise ValueError(f"must be like http://127.0.0.1:8080, not {url!r}")
     return ",".join(url.rstrip("/") for url in urls)
+
+
+def _names_a_place(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        if not _HOST_NAME.fullmatch(host := parts.hostname or ""):
+            ip_address(host)
+        return parts.port != 0
+    except ValueError:
+        return False
 
 
 def _key_file(text: str) -> Path:

@@ -30,8 +30,8 @@ def test_nodes_with_the_old_and_the_new_secret_are_one_cluster(tmp_path: Path) -
 def test_a_bad_certificate_is_an_event_and_the_old_one_serves_on(tmp_path: Path) -> None:
     certs = tmp_path / "certs"
     nodes = [f"--node=node{number}={HOST}" for number in (1, 2)]
-    make = [Path(sys.executable).with_name("kotoba-cluster"), "certs", f"--out={certs}", *nodes]
-    subprocess.run(make, check=True, capture_output=True)
+    server = Path(sys.executable).with_name("kotoba-cluster")
+    subprocess.run([server, "certs", f"--out={certs}", *nodes], check=True, capture_output=True)
     with LocalCluster(1, options={"partition_count": 2}, certs=certs) as cluster:
         cluster.wait_ready(60)
         with Client(*cluster.urls, tls=certs / "ca.crt") as db:

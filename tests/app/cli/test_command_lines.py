@@ -130,6 +130,8 @@ def test_the_help_of_the_client_teaches(command: str, capsys: pytest.CaptureFixt
         (["op", "Alice"], """for example: kotoba op '{"op": "create_node","""),
         (["status", "--url=nowhere"], "--url: must be like"),
         (["status", "--url=http://["], "--url: must be like"),
+        (["status", "--url=http://[:::]:1"], "--url: must be like"),
+        (["status", "--url=http://10.0.0.256:8080"], "--url: must be like"),
         (["status", "--url=http://a:b"], "--url: must be like"),
         (["status", "--url=http://a..b"], "--url: must be like"),
         (["status", "--url=http://127.0.0.1:99999"], "--url: must be like"),
