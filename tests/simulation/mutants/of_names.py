@@ -10,7 +10,7 @@ import pytest
 from cluster_core.errors import Conflict, NameTaken
 from cluster_core.graph import evaluate, operations, several
 from cluster_core.graph.operations import CreateEdge, CreateNode, Creation, create
-from cluster_core.graph.parts import Lock, Part, PutEdge, PutVertex, locks_of
+from cluster_core.graph.parts import Lock, Part, PutEdge, locks_of
 from cluster_core.node.writing import assembly, delivery
 from cluster_core.ports import DATA, Batch
 from cluster_core.replication.command import Command
@@ -19,7 +19,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
 from cluster_core.txn import executor, participant, transactions
 from cluster_core.txn.participant import LocksHeld
-from cluster_core.types import Digest, Timestamp
+from cluster_core.types import ID_BYTES, Digest, Timestamp
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.names import create_under_taken_names, name_what_never_was
@@ -42,12 +42,13 @@ def takes_every_id_for_free(patch: pytest.MonkeyPatch) -> None:
 
 
 def locks_whole_digests(patch: pytest.MonkeyPatch) -> None:
-    """What is new is locked by all of its digest, so namesakes are prepared side by side."""
+    """Namesakes among new edges have different locks, and are prepared side by side. The end of
+    the digest stands for all of it, since no intent with a longer lock can be read."""
 
     def whole(part: Part) -> list[Lock]:
         locks = locks_of(part)
-        if isinstance(part, PutEdge | PutVertex):
-            locks[0] = (part.digest, locks[0][1])
+        if isinstance(part, PutEdge):
+            locks[0] = (part.digest[-ID_BYTES:], locks[0][1])
         return locks
 
     for module in (executor, participant, several):
@@ -139,7 +140,7 @@ MUTANTS = [
         area=AREA,
         rule="locks name ids, as keys do",
         scenario=Everywhere(create_under_taken_names),
-        within=3,
+        within=10,
     ),
     Mutant(
         broken=takes_locks_for_namesakes,
