@@ -145,7 +145,7 @@ class BoltConnection(asyncio.Protocol):
             if version is None:
                 self._hang_up(NO_VERSION)
             else:
-                self.transport.write_whole(bytes(version))
+                self.transport.write(bytes(version))
                 client = self.transport.get_extra_info("peername")
                 self._conversation = Conversation(self._gateway, version, client)
         return said[HANDSHAKE_BYTES:]
@@ -227,7 +227,7 @@ class BoltConnection(asyncio.Protocol):
 
     def _send(self, conversation: Conversation) -> None:
         if conversation.out:
-            self.transport.write_whole(bytes(conversation.out))
+            self.transport.write(bytes(conversation.out))
             conversation.out.clear()
 
     def _rest(self, conversation: Conversation) -> None:
@@ -241,7 +241,7 @@ class BoltConnection(asyncio.Protocol):
             self._all.rests(self)
 
     def _hang_up(self, last: bytes) -> None:
-        self.transport.write_whole(last)
+        self.transport.write(last)
         if self._refused is None or self.transport.is_closing():
             self.transport.close()
             return

@@ -147,7 +147,7 @@ class Exchange(RequestResponseCycle):
         if start is not None:
             if (answer := self._whole(start, message)) is not None:
                 self.response_started = self.response_complete = True
-                self.transport.write_whole(answer)  # type: ignore[attr-defined]
+                self.transport.write(answer)
                 self.message_event.set()
                 self.on_response()
                 return

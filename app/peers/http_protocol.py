@@ -361,7 +361,11 @@ class _Refused(Exception):
 
 
 class Holding:
-    """A transport that holds a write back until the next one, or the end of the loop's turn."""
+    """A transport that holds a write back until the next one, or the end of the loop's turn.
+
+    That is good for a whole answer too: a write wakes its client, which may take our core and its
+    caches. So all answers of a turn are made first, and then sent.
+    """
 
     __slots__ = ("_beneath", "_held", "_taking", "_transport", "_written", "is_closing")
 
@@ -403,11 +407,6 @@ class Holding:
         else:
             self._held = data
             asyncio.get_running_loop().call_soon(self._let_go)
-
-    def write_whole(self, data: bytes) -> None:
-        """An answer that nothing follows."""
-        held, self._held = self._held, b""
-        self._put(held + data)
 
     def writelines(self, parts: list[bytes]) -> None:
         self.write(b"".join(parts))
