@@ -35,6 +35,7 @@ def test_the_first_key_closes_the_cluster_and_each_role_sees_what_it_may(
     expect(reader.get_by_role("region", name="Health")).to_be_visible()
     expect(reader.get_by_role("rowheader", name="node1")).to_be_visible()
     expect(keys(reader)).to_have_count(0)
+    expect(reader.get_by_role("heading", name="Backups")).to_have_count(0)
     expect(reader.get_by_role("button", name="Pause moves")).to_have_count(0)
 
     # What somebody has asked with a key is nothing for who comes without it.

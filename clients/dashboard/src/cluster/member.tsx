@@ -153,6 +153,9 @@ export function stateOf({ state, heard, given_up }: ListedMember): string {
   return heard === "active" ? "well" : heard === "suspected" ? "does not answer" : "failed";
 }
 
-function durationOf(seconds: number): string {
-  return seconds < 120 ? `${seconds} s` : `${Math.floor(seconds / 60)} min`;
+export function durationOf(seconds: number): string {
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7_200) return `${Math.floor(seconds / 60)} min`;
+  const hours = Math.floor(seconds / 3_600);
+  return hours < 48 ? `${hours} h` : `${Math.floor(hours / 24)} days`;
 }

@@ -6,6 +6,7 @@ import { client } from "../client.js";
 import { beat, rateNow, rateOf } from "../now/changes.js";
 import { Chart } from "../now/chart.js";
 import { Command, number, Time } from "../parts.js";
+import { Backups } from "./backups.js";
 import { Keys } from "./keys.js";
 import {
   type Cluster,
@@ -39,6 +40,7 @@ export function ClusterPage() {
         <PartitionCard partition={known.partitions[chosen.value]} />
         <RatesCard members={known.members} />
         <StoryCard />
+        {isAdmin.value && <Backups />}
         {isAdmin.value && <Keys />}
       </div>
       <ClusterPanel />

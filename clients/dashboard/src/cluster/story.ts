@@ -66,6 +66,7 @@ export function sayEvents(events: readonly ClusterEvent[]): Said[] {
 
 /** Only where there are very many of them does it not matter which. */
 function belongTogether(one: ClusterEvent, other: ClusterEvent): boolean {
+  if (one.type === "BackupFinished") return other.type === one.type;
   return (
     one.type === other.type &&
     (one.type === "LeaderElected" || one.type === "PartitionMoved") &&
@@ -77,6 +78,7 @@ function belongTogether(one: ClusterEvent, other: ClusterEvent): boolean {
 
 function say(group: readonly ClusterEvent[], first: ClusterEvent): string {
   if (group.length === 1) return SENTENCES[first.type]?.(first) ?? first.type;
+  if (first.type === "BackupFinished") return `${group.length} backups are whole`;
   const partitions = new Set(group.map(({ partition }) => partition)).size;
   return first.type === "LeaderElected"
     ? `${partitions} partitions had new leaders`

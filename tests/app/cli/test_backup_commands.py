@@ -1,0 +1,156 @@
+"""``kotoba backups`` and ``verify`` on a real folder; ``kotoba backup`` against a played node."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import shutil
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+import respx
+
+from app.cli import run
+from app.cli.client import client_app
+from cluster_core.archive.manifests import Span
+from cluster_core.archive.shelf import Shelf
+from cluster_core.archive.targets import open_store
+from cluster_core.hlc import first_of_ms, rfc3339
+from tests.app.fake_database import BACKUP_JOB
+from tests.cluster_core.archive.examples import deleted, edge, shelve, updated, vertex
+
+BACKUPS = "http://127.0.0.1:8080/v1/backups"
+NOW_MS = time.time_ns() // 1_000_000
+
+Kotoba = Callable[..., tuple[int, str]]
+
+
+def ago(days: int) -> int:
+    return first_of_ms(NOW_MS - days * 86_400_000)
+
+
+@pytest.fixture
+def kotoba(capsys: pytest.CaptureFixture[str]) -> Kotoba:
+    def typed(*arguments: object) -> tuple[int, str]:
+        code = run(client_app, "kotoba", [*map(str, arguments)])
+        return code, "".join(capsys.readouterr())
+
+    return typed
+
+
+@pytest.fixture
+def target(tmp_path: Path) -> Path:
+    """Two chains, of which the second has two increments; and two that were given up."""
+
+    async def fill(shelf: Shelf) -> None:
+        ada, bob = vertex("Ada", ago(50)), vertex("Bob", ago(50))
+        knows = edge(ada, bob, ago(45))
+        await shelve(shelf, None, ago(50), [ada, bob])
+        await shelve(shelf, None, ago(40), [ada, bob, knows])
+        await shelve(shelf, ago(40), ago(20), [updated(ada, ago(30))])
+        await shelve(shelf, ago(20), ago(10), [deleted(knows, ago(15))])
+        for days in (8, 6):
+            await shelf.begin(Span("c1", None, ago(days)))
+
+    asyncio.run(fill(Shelf(open_store(str(tmp_path)))))
+    return tmp_path
+
+
+def folder(target: Path, after: int | None, upto: int) -> Path:
+    return target / Span("c1", after and ago(after), ago(upto)).folder
+
+
+def test_each_moment_of_a_chain_is_verified(kotoba: Kotoba, target: Path) -> None:
+    for options, told in (
+        ((), "2 nodes and 0 edges, of a full backup and 2 increments"),
+        (("--as-of", rfc3339(ago(16))), "2 nodes and 1 edges, of a full backup and 2 increments"),
+        (("--as-of", rfc3339(ago(50))), "2 nodes and 0 edges, of a full backup and 0 increments"),
+    ):
+        code, said = kotoba("verify", target, *options)
+        assert (code, told in said) == (0, True), said
+    code, said = kotoba("verify", target, "--as-of", rfc3339(ago(45)))
+    assert (code, "no backup has" in said) == (1, True)
+
+
+@pytest.mark.parametrize("files", ["*.car.zst", "backup.json"])
+def test_a_flipped_bit_is_one_sentence(kotoba: Kotoba, target: Path, files: str) -> None:
+    file = next(folder(target, 20, 10).glob(files))
+    content = bytearray(file.read_bytes())
+    content[len(content) // 2] ^= 1
+    file.write_bytes(content)
+    code, said = kotoba("verify", target)
+    assert (code, said.count("\n")) == (1, 1)
+    assert file.parent.name in said
+    assert "is damaged" in said
+    assert kotoba("verify", target, "--as-of", rfc3339(ago(21)))[0] == 0
+
+
+def test_an_increment_without_its_base_is_named(kotoba: Kotoba, target: Path) -> None:
+    shutil.rmtree(folder(target, 40, 20))
+    code, said = kotoba("verify", target)
+    assert (code, "lacks a backup that it builds on" in said) == (1, True)
+    assert "increments that lack their base: 1" in kotoba("backups", target)[1]
+
+
+def test_expiry_keeps_what_is_needed_and_what_may_be_under_way(
+    kotoba: Kotoba, target: Path
+) -> None:
+    before = set(target.glob("c1/*"))
+    assert kotoba("backups", target, "--expire", "25d", "--dry-run")[1].count("would go") == 2
+    assert set(target.glob("c1/*")) == before
+    assert kotoba("backups", target, "--expire", "25d")[0] == 0
+    assert before - set(target.glob("c1/*")) == {folder(target, None, 50), folder(target, None, 8)}
+    assert kotoba("verify", target)[0] == 0
+    assert len(json.loads(kotoba("backups", target, "--json")[1])["backups"]) == 3
+
+
+def test_nothing_expires_beside_a_backup_that_cannot_be_read(kotoba: Kotoba, target: Path) -> None:
+    (folder(target, 20, 10) / "backup.json").write_text('{"format": 2}')
+    code, said = kotoba("backups", target, "--expire", "1d")
+    assert (code, "has format 2, and this program reads 1" in said) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "told"),
+    [
+        (("verify", "/there/is/none"), 1, "there is no such folder"),
+        (("verify", "ftp://host"), 2, "must be the whole path of a folder, or begin with s3://"),
+        (("verify", ".", "--as-of", "noon"), 2, "--as-of must be"),
+        (("backup", "/b", "--every", "often"), 2, "--every must be like 10s"),
+        (("backup", "/b", "--full-every", "1d"), 2, "goes with --every"),
+        (("backups", "--expire", "1d"), 2, "need a target"),
+    ],
+)
+def test_what_is_asked_wrongly(kotoba: Kotoba, arguments: list[str], code: int, told: str) -> None:
+    said = kotoba(*arguments)
+    assert (said[0], told in said[1]) == (code, True), said
+
+
+def job(**backup: Any) -> dict[str, Any]:
+    document: dict[str, Any] = msgspec.to_builtins(BACKUP_JOB)
+    document["backups"][0] |= backup
+    return document
+
+
+@respx.mock
+def test_a_backup_is_waited_for_also_while_nobody_leads(kotoba: Kotoba) -> None:
+    respx.post(BACKUPS).respond(202, json=job(state="queued", ended_at=None))
+    no_leader = {"type": "/", "title": "", "status": 503, "detail": "soon", "code": "no_leader"}
+    answers = [respx.MockResponse(503, json=no_leader), respx.MockResponse(json={"jobs": [job()]})]
+    respx.get(BACKUPS).side_effect = answers
+    code, said = kotoba("backup", "/var/backups")
+    assert (code, "1,000 rows, 87.9 KiB, in /var/backups" in said) == (0, True), said
+
+
+@respx.mock
+def test_a_backup_that_fails_says_why(kotoba: Kotoba) -> None:
+    failed = job(state="failed", detail="no space left")
+    respx.post(BACKUPS).respond(202, json=job(state="queued", ended_at=None))
+    respx.get(BACKUPS).respond(json={"jobs": [failed], "targets": []})
+    code, said = kotoba("backup", "/var/backups")
+    assert (code, "there is no backup: no space left" in said) == (1, True)
+    assert "the last one failed: no space left" in kotoba("backups")[1]

@@ -1,0 +1,38 @@
+"""What is wrong with backups whose every file has its hash."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.archive.chains import Chain
+from cluster_core.archive.memory import MemoryTarget
+from cluster_core.archive.rows import Row
+from cluster_core.archive.shelf import Shelf
+from cluster_core.archive.verifying import verify
+from cluster_core.errors import BackupDamaged
+from tests.cluster_core.archive.examples import deleted, edge, shelve, updated, vertex
+
+ADA, BOB = vertex("Ada", 1), vertex("Bob", 2)
+
+
+@pytest.mark.parametrize(
+    ("changes", "told"),
+    [
+        ([updated(updated(ADA, 11), 12)], "is missing, or there twice"),
+        ([vertex("Ada", 11)], "is missing, or there twice"),
+        ([deleted(BOB, 11)], "lacks its node"),
+    ],
+)
+async def test_links_are_checked(changes: list[Row], told: str) -> None:
+    shelf = Shelf(MemoryTarget())
+    full = await shelve(shelf, None, 10, [ADA, BOB, edge(ADA, BOB, 3)])
+    with pytest.raises(BackupDamaged, match=told):
+        await verify(shelf, Chain((full, await shelve(shelf, 10, 20, changes)), 20))
+
+
+async def test_a_page_that_no_manifest_names_is_missed() -> None:
+    shelf = Shelf(MemoryTarget())
+    full = await shelve(shelf, None, 10, [ADA, BOB])
+    with pytest.raises(BackupDamaged, match="do not add up"):
+        await verify(shelf, Chain((replace(full, pages=full.pages[1:]),), 10))
