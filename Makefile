@@ -97,8 +97,7 @@ lint: $(READY) $(CLIENTS_READY)
 	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent check
 
 sim: $(READY)
-	@$(BIN)/python -m tests.simulation --surveyors 1 --registrars 2 --weavers 1 --scribes 2 --nodes 3 5 --first $(FIRST) --count $(SEEDS)
-	@$(BIN)/python -m tests.simulation --surveyors 1 --registrars 2 --weavers 1 --backups --nodes 3 5 --first $(FIRST) --count $(SEEDS)
+	@$(BIN)/python -m tests.simulation --surveyors 1 --registrars 2 --weavers 1 --scribes 2 --backups --nodes 3 5 --first $(FIRST) --count $(SEEDS)
 
 sim-ci: $(READY)
 	@$(BIN)/python -m tests.simulation --regressions --surveyors 1 --registrars 2 --weavers 1 --scribes 2 --nodes 3 5 --first now --for 60

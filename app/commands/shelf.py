@@ -129,7 +129,7 @@ def check(target: str, cluster: str | None, as_of: str | None, *, as_json: bool)
 
     async def work() -> dict[str, Any]:
         moment = None if as_of is None else parse_timestamp(as_of, where="as-of")
-        chain = (await shelf.catalogue(cluster)).chain(moment)
+        chain = await shelf.chain(cluster, moment)
         with metered() as meter:
             meter.begin("verifying", float(sum(one.rows for one in chain.backups)))
             found = await verify(shelf, chain, lambda rows: meter.advance(meter.rows + rows, rows))

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from cluster_core.archive.chains import Chain, chain_to, expired, of_cluster
@@ -25,9 +26,9 @@ from cluster_core.archive.manifests import (
     encode_manifest,
 )
 from cluster_core.archive.pages import PACKED_BYTES_MAX, Page, decode_page
-from cluster_core.errors import BackupDamaged, TargetFailed
+from cluster_core.errors import BackupDamaged, NotFound, TargetFailed
 from cluster_core.graph.cid import cid_text
-from cluster_core.hlc import COUNTER_BITS, COUNTER_MAX, parse_timestamp
+from cluster_core.hlc import COUNTER_BITS, COUNTER_MAX, TIMESTAMP_MAX, parse_timestamp
 from cluster_core.ports import Target
 from cluster_core.types import Digest, Timestamp
 
@@ -82,13 +83,32 @@ class Shelf:
 
     async def catalogue(self, cluster: str | None = None) -> Catalogue:
         """Of the clusters whose ids begin so, or of all. Other files are passed over."""
-        folders = [
+        return await self._read(await self._folders(cluster))
+
+    async def chain(self, cluster: str | None = None, as_of: Timestamp | None = None) -> Chain:
+        """As :meth:`Catalogue.chain`. A month of increments may be a hundred thousand backups: so
+        at first only those are read that lie between the two full ones around the moment."""
+        folders = await self._folders(cluster)
+        if len({folder.partition("/")[0] for folder in folders}) == 1:
+            moment = TIMESTAMP_MAX if as_of is None else as_of
+            fulls = [time_of(folder) for folder in folders if folder.endswith("-full")]
+            begin = max((time for time in fulls if time <= moment), default=0)
+            end = min((time for time in fulls if time > moment), default=TIMESTAMP_MAX)
+            near = [folder for folder in folders if begin <= time_of(folder) <= end]
+            with suppress(NotFound, BackupDamaged):
+                return (await self._read(near)).chain(as_of)
+        return (await self._read(folders)).chain(as_of)
+
+    async def _folders(self, cluster: str | None) -> list[str]:
+        return [
             f"{name}/{folder}"
             for name in await self.target.folders("")
             if name.startswith(cluster or "") and re.match(CLUSTER_PATTERN, name)
             for folder in await self.target.folders(name)
             if (match := _FOLDER.fullmatch(folder)) and int(match[1]) <= COUNTER_MAX
         ]
+
+    async def _read(self, folders: list[str]) -> Catalogue:
         found = Catalogue([], [], {})
         for at in range(0, len(folders), AT_ONCE):
             some = folders[at : at + AT_ONCE]

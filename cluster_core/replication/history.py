@@ -69,6 +69,8 @@ class Pinned(msgspec.Struct, array_like=True, frozen=True):
 
     version: int = 0
     floor: Timestamp | None = None
+    cluster: str = ""
+    """Whose table: one that was recovered may go on from an older version."""
 
 
 def pinned(evaluation: Evaluation) -> Pinned:

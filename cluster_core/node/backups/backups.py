@@ -79,9 +79,9 @@ class Backups:
         is_full: Callable[[], bool],
         publish: Callable[[EventType, NodeId, str], None],
     ) -> None:
-        count = self._count = founding.partition_count
-        self.pins = Pins(meta, router, clock, config, count, is_full)
-        self._table = JobTable(meta, self.pins, clock, config.backup, count, self._look_at_jobs)
+        self._count = founding.partition_count
+        self.pins = Pins(meta, router, clock, config, founding, is_full)
+        self._table = JobTable(meta, self.pins, clock, config.backup, founding, self._look_at_jobs)
         self._means = Means(
             cluster_id=founding.cluster_id,
             table=self._table,

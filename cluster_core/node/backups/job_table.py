@@ -18,6 +18,7 @@ from cluster_core.config import BackupConfig
 from cluster_core.errors import KotobaError, NoLeader, NotFound, TooLarge
 from cluster_core.graph.values import invalid
 from cluster_core.hlc import COUNTER_BITS, HybridClock
+from cluster_core.membership.forming import Founding
 from cluster_core.node.backups.jobs import Job, Wish
 from cluster_core.node.backups.pins import OF_BACKUPS, Pin, Pins
 from cluster_core.node.meta.group import MetaGroup
@@ -63,14 +64,15 @@ class JobTable:
         pins: Pins,
         clock: HybridClock,
         config: BackupConfig,
-        partition_count: int,
+        founding: Founding,
         on_change: Callable[[], None],
     ) -> None:
         self._meta = meta
         self._pins = pins
         self._clock = clock
         self._config = config
-        self._partitions = range(partition_count)
+        self._cluster = founding.cluster_id
+        self._partitions = range(founding.partition_count)
         self._on_change = on_change
         meta.serve("backup.ask", self._serve_ask)
         meta.serve("backup.stop", self._serve_stop)
@@ -95,13 +97,15 @@ class JobTable:
     # At the meta leader.
 
     def newest(self, evaluation: Evaluation) -> dict[str, Job]:
-        """A job whose pin has ended has no chain any more: its next backup is a full one."""
+        """A job has no chain any more, and its next backup is a full one, when its pin has ended;
+        or when the cluster was recovered since, and may lack what the chain has."""
         jobs = _jobs_in(evaluation.plain(keys.state(META_GROUP, _JOBS)))
         pins = self._pins.newest(evaluation).pins if jobs else {}
-        return {
-            job_id: job if OF_BACKUPS + job_id in pins else msgspec.structs.replace(job, chain=None)
-            for job_id, job in jobs.items()
-        }
+        for job in list(jobs.values()):
+            is_ours = job.chain is not None and job.chain.last.cluster == self._cluster
+            if not (is_ours and OF_BACKUPS + job.id in pins):
+                jobs[job.id] = msgspec.structs.replace(job, chain=None)
+        return jobs
 
     def copied(self, evaluation: Evaluation, job_id: str, span: Span) -> list[Copied]:
         """Of each partition."""
@@ -187,12 +191,27 @@ class JobTable:
             for key in (_copied_key(job_id, partition) for partition in self._partitions):
                 if evaluation.plain(key) is not None:
                     draft.delete(key)
-        pin = None
-        if job is not None and job.needs is not None:
-            old = self._pins.newest(evaluation).pins.get(OF_BACKUPS + job_id)
-            stands = old and before and job.chain == before.chain and not has_progressed
-            pin = Pin(job.needs, old.ends if old and stands else self._lease(job, draft.timestamp))
-        self._pins.write(draft, evaluation, OF_BACKUPS + job_id, pin)
+        name = OF_BACKUPS + job_id
+        old = self._pins.newest(evaluation).pins.get(name)
+        new = self._pin(job, before, old, draft.timestamp, has_progressed=has_progressed)
+        self._pins.write(draft, evaluation, name, new)
+
+    def _pin(
+        self,
+        job: Job | None,
+        before: Job | None,
+        old: Pin | None,
+        now: Timestamp,
+        *,
+        has_progressed: bool,
+    ) -> Pin | None:
+        """Only progress renews it. One that has ended under a backup comes back when that is whole,
+        and no sooner: a disk may be full."""
+        if job is None or job.needs is None:
+            return None
+        if before is None or before.needs is None or job.chain != before.chain:
+            return Pin(job.needs, self._lease(job, now))
+        return old and Pin(job.needs, self._lease(job, now) if has_progressed else old.ends)
 
     def _lease(self, job: Job, now: Timestamp) -> Timestamp:
         """Without a schedule somebody may have one of his own: it shows in the last increment."""

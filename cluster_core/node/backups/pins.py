@@ -32,6 +32,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.values import invalid
 from cluster_core.hlc import COUNTER_BITS, HybridClock, format_timestamp, rfc3339, wall_of
+from cluster_core.membership.forming import Founding
 from cluster_core.node.meta.group import MetaGroup
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.history import Pinned, pin, pinned
@@ -108,14 +109,15 @@ class Pins:
         router: Router,
         clock: HybridClock,
         config: ClusterConfig,
-        partition_count: int,
+        founding: Founding,
         is_full: Callable[[], bool],
     ) -> None:
         self._meta = meta
         self._router = router
         self._clock = clock
         self._config = config
-        self._groups = range(1, partition_count + 1)
+        self._cluster = founding.cluster_id
+        self._groups = range(1, founding.partition_count + 1)
         self._is_full = is_full
         meta.serve("pins.put", self._serve_put)
         meta.serve("pins.remove", self._serve_remove)
@@ -268,25 +270,26 @@ class Pins:
     def _adopt(
         self, replica: Replica, evaluation: Evaluation, wanted: Pinned
     ) -> asyncio.Future[Timestamp] | None:
-        if wanted.version <= pinned(evaluation).version:
+        there = pinned(evaluation)
+        if wanted.version <= there.version and there.cluster in ("", self._cluster):
             return None
         draft = replica.draft()
         draft.advance(self._clock.now())
-        pin(draft, replica.group, wanted)
+        pin(draft, replica.group, msgspec.structs.replace(wanted, cluster=self._cluster))
         return replica.propose(draft, self._deadline())
 
     def look(self) -> None:
         """Bring what is led here up to date. Raises what a draft does."""
-        table = self._applied()
-        if not table.version:
+        if self._meta.replica is None:
             return
+        lowest = self._applied().pinned
         for group, replica in list(self._router.host.replicas.items()):
             evaluation = replica.evaluation
             if evaluation is None or not replica.is_leader:
                 continue
             if group == META_GROUP:
                 self._end_forgotten(replica, evaluation)
-            elif proposed := self._adopt(replica, evaluation, table.pinned):
+            elif proposed := self._adopt(replica, evaluation, lowest):
                 unheeded(proposed)
 
     def _deadline(self) -> float:

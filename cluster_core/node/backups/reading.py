@@ -22,7 +22,7 @@ from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.targets import Targets
 from cluster_core.config import ClusterConfig
 from cluster_core.deadlines import within
-from cluster_core.errors import BackupDamaged, TargetFailed, Unavailable
+from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
 from cluster_core.node.backups.pace import Pace, Share
 from cluster_core.node.backups.pins import collected
 from cluster_core.node.backups.scanning import Found, Scanning
@@ -138,6 +138,12 @@ class PageReading:
                 return await self._take(step)
         except TimeoutError:
             raise Unavailable(f"partition {step.partition} was not read in time") from None
+        except KotobaError:
+            raise
+        except Exception:
+            # As a peer would answer: then another replica is asked.
+            log.exception("partition %d cannot be read for a backup", step.partition)
+            raise InternalError(f"{name_of(node)} cannot read partition {step.partition}") from None
 
     async def _serve(self, peer: NodeId, body: bytes) -> bytes:
         return _encode(await self._take(_decode_step(body)))

@@ -22,7 +22,7 @@ from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.targets import Targets
 from cluster_core.config import ClusterConfig
 from cluster_core.deadlines import in_ms, within
-from cluster_core.errors import BackupDamaged, KotobaError, OutcomeUnknown, RetryError
+from cluster_core.errors import BackupDamaged, HistoryLost, KotobaError, OutcomeUnknown, RetryError
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.hlc import HybridClock, rfc3339
 from cluster_core.node.backups.copying import AGAIN_S, STEP_S_MAX, Copying, Patience
@@ -82,7 +82,9 @@ class Running:
         node = self._means.router.node_id
         try:
             if self._led.mode.name == "restoring":
-                raise BackupDamaged("the cluster is being restored")
+                raise HistoryLost("the cluster is being restored")
+            if backup.span is not None and backup.span.cluster != self._means.cluster_id:
+                raise HistoryLost("the cluster was recovered from a loss meanwhile")
             shelf = Shelf(self._means.targets.open(job.target))
             if backup.state == "queued":
                 await self._change(Job.started)
@@ -104,7 +106,9 @@ class Running:
         await self._means.table.change(self._led, self._id, change)
 
     async def _note(self, detail: str) -> None:
-        await self._change(lambda job, _: job.noted(detail=detail) if job.current else job)
+        job = self._means.table.newest(self._led).get(self._id)
+        if job and job.current and job.current.detail != detail:
+            await self._change(lambda job, _: job.noted(detail=detail))
 
     # Starting.
 

@@ -84,8 +84,7 @@ async def chain_in(
     targets: Targets, target: str, cluster: str | None, as_of: Timestamp | None
 ) -> Chain:
     """The backups that have a moment. Raises what says why there are none."""
-    catalogue = await Shelf(targets.open(target)).catalogue(cluster)
-    return catalogue.chain(as_of)
+    return await Shelf(targets.open(target)).chain(cluster, as_of)
 
 
 def give_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:

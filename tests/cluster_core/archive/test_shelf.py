@@ -48,6 +48,15 @@ async def test_a_backup_is_never_replaced_nor_finished_without_its_pages(shelf: 
         await shelf.finish(replace(full, pages=(bytes(32),)))
 
 
+async def test_a_chain_is_found_beyond_a_full_backup_that_was_given_up(shelf: Shelf) -> None:
+    spans = ((None, 10), (10, 20), (20, 30))
+    first, *rest = [await shelve(shelf, after, upto, []) for after, upto in spans]
+    await shelf.begin(Span("c1", None, 20))
+    last = await shelve(shelf, None, 30, [])
+    assert (await shelf.chain()).backups == (last,)
+    assert (await shelf.chain(as_of=25)).backups == (first, *rest)
+
+
 async def test_a_page_with_times_above_its_backup_is_refused(shelf: Shelf) -> None:
     full = await shelve(shelf, None, 10, [vertex("Ada", 11)])
     with pytest.raises(BackupDamaged, match="times that are not of its backup"):

@@ -13,6 +13,7 @@ from cluster_core.archive.pages import decode_page
 from cluster_core.archive.rows import Row
 from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
+from cluster_core.deadlines import within
 from cluster_core.errors import (
     AlreadyExists,
     HistoryCollected,
@@ -23,13 +24,23 @@ from cluster_core.errors import (
 )
 from cluster_core.hlc import parse_timestamp
 from cluster_core.node.backups.job_table import JOBS_MAX
-from cluster_core.node.backups.pins import PINS_MAX
+from cluster_core.node.backups.pins import PINS_MAX, Pin, PinTable
 from tests.simulation.checks.backups import rows_of
+from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import World, play
 from tests.simulation.runs import run
 from tests.simulation.schedules import backups as schedules
 from tests.simulation.schedules.backups import FORGETS_SOON, FORGOTTEN_S, STEPS, Archive
-from tests.simulation.schedules.steps import CLOSED_S, Events, HeldUp, read, settle, update
+from tests.simulation.schedules.refounding import refound
+from tests.simulation.schedules.steps import (
+    CLOSED_S,
+    Events,
+    HeldUp,
+    read,
+    replica_of,
+    settle,
+    update,
+)
 
 pytestmark = pytest.mark.simulation
 
@@ -158,6 +169,29 @@ async def pages_are_those_of_backups(world: World) -> None:
         await node.ask(partial(page_of, partition=0, after=1))
 
 
+async def a_majority_is_lost(world: World) -> None:
+    """The survivor's partitions have heard of pins that its meta group has not."""
+    archive = await Archive(world).open()
+    await archive.back_up()
+    await asyncio.sleep(CLOSED_S)
+    survivor, *lost = world.nodes
+    pins = survivor.cluster.node.backups.pins
+    ahead = PinTable(99, {"unheard": Pin(1, 1)})
+    await survivor.ask(lambda _: pins.hold(ahead, within(1)))
+    await asyncio.sleep(CLOSED_S)
+    for node in world.nodes:
+        await node.crash()
+    for node in lost:
+        world.give_up(node)
+    await refound(world, [survivor])
+    archive.watch = Watch(world)
+    await settle(world)
+    backup = await archive.back_up()
+    assert backup.kind == "full"
+    await asyncio.sleep(FORGOTTEN_S)
+    assert 0 <= parse_timestamp(backup.upto or "") - replica_of(survivor, 1).horizon < 1000 << 16
+
+
 async def all_is_bounded(world: World) -> None:
     await settle(world)
     node = world.nodes[0]
@@ -184,6 +218,7 @@ async def all_is_bounded(world: World) -> None:
         (a_pin_keeps_the_past, 3),
         (pages_are_those_of_backups, 5),
         (all_is_bounded, 1),
+        (a_majority_is_lost, 3),
         (schedules.history_would_be_collected, 1),
         (schedules.a_transaction_is_undecided, 3),
         (schedules.a_leader_dies_half_way, 3),

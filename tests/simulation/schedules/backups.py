@@ -248,6 +248,7 @@ async def a_pin_is_taken_away(world: World) -> None:
     await held.begun()
     await world.nodes[0].ask(lambda cluster: cluster.remove_pin(f"backup-{job.id}"))
     await asyncio.sleep(FORGOTTEN_S)
+    assert await world.nodes[0].ask(lambda cluster: cluster.pins()) == []
     held.release()
     assert "history is kept since" in await archive.failure()
     assert (await archive.back_up()).kind == "full"

@@ -4,7 +4,7 @@ import { useSignal } from "@preact/signals";
 import type { Backup, BackupJob, BackupJobsAnswer } from "kotoba-client";
 import { useEffect } from "preact/hooks";
 import { client } from "../client.js";
-import { Command, Confirm, number, Time } from "../parts.js";
+import { Command, Confirm, number } from "../parts.js";
 import { durationOf } from "./member.js";
 
 const EVERY_MS = 1_000;
@@ -125,7 +125,7 @@ function One({ backup }: { backup: Backup }) {
   const { state, kind, partitions_done, partition_count, rows, bytes } = backup;
   return (
     <li>
-      <Time at={backup.asked_at} />
+      <time dateTime={backup.asked_at}>{new Date(backup.asked_at).toLocaleString("sv")}</time>
       <span>{kind ?? ""}</span>
       {state === "copying" && (
         <progress max={partition_count} value={partitions_done} aria-label="Partitions copied" />

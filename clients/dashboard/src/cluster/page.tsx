@@ -40,9 +40,13 @@ export function ClusterPage() {
         <PartitionCard partition={known.partitions[chosen.value]} />
         <RatesCard members={known.members} />
         <StoryCard />
-        {isAdmin.value && <Backups />}
-        {isAdmin.value && <Keys />}
       </div>
+      {isAdmin.value && (
+        <div class="thirds">
+          <Backups />
+          <Keys />
+        </div>
+      )}
       <ClusterPanel />
     </div>
   );
