@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections import deque
+from contextlib import suppress
 from typing import Any, Final
 
 from uvicorn.server import ServerState
@@ -99,7 +100,9 @@ class BoltConnection(asyncio.Protocol):
             return
         self._server.connections.add(self)
         self._all.came(self)
-        transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        if beneath := transport.get_extra_info("socket"):
+            with suppress(OSError, ValueError):  # it is closed already; the latter is uvloop's
+                beneath.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._server.connections.discard(self)

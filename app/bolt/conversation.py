@@ -75,6 +75,8 @@ class Conversation:
         self._only_reads = False
         self._commits = False
         """Whether the message at hand may have committed something by now."""
+        self._has_committed = False
+        """The statement whose rows are being taken: nothing may look as if it had not."""
         self._patience: asyncio.Timeout | None = None
 
     async def answer(self, data: bytes) -> None:
@@ -213,6 +215,7 @@ class Conversation:
         summary = summary_of(result)
         if self._transaction is None:
             summary["bookmark"] = bookmark_of(result.session)
+        self._has_committed = self._commits and self._transaction is None
         number = self.session.open(result.rows, summary)
         took_ms = round(result.elapsed_ms)
         return {"fields": list(result.columns), "t_first": took_ms, "qid": number, "db": DATABASE}
@@ -243,7 +246,8 @@ class Conversation:
         return {"bookmark": bookmark_of(await self._transaction.commit())}
 
     async def _take(self, wanted: messages.Wanted, *, sends: bool) -> dict[str, Any]:
-        self._check()
+        if not self._has_committed:
+            self._check()
         rows, summary = self.session.take(wanted)
         if sends:
             for _ in write_nested(self._framed(map(messages.record, rows)), self.out, _write):

@@ -1,7 +1,7 @@
 """Errors of the database by Neo4j's codes, which decide what a driver does. Pure.
 
-A driver runs a transaction again after a ``TransientError`` and after no other. So that is the
-class of all that is certainly not committed, and never of what may have been.
+A driver runs a transaction again after a ``TransientError``. So that is the class of what is
+certainly not committed and may be another time, and never of what may have been.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from cluster_core.errors import (
     NotFound,
     OutcomeUnknown,
     Overloaded,
+    ReadOnly,
     RequestError,
     RetryError,
     Unreachable,
@@ -30,6 +31,8 @@ from cluster_core.errors import (
 __all__ = ["BadBookmark", "Interrupted", "NoDatabase", "OnlyReads", "failure_of"]
 
 _WITH_GQL: Final = Version(5, 7)
+_TOLD: Final = ("code", "cypher", "limit", "name", "setting", "existing", "id")
+"""Of the fields of a problem."""
 
 
 class BadBookmark(InvalidRequest):
@@ -102,6 +105,7 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
     RequestError: _Code("ClientError.Request.Invalid", _DATA),
     Conflict: _Code("TransientError.Transaction.Outdated", _ROLLBACK),
     NoLeader: _Code("TransientError.Cluster.NoLeaderAvailable", _ROLLBACK),
+    ReadOnly: _Code("ClientError.General.ForbiddenOnReadOnlyDatabase", _RULE),
     Overloaded: _BUSY,
     RateLimited: _BUSY,
     RetryError: _ELSEWHERE,
@@ -131,9 +135,6 @@ def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[s
         "diagnostic_record": {"_classification": classification},
         **said,
     }
-
-
-_TOLD: Final = ("code", "cypher", "limit", "name", "setting", "existing", "id")
 
 
 def _code_of(error: KotobaError, *, commits: bool) -> _Code:

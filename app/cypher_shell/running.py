@@ -6,6 +6,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+import httpx
 import orjson
 
 from app.client import Misused
@@ -16,7 +17,15 @@ from app.client.trust import tls_for
 from app.commands.client import console, print_json, read_argument
 from app.cypher_shell.scripts import Statement, statements_in
 from app.cypher_shell.showing import pointer, print_answer
-from kotoba_client import Client, InvalidRequest, KotobaError, ProblemError, Request
+from kotoba_client import (
+    Client,
+    InvalidRequest,
+    KotobaError,
+    ProblemError,
+    Request,
+    Timeout,
+    Unreachable,
+)
 from kotoba_client.routing import ANSWER_S_MAX
 
 __all__ = ["Runner", "run"]
@@ -99,7 +108,8 @@ class Runner:
 def _complaint(error: KotobaError, statement: Statement) -> str:
     problem = error.problem if isinstance(error, ProblemError) else None
     if problem is None or problem.cypher is None:
-        is_unknown = problem is not None and problem.code == "timeout"
+        is_lost = isinstance(error, Unreachable) and not isinstance(error.why, httpx.ConnectError)
+        is_unknown = is_lost or isinstance(error, Timeout)
         return _printable(f"kotoba: {failure_line(error)}{_NOT_KNOWN * is_unknown}")
     fault = problem.cypher
     told = _printable(f"kotoba: {fault.type}: {problem.detail}")

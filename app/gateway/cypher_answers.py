@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from math import isfinite, isnan
+from types import NoneType
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
 
 __all__ = ["cypher_answer"]
 
+_PLAIN: Final = frozenset((str, int, bool, NoneType))
+_SHORT: Final = 16
+"""A row of so few of these, as most are, is written at once, like one value."""
 _NO_NUMBER: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float":"-Infinity"}}'}
 
 
@@ -74,6 +78,9 @@ def _rest(result: CypherResult) -> bytes:
 
 def _write(value: Datum, out: bytearray) -> Iterator[Datum] | None:
     kind = type(value)
+    if kind is list and len(value) <= _SHORT and _PLAIN.issuperset(map(type, value)):
+        out += orjson.dumps(value)
+        return None
     if kind is list:
         return _list(value, out)
     if kind is dict:

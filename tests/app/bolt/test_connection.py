@@ -137,6 +137,16 @@ async def test_a_key_that_is_revoked_commits_nothing(port: Port, database: FakeD
     assert "commit" not in asked(database)
 
 
+async def test_a_node_that_is_cut_off_gives_no_rows_but_those_of_what_is_committed(
+    port: Port, database: FakeDatabase
+) -> None:
+    reader, writer = await port.client("reader"), await port.client("writer")
+    assert await reader.ask(run("RETURN")) + await writer.ask(run("CREATE")) == [OK, OK]
+    database.cut_off = True
+    assert await reader.ask(ALL) == ["TransientError.General.DatabaseUnavailable"]
+    assert await writer.ask(ALL) == [OK]
+
+
 async def test_a_key_has_the_same_limits_as_over_http() -> None:
     async with serving_bolt(limited(key_reads_max=1)) as port:
         first, second = await port.client("writer"), await port.client("writer")
@@ -157,6 +167,7 @@ async def test_a_key_has_the_same_limits_as_over_http() -> None:
         (errors.NoLeader, "TransientError.Cluster.NoLeaderAvailable", None),
         (errors.Unavailable, "TransientError.General.DatabaseUnavailable", None),
         (errors.Overloaded, BUSY, None),
+        (errors.ReadOnly, "ClientError.General.ForbiddenOnReadOnlyDatabase", None),
         (errors.AlreadyExists, "ClientError.Schema.ConstraintValidationFailed", None),
         (errors.OutcomeUnknown, IN_DOUBT, "ClientError.Transaction.TransactionTimedOut"),
         (errors.Unreachable, IN_DOUBT, "TransientError.General.DatabaseUnavailable"),
