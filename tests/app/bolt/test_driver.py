@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
+import pytest_asyncio
 import pytz
 from neo4j import AsyncDriver, AsyncGraphDatabase, AsyncManagedTransaction, RoutingControl
 from neo4j.exceptions import (
@@ -19,6 +20,8 @@ from neo4j.time import Date, DateTime, Duration, Time
 
 from tests.fuzz.runs import KEY, serving
 
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
 BERLIN = pytz.timezone("Europe/Berlin")
 VALUES: list[Any] = [
     *(None, True, -(1 << 63), 1.0, float("inf"), "é", b"\0", [[1], {"a": {}}]),
@@ -29,13 +32,13 @@ VALUES: list[Any] = [
 ]
 
 
-@pytest.fixture
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def url() -> AsyncIterator[str]:
     async with serving(keys=True) as (cluster, _):
         yield f"neo4j://{cluster.bolt_addresses()[0]}"
 
 
-@pytest.fixture
+@pytest_asyncio.fixture(loop_scope="module")
 async def driver(url: str) -> AsyncIterator[AsyncDriver]:
     async with AsyncGraphDatabase.driver(url, auth=("anybody", KEY)) as opened:
         yield opened
@@ -128,11 +131,11 @@ async def test_errors_are_of_the_drivers_classes(driver: AsyncDriver) -> None:
         await driver.execute_query("RETURN m")
     with pytest.raises(ClientError, match="AccessMode"):
         await driver.execute_query("CREATE ()", routing_=RoutingControl.READ)
-    made = await driver.execute_query("CREATE CONSTRAINT FOR (p:Person) REQUIRE p.name IS UNIQUE")
+    made = await driver.execute_query("CREATE CONSTRAINT FOR (m:Member) REQUIRE m.name IS UNIQUE")
     assert (made.summary.query_type, made.summary.counters.constraints_added) == ("s", 1)
-    await driver.execute_query("CREATE (:Person {name: 'Ada'})")
+    await driver.execute_query("CREATE (:Member {name: 'Ada'})")
     with pytest.raises(ConstraintError):
-        await driver.execute_query("CREATE (:Person {name: 'Ada'})")
+        await driver.execute_query("CREATE (:Member {name: 'Ada'})")
 
 
 async def test_plans_are_in_the_summary(driver: AsyncDriver) -> None:

@@ -119,6 +119,6 @@ async def test_an_answer_is_written_in_pauses_and_has_an_end(
     for _ in range(1_000):
         doubled = [doubled, doubled]
     result = CypherResult(columns=["a"], rows=[[doubled]], access="read", timestamp=1)
-    monkeypatch.setattr(nested, "ANSWER_BYTES_MAX", 100_000)
+    monkeypatch.setattr(nested, "ANSWER_BYTES_MAX", 200_000)
     with pytest.raises(TooLarge, match="was executed"):
         await while_others_run(cypher_answer(result, Pace(gateway.turns), as_lines=False))
