@@ -90,3 +90,8 @@ def test_nor_is_a_single_node(tmp_path: Path) -> None:
     check_folders(machine(data_dir=tmp_path, processes=None))
     with pytest.raises(SettingError, match="a node without --processes"):
         check_folders(machine(data_dir=tmp_path))
+
+
+def test_each_process_has_a_port_of_its_own_for_bolt() -> None:
+    nodes = nodes_of(machine(bolt_address="0.0.0.0:7687"))
+    assert [node.bolt_advertised for node in nodes] == ["127.0.0.1:7687", "127.0.0.1:7688"]
