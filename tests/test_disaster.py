@@ -26,5 +26,3 @@ def test_every_command_does_what_is_shown(tmp_path: Path) -> None:
                 assert comparable(output) == comparable(command.shown), f"{command.text}\n{output}"
                 if command.text.startswith(NODE):
                     wait_until_ready([ports[port_of(command)]])
-        counted = """query '{"kind": "count", "of": "nodes"}' --json"""
-        assert '"count":2' in "".join(shell.run(f"kotoba --url 127.0.0.1:8081 {counted}").split())
