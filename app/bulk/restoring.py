@@ -47,12 +47,7 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
             meter.advance(status["done"], status["done"] - done)
             done = status["done"]
         await asyncio.sleep(pause_s)
-        # With the API keys of the backup, who had none is locked out in the very last step.
-        locked = (HTTPStatus.UNAUTHORIZED,) if status["api_keys"] else ()
-        answer = await api.request("GET", PATH, accept=locked)
-        if answer.status in locked:
-            return {**status, "state": "done", "nodes": None}
-        before, status = status, answer.json()
+        before, status = status, (await api.request("GET", PATH)).json()
         is_same = status["state"] == before["state"]
         pause_s = min(1.2 * pause_s, _POLL_S_MAX) if is_same else _POLL_S
         if status["opens_at"] not in (None, rfc3339(parse_timestamp(status["as_of"]))):

@@ -138,7 +138,7 @@ def import_(
     After people.csv was edited, or every night:
       kotoba import --update --node-key Person=personId --nodes Person=people.csv
 
-    With --initial it is several times as fast. The cluster must have no data, and answers nobody
+    With --initial it is twice as fast. The cluster must have no data, and answers nobody
     else until all is in and checked; kotoba restore --give-up empties it again.
 
     With --update each row finds its node by that key, or makes it, and what is the same is not

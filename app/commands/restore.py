@@ -14,6 +14,7 @@ from app.bulk.progress import metered
 from app.bulk.restoring import PATH, Status, counts_of, require_done, watch
 from app.client import CommandFailed
 from app.client.api import Api
+from app.client.key import api_key
 from app.client.node import request
 from app.commands.client import console, print_json
 from cluster_core.hlc import parse_timestamp, rfc3339
@@ -65,6 +66,11 @@ def _watched(url: str, status: Status) -> Status:
 
     try:
         return asyncio.run(look_on())
+    except CommandFailed as error:
+        if not (status["api_keys"] and api_key() is None and str(error).startswith("unauthorized")):
+            raise
+        # The very last step brings these keys, and so locks out who has none.
+        return {**status, "state": "done", "nodes": None, "edges": None}
     except KeyboardInterrupt:
         why = "interrupted; the restore goes on, and kotoba restore --watch shows it"
         raise CommandFailed(why, exit_code=_INTERRUPTED) from None

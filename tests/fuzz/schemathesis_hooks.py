@@ -50,6 +50,7 @@ BEYOND_SCHEMAS: Final = (
     "can be asked as of ",  # such an index, by a key of the past
     "is well: remove it without force",
     "there is no node in the zone ",
+    "--backup-targets",
     "is over already",
     "is in the future",
     "not a cursor of this database",
@@ -57,6 +58,8 @@ BEYOND_SCHEMAS: Final = (
     "belongs to another point in time",
     # Texts that no pattern describes.
     "is no CID",
+    "must be the whole path of a folder",
+    "must have a path of letters",
     "no temporal value: ",
     "an int outside of 64 bits",  # in a parameter, which may be any JSON; so are the next two
     "an object must be ",
@@ -69,7 +72,7 @@ BEYOND_SCHEMAS: Final = (
 """Parts of the reasons for which requests are refused that no schema can call invalid."""
 
 
-@schemathesis.serializer("application/x-ndjson")
+@schemathesis.serializer("application/x-ndjson", "application/zstd")
 def lines(_context: schemathesis.SerializationContext, value: Any) -> Any:
     return value if isinstance(value, bytes) else str(value).encode()
 

@@ -162,5 +162,6 @@ async def test_requests_like_those_of_the_document(keys: bool) -> None:
             if answer.status_code >= 400 and path not in ("/readyz", "/v1/health"):
                 assert answer.json()["code"], said
 
+        await _is_well(address)  # from now on it has data, and no first load shuts it
         await fuzz(run)
         await _is_well(address)

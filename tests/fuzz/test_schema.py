@@ -52,6 +52,13 @@ def node(certs: Path) -> Iterator[LocalCluster]:
     }
     with LocalCluster(1, options=options, certs=certs) as cluster:
         cluster.wait_ready()
+        # A cluster without data would take a first load, and answer nothing else until its end.
+        httpx.post(
+            f"{cluster.urls[0]}/v1/operations",
+            json={"op": "create_node"},
+            headers={"authorization": f"Bearer {KEY}"},
+            verify=cluster.tls,
+        ).raise_for_status()
         yield cluster
 
 

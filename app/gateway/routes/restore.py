@@ -18,6 +18,7 @@ from app.gateway.hot_path import (
 from app.gateway.rendering import as_response, json_answer
 from app.gateway.schemas import restore as schemas
 from app.gateway.schemas.problems import problems
+from cluster_core.node.restoring.restores import INITIAL_PATTERN
 from cluster_core.status import RestoreStatus
 
 __all__ = ["hot_router", "router"]
@@ -36,7 +37,9 @@ _ALWAYS: Final = (
 )
 _BODY: Final = ("too_large", "unsupported_media_type", "storage_full")
 
-_Initial = Annotated[str, Path(description="What you call this load.", examples=["first"])]
+_Initial = Annotated[
+    str, Path(pattern=INITIAL_PATTERN, description="What you call this load.", examples=["first"])
+]
 
 
 def _answer(status: RestoreStatus, code: int = 202) -> Response:

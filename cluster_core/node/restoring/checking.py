@@ -40,7 +40,8 @@ __all__ = ["Checking"]
 
 STEP_ENTRIES: Final = 1_000
 """Looked at in one turn of the loop: ten milliseconds of records."""
-STEP_BYTES: Final = 1 << 20
+STEP_BYTES: Final = 256 << 10
+"""Their properties may have to be read."""
 
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
 

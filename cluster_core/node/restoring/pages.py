@@ -30,8 +30,8 @@ from cluster_core.types import Digest, NodeId, Timestamp, group_of
 
 __all__ = ["Pages", "pairs_of"]
 
-ROWS_PER_TURN: Final = 250
-"""Between two pauses, at some 20 µs each."""
+BYTES_PER_TURN: Final = 64 << 10
+"""Of blocks between two pauses: 400 usual rows take 5 ms, and so many links three times that."""
 
 
 class _Fetch(msgspec.Struct, array_like=True, frozen=True):
@@ -123,10 +123,13 @@ class Pages:
         before they get anything of it."""
         rows, count = [row for row in page.rows if row.written <= as_of], self._partitions.count
         pairs: list[Pair] = []
-        for at in range(0, len(rows), ROWS_PER_TURN):
-            await asyncio.sleep(0)
-            for row in rows[at : at + ROWS_PER_TURN]:
-                pairs += pairs_of(row, count)
+        unpaused = BYTES_PER_TURN  # the page was decoded in this turn
+        for row in rows:
+            if unpaused >= BYTES_PER_TURN:
+                await asyncio.sleep(0)
+                unpaused = 0
+            pairs += pairs_of(row, count)
+            unpaused += len(row.block) + len(row.entity)
         keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
         if keeps_keys:
             pairs += [pair for key in keys for pair in _remembered(key, count)]

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from cluster_core.archive.manifests import ArchivedKey
 from cluster_core.archive.rows import Row
 from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
@@ -161,6 +162,39 @@ def test_a_unique_index_with_twins_is_conflicted_as_it_was() -> None:
         assert states == {"n": "ready", "key": "conflicted"}
 
     play(0, scenario, nodes=1)
+
+
+@pytest.mark.parametrize("with_keys", [False, True])
+def test_api_keys_come_back_only_on_request(with_keys: bool) -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        node, own, old = world.nodes[0], b"1" * 32, b"2" * 32
+        await node.ask(lambda cluster: cluster.create_key("own", "admin", own))
+        key = ArchivedKey("old", "admin", old.hex(), "2020-01-01T00:00:00Z")
+        await shelve(Shelf(world.target), None, first_of_ms(node.clock.wall_ms()), [], key)
+        await begin(node, with_keys=with_keys)
+        await come_to(world, "done")
+        names = {one.name for one in await node.ask(KotobaCluster.keys)}
+        assert names == ({"own", "old"} if with_keys else {"own"})
+
+    play(0, scenario, nodes=1)
+
+
+def test_a_schedule_from_before_a_restore_goes_on_with_a_full_backup() -> None:
+    async def scenario(world: World) -> None:
+        past = await backed_up(world)
+        node = world.nodes[0]
+        await node.ask(lambda cluster: cluster.back_up(world.target.url, every_s=1))
+        await asyncio.sleep(2.5)
+        world.target.delay_s = 0.1
+        await begin(node, cluster="past")
+        await come_to(world, "done")
+        await asyncio.sleep(10)
+        own = await Shelf(world.target).catalogue(node.cluster.node.founding.cluster_id)
+        rows = sum(backup.rows for backup in own.chain(None).backups)
+        assert rows >= len(past.graph(past.times[-1]))
+
+    play(0, scenario)
 
 
 def test_a_fenced_cluster_is_read_and_takes_no_write() -> None:

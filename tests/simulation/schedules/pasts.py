@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from cluster_core.archive.manifests import ArchivedIndex, Manifest, Span
+from cluster_core.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span
 from cluster_core.archive.pages import Page, encode_page
 from cluster_core.archive.rows import Row, content_of, hash_of, home_of, sum_of
 from cluster_core.archive.shelf import Shelf
@@ -101,7 +101,7 @@ class Past:
 
 
 async def shelve(
-    shelf: Shelf, after: Timestamp | None, upto: Timestamp, rows: Sequence[Row]
+    shelf: Shelf, after: Timestamp | None, upto: Timestamp, rows: Sequence[Row], *keys: ArchivedKey
 ) -> Manifest:
     """A backup of ``rows``, in small pages."""
     span = Span("past", after, upto)
@@ -121,6 +121,7 @@ async def shelve(
         sums=tuple(map(sum_of, homes)),
         rows=len(rows),
         indexes=INDEXES,
+        api_keys=keys,
     )
     await shelf.begin(span)
     for name, packed in pages.items():
