@@ -11,7 +11,7 @@ it, and the last write of a key is the only one.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Final
@@ -89,6 +89,7 @@ __all__ = [
     "PlacedOperation",
     "Shown",
     "Wanted",
+    "decompose_each",
     "decompose_several",
     "evaluate_apart",
     "evaluate_several",
@@ -97,6 +98,7 @@ __all__ = [
     "fingerprint_several",
     "fold_updates",
     "locks_of_several",
+    "parts_together",
     "show",
     "wanted",
 ]
@@ -344,6 +346,17 @@ def decompose_several(
 
     ``shown`` has what :func:`wanted` asked for. Raises what decompose raises, with ``index``.
     """
+    each = decompose_each(operations, shown, partition_count, limits)
+    return parts_together([part for parts in each for part in parts])
+
+
+def decompose_each(
+    operations: Iterable[PlacedOperation],
+    shown: dict[GroupId, Shown],
+    partition_count: int,
+    limits: LimitConfig,
+) -> Iterator[list[tuple[int, int, Part]]]:
+    """The same an operation at a time, for who pauses; :func:`parts_together` ends it."""
     sights: dict[int, _Sight] = {}
 
     def sight(partition: int) -> _Sight:
@@ -353,8 +366,8 @@ def decompose_several(
             seen = sights[partition] = _Sight(group, shown.get(group, Shown()))
         return seen
 
-    parts: list[tuple[int, int, Part]] = []
     for one in operations:
+        parts: list[tuple[int, int, Part]] = []
         view, nonce = sight(one.partition), one.nonce or None
         try:
             placed = decompose(
@@ -376,6 +389,11 @@ def decompose_several(
         for partition, part in placed:
             sight(partition).note(part)
             parts.append((one.index, partition, part))
+        yield parts
+
+
+def parts_together(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int, Part]]:
+    """The parts of a transaction, of those of its operations."""
     return _with_keys_as_left(parts)
 
 

@@ -8,7 +8,9 @@ until it succeeds, fails for what the graph holds, or its time is over.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final
 
 import msgspec
 
@@ -20,9 +22,11 @@ from cluster_core.graph.several import (
     Evaluated,
     Shown,
     Wanted,
+    decompose_each,
     decompose_several,
     evaluate_several,
     locks_of_several,
+    parts_together,
     wanted,
 )
 from cluster_core.graph.unique import UniqueIndexes
@@ -35,7 +39,7 @@ from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
 from cluster_core.txn.items import TransactionItem, result_of
 from cluster_core.txn.memory import Remembered, recall, remember, require_memory
-from cluster_core.txn.participant import LocksHeld, Participant, give_way
+from cluster_core.txn.participant import PARTS_PER_TURN, LocksHeld, Participant, give_way
 from cluster_core.txn.premises import (
     holder_against,
     premises_among,
@@ -46,6 +50,9 @@ from cluster_core.txn.transactions import Transactions
 from cluster_core.types import GroupId, NodeId, Timestamp, group_of
 
 __all__ = ["AtomicExecutor"]
+
+LOOKS_AT_ONCE: Final = 8
+"""Partitions that show what a large statement has to know, at some milliseconds each."""
 
 _encode_wanted = msgspec.msgpack.Encoder().encode
 _decode_shown = msgspec.msgpack.Decoder(Shown).decode
@@ -88,10 +95,10 @@ class AtomicExecutor:
         begin: Timestamp = 0
         while True:
             released: asyncio.Future[None] | None = None
-            shown = await self._look(looks, group_of(item.partition), deadline)
+            decomposed = await self._decompose(item, looks, deadline)
             replica, evaluation = self._router.leading(group_of(item.partition))
             try:
-                begun = self._begin(item, looks, shown, replica, evaluation, begin, deadline)
+                begun = self._begin(item, decomposed, replica, evaluation, begin, deadline)
             except LocksHeld as held:
                 released = evaluation.locks.released(held.entity)
             except RequestError:
@@ -114,13 +121,49 @@ class AtomicExecutor:
         """The unique indexes that the home knows."""
         return self._router.leading(group_of(item.partition))[1].unique_indexes
 
-    async def _look(
-        self, looks: list[Wanted], home: GroupId, deadline: float
-    ) -> dict[GroupId, Shown]:
-        """What the leaders of the other groups show for the decomposition."""
-        others = [want for want in looks if want.group != home]
-        found = await asyncio.gather(*(self._look_at(want, deadline) for want in others))
-        return {want.group: shown for want, shown in zip(others, found, strict=True)}
+    async def _decompose(
+        self, item: TransactionItem, looks: list[Wanted], deadline: float
+    ) -> Callable[[], Parts]:
+        """What gives the parts in the turn in which they are begun, or raises why there are none.
+
+        As a rule they are made only then, of the home as it is. A statement may be too much for one
+        turn: its parts are made before, and their evaluation finds out whether they still fit."""
+        count, home = self._partition_count, group_of(item.partition)
+        is_large = len(item.operations) > PARTS_PER_TURN or any(one.detached for one in looks)
+        if item.answer is not None and is_large:
+            return await self._decompose_in_pauses(item, looks, deadline)
+        shown = await self._look([want for want in looks if want.group != home], deadline)
+
+        def now() -> Parts:
+            shown.update(
+                (one.group, self._participant.show(one)) for one in looks if one.group == home
+            )
+            return decompose_several(item.operations, shown, count, self._limits)
+
+        return now
+
+    async def _decompose_in_pauses(
+        self, item: TransactionItem, looks: list[Wanted], deadline: float
+    ) -> Callable[[], Parts]:
+        shown: dict[GroupId, Shown] = {}
+        for at in range(0, len(looks), LOOKS_AT_ONCE):
+            shown |= await self._look(looks[at : at + LOOKS_AT_ONCE], deadline)
+        parts: Parts = []
+        paused_at = 0
+        try:
+            for more in decompose_each(item.operations, shown, self._partition_count, self._limits):
+                parts += more
+                if len(parts) - paused_at >= PARTS_PER_TURN:
+                    paused_at = len(parts)
+                    await asyncio.sleep(0)
+        except RequestError as error:
+            return partial(_raise, error)  # an earlier try may have been answered otherwise
+        return partial(parts_together, parts)
+
+    async def _look(self, looks: list[Wanted], deadline: float) -> dict[GroupId, Shown]:
+        """What the leaders of these groups show for the decomposition."""
+        found = await asyncio.gather(*(self._look_at(want, deadline) for want in looks))
+        return {want.group: shown for want, shown in zip(looks, found, strict=True)}
 
     async def _look_at(self, want: Wanted, deadline: float) -> Shown:
         async def ask(node: NodeId) -> bytes:
@@ -137,15 +180,14 @@ class AtomicExecutor:
     def _begin(
         self,
         item: TransactionItem,
-        looks: list[Wanted],
-        shown: dict[GroupId, Shown],
+        decomposed: Callable[[], Parts],
         replica: Replica,
         evaluation: Evaluation,
         begin: Timestamp,
         deadline: float,
     ) -> Begun:
         """Evaluate and propose in this turn, or begin a transaction. Raises the error of an
-        operation, LocksHeld, or Conflict when ``shown`` is not so any more."""
+        operation, LocksHeld, or Conflict when what was shown is not so any more."""
         draft = replica.draft()
         if item.dedupe:
             entry = recall(evaluation, item.dedupe, item.fingerprint)
@@ -157,11 +199,8 @@ class AtomicExecutor:
         replica.require_open()
         if not item.operations:
             return self._remember(item, replica, draft, deadline)
-        for want in looks:
-            if want.group == replica.group:
-                shown[want.group] = self._participant.show(want)
         parts: Parts = [(0, partition, premises) for partition, premises in item.premises]
-        parts += decompose_several(item.operations, shown, self._partition_count, self._limits)
+        parts += decomposed()
         if any(partition != item.partition for _, partition, _ in parts):
             request = Request(
                 item.partition,
@@ -230,6 +269,10 @@ class AtomicExecutor:
             entry = Remembered(item.fingerprint, results, timestamp, answer=item.answer or b"")
             remember(replica, draft, item.dedupe, entry)
         return _when_applied(replica.propose(draft, deadline), result)
+
+
+def _raise(error: RequestError) -> Parts:
+    raise error
 
 
 def _fill(draft: Draft, evaluated: Evaluated, timestamp: Timestamp) -> None:

@@ -61,6 +61,7 @@ from cluster_core.types import EntityId, GroupId, NodeId, Timestamp, id_of
 
 __all__ = [
     "BEGIN_FLOOR",
+    "PARTS_PER_TURN",
     "LocksHeld",
     "Participant",
     "PartsRefused",
