@@ -24,6 +24,7 @@ class Statement:
     estimates: Estimates
     uses: Counter[int]
     """How often each slot is mentioned."""
+    writes: bool
     width: int
     """Of a row."""
     nested: Callable[[Nested, Draft], Formula]

@@ -275,7 +275,11 @@ class _GraphPlanner:
             self._trails(follow, last)
         elif (way := self._way(follow)).closes:
             self._add(
-                "ExpandInto", follow, partial(expanding.Connect, replace(way, slot=link.slot))
+                "ExpandInto",
+                follow,
+                partial(
+                    expanding.Connect, replace(way, slot=link.slot), self.draft.statement.writes
+                ),
             )
         elif self.demand.counted and last and self._nobody_looks(way):
             self.supply = Supply(True, times := self.draft.statement.slot())

@@ -49,7 +49,8 @@ def plan_statement(
     query: checked.Query, findings: Findings, text: str, census: Census | None
 ) -> Plan:
     wording, uses = Wording(text, findings.names), Counter(findings.uses)
-    draft = Draft(Statement(wording, Estimates(census), uses, len(findings.names), _nested))
+    width = len(findings.names)
+    draft = Draft(Statement(wording, Estimates(census), uses, query.writes, width, _nested))
     _query(query, draft)
     return Plan(draft.operators, draft.statement.width)
 

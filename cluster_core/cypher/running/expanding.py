@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
+from typing import Final
 
 from cluster_core.cypher.checking.checked import NamedPath
 from cluster_core.cypher.errors import type_error
@@ -13,6 +14,7 @@ from cluster_core.cypher.running.finding import paired
 from cluster_core.cypher.running.hops import (
     HOPS_AT_A_TIME,
     ID_BYTES_IN_SET,
+    OPPOSITE,
     Hop,
     Way,
     hops_of,
@@ -25,6 +27,10 @@ from cluster_core.cypher.running.run import BATCH, Row, Rows, Run
 from cluster_core.cypher.values import Datum, Node, Path, Relationship, kind_of
 from cluster_core.query.plan import Direction
 from cluster_core.types import EntityId
+
+_Pair = tuple[EntityId, EntityId]
+_HOPS_PER_PAIR: Final = 100
+"""To ask the store for one pair takes as long as to look through so many relationships."""
 
 
 @dataclass
@@ -72,26 +78,58 @@ class Connect(Stage):
     """The relationships between two nodes that are known."""
 
     way: Way
+    by_pairs: bool
+    """Ask for nothing but the pairs: a statement that writes must hold all that it has read."""
 
     async def feed(self, rows: Rows) -> Batches:
         way = self.way
-        rows = way.rows_with_ends(rows)
-        pairs = [self._pairs(row[way.near], row[way.far]) for row in rows]
-        wanted = list(dict.fromkeys(pair for each in pairs for pair in each))
-        found = dict(zip(wanted, await self.run.store.between(wanted, way.types), strict=True))
-
-        def joining(row: Row, pairs: list[tuple[Node, Node]]) -> Iterator[Relationship]:
-            walked = way.walked(row)
-            return (it for pair in pairs for it in found[pair] if key_of(it) not in walked)
-
         assert way.slot is not None
-        for batch in paired(way.slot, zip(rows, map(joining, rows, pairs), strict=True)):
+        rows = way.rows_with_ends(rows)
+        wanted = dict.fromkeys((row[way.near].id, row[way.far].id) for row in rows)
+        found = None if self.by_pairs else await self._by_neighbours(wanted)
+        if found is None:
+            found = await self._by_pairs(wanted)
+
+        def joining(row: Row) -> list[Relationship]:
+            between = found.get((row[way.near].id, row[way.far].id), [])
+            walked = way.walked(row) if between else ()
+            return [it for it in between if key_of(it) not in walked]
+
+        for batch in paired(way.slot, ((row, joining(row)) for row in rows)):
             yield batch
 
-    def _pairs(self, near: Node, far: Node) -> list[tuple[Node, Node]]:
-        if self.way.direction == "both" and near != far:
-            return [(near, far), (far, near)]
-        return [(far, near) if self.way.direction == "in" else (near, far)]
+    async def _by_pairs(self, wanted: Collection[_Pair]) -> dict[_Pair, list[Relationship]]:
+        store, direction = self.run.store, self.way.direction
+        asked = [(pair, pair[::-1] if direction == "in" else pair) for pair in wanted]
+        if direction == "both":
+            asked += [(pair, pair[::-1]) for pair in wanted if pair[0] != pair[1]]
+        ends = [(store.node(source), store.node(target)) for _, (source, target) in asked]
+        found: dict[_Pair, list[Relationship]] = {}
+        for (pair, _), some in zip(asked, await store.between(ends, self.way.types), strict=True):
+            found.setdefault(pair, []).extend(some)
+        return found
+
+    async def _by_neighbours(
+        self, wanted: Collection[_Pair]
+    ) -> dict[_Pair, list[Relationship]] | None:
+        """From the side that has fewer nodes. None where hubs make that more than to ask."""
+        run, way = self.run, self.way
+        nears, fars = (dict.fromkeys(pair[side] for pair in wanted) for side in (0, 1))
+        backwards = len(fars) < len(nears)
+        room = _HOPS_PER_PAIR * len(wanted)
+        nodes, direction = (fars, OPPOSITE[way.direction]) if backwards else (nears, way.direction)
+        found: dict[_Pair, list[Relationship]] = {}
+        parts = hops_of(run, nodes, direction, way.types, typed=True, at_a_time=1, first=room + 1)
+        async with aclosing(parts):
+            async for part in parts:
+                if (room := room - sum(map(len, part.values()))) < 0:
+                    return None
+                for node, hops in part.items():
+                    for hop in hops:
+                        if (pair := (hop[0], node) if backwards else (node, hop[0])) in wanted:
+                            ends = run.store.node(node), run.store.node(hop[0])
+                            found.setdefault(pair, []).append(relationship_of(run, *ends, hop))
+        return found
 
 
 @dataclass

@@ -21,6 +21,7 @@ No object is made for it until a row needs one."""
 
 OPPOSITE: Final[dict[Direction, Direction]] = {"out": "in", "in": "out", "both": "both"}
 HOPS_AT_A_TIME: Final = 50_000
+_PIECE: Final = 8_192
 ID_BYTES_IN_SET: Final = 100
 
 
@@ -102,12 +103,15 @@ async def hops_of(
     *,
     typed: bool,
     at_a_time: int = HOPS_AT_A_TIME,
+    first: int = _PIECE,
 ) -> AsyncGenerator[dict[EntityId, list[Hop]], None]:
     """By node; in several parts only where there are more than ``at_a_time``."""
     only = types[0] if types is not None and len(types) == 1 else None
     found: dict[EntityId, list[Hop]] = {}
     count = 0
-    pieces = run.store.expand(nodes, direction, types, typed=typed and only is None)
+    pieces = run.store.expand(
+        nodes, direction, types, typed=typed and only is None, first=min(first, _PIECE)
+    )
     async with aclosing(pieces):
         async for links in pieces:
             hops = zip(
