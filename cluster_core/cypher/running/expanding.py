@@ -23,7 +23,7 @@ from cluster_core.cypher.running.hops import (
     with_nodes,
 )
 from cluster_core.cypher.running.pipeline import Batches, Stage
-from cluster_core.cypher.running.run import BATCH, Row, Rows, Run
+from cluster_core.cypher.running.run import BATCH, READ_WORK, Row, Rows, Run
 from cluster_core.cypher.values import Datum, Node, Path, Relationship, kind_of
 from cluster_core.query.plan import Direction
 from cluster_core.types import EntityId
@@ -173,6 +173,7 @@ class FarEnds(Stage):
     async def _ends(self, rows: Rows) -> set[EntityId]:
         way, barred = self.way, self._barred(rows)
         ends: set[EntityId] = set()
+        await self.run.spend(READ_WORK)
         free = [node for node, keys in barred.items() if not keys]
         async with aclosing(self.run.store.expand(free, way.direction, way.types)) as pieces:
             async for links in pieces:

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.running.formulas import Formula
 from cluster_core.cypher.running.pipeline import Batches, Stage
-from cluster_core.cypher.running.run import BATCH, Row, Rows, Run
+from cluster_core.cypher.running.run import BATCH, READ_WORK, Row, Rows, Run
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element, kind_of
 from cluster_core.errors import InvalidRequest
@@ -46,6 +46,7 @@ class Sought:
         it finds no more than that."""
         comparisons: list[Where] = []
         literals = 0
+        await run.spend(10 * READ_WORK)  # every partition is asked
         for name, operator, formula, per_row in self.conditions:
             if per_row and len(rows) > 1:
                 continue

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.running.formulas import Formula
-from cluster_core.cypher.running.run import Row, Rows, Run
+from cluster_core.cypher.running.run import READ_WORK, Row, Rows, Run
 from cluster_core.cypher.values import Datum, Node, Relationship, kind_of
 from cluster_core.query.plan import Direction
 from cluster_core.types import EntityId
@@ -109,6 +109,7 @@ async def hops_of(
     only = types[0] if types is not None and len(types) == 1 else None
     found: dict[EntityId, list[Hop]] = {}
     count = 0
+    await run.spend(READ_WORK)
     pieces = run.store.expand(
         nodes, direction, types, typed=typed and only is None, first=min(first, _PIECE)
     )

@@ -29,6 +29,8 @@ BATCH: Final = 1_000
 """Rows that go from one operator to the next at a time."""
 PAUSE_AFTER: Final = 2_000
 """Work is counted in about microseconds."""
+READ_WORK: Final = 50
+"""To ask the store for anything at all."""
 UNPAUSED_MAX: Final = 400_000
 """One expression for one row cannot pause: this lets it handle six values of the largest size."""
 BULKY: Final = frozenset((list, dict, str, bytes, Path))

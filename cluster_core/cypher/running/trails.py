@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from cluster_core.cypher.running.finding import paired
 from cluster_core.cypher.running.hops import ID_BYTES_IN_SET, Hop, Way, hops_of, relationship_of
 from cluster_core.cypher.running.pipeline import Batches, Stage, batched
-from cluster_core.cypher.running.run import PAUSE_AFTER, Row, Rows
+from cluster_core.cypher.running.run import PAUSE_AFTER, READ_WORK, Row, Rows
 from cluster_core.cypher.values import Node, Relationship
 from cluster_core.query.plan import Direction
 from cluster_core.types import EntityId
@@ -193,6 +193,7 @@ class Reach(Stage):
         frontier, depth = [beginning], 0
         while frontier and depth != way.most:
             depth += 1
+            await self.run.spend(READ_WORK)
             following: list[EntityId] = []
             async with aclosing(store.expand(frontier, way.direction, way.types)) as pieces:
                 async for links in pieces:
@@ -223,6 +224,7 @@ class Reach(Stage):
         frontier, depth = [beginning], 0
         while frontier and (way.most is None or 2 * depth < way.most):
             following = []
+            await self.run.spend(READ_WORK)
             async with aclosing(store.expand(frontier, "both", way.types)) as pieces:
                 async for links in pieces:
                     nears = chain.from_iterable(map(repeat, links.nodes, links.counts))

@@ -1,0 +1,21 @@
+"""The statements of docs/cypher.md answer what stands below them."""
+
+from __future__ import annotations
+
+import json
+import re
+
+from cluster_core.config import ClusterConfig
+from tests.cluster_core.cypher.town import rows_of
+from tests.cluster_core.single_node import single_node
+from tests.documents import ROOT, blocks_of
+
+
+async def test_the_examples_answer_what_is_shown() -> None:
+    text = "".join(blocks_of(ROOT / "docs" / "cypher.md", "cypher"))
+    examples = re.findall(r"(.+?);\n((?://[^\n]*\n)*)", text, re.DOTALL)
+    assert len(examples) == text.count(";\n") > 0
+    async with single_node(ClusterConfig(partition_count=4)) as node:
+        for statement, shown in examples:
+            rows = [json.loads(f"[{line.removeprefix('//')}]") for line in shown.splitlines()]
+            assert await rows_of(node, statement) == rows, statement
