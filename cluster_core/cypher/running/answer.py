@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import Final
 
 from cluster_core.cypher.running.run import (
@@ -46,6 +47,10 @@ class Answer:
     async def _weighed(self, rows: Rows) -> int:
         """How many of them fit, with the records of their elements."""
         run, room = self._run, self._run.limits.query_bytes_max - self._bytes
+        if _SMALL.issuperset(map(type, chain.from_iterable(rows))):
+            fitting = min(len(rows), room // (each := ITEM_BYTES * len(self._slots)))
+            self._bytes += fitting * each
+            return fitting
         weighed: list[tuple[int, list[Element]]] = []
         for row in rows:
             size = ITEM_BYTES * len(row)

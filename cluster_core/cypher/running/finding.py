@@ -14,7 +14,7 @@ from cluster_core.cypher.running.run import BATCH, READ_WORK, Row, Rows, Run
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element, kind_of
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.cid import cid_text, parse_cid
+from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.temporal import Date, DateTime, LocalDateTime
 from cluster_core.graph.values import problem_of
 from cluster_core.query.plan import LITERALS_MAX, AllOf, Comparison, Operator, OrderBy, Where
@@ -23,7 +23,6 @@ from cluster_core.types import Digest
 _ALIKE: Final = frozenset((bool, int, float, str))
 """The types that the store compares exactly as Cypher does."""
 _SORTED_ALIKE: Final = ({int, float}, {str}, {Date}, {DateTime}, {LocalDateTime})
-_CID_CHARACTERS_MAX: Final = 100
 
 
 class Pushed(NamedTuple):
@@ -217,10 +216,9 @@ class ByCid(Stage):
             raise type_error(f"IN looks into a list, not into {kind_of(value)}")
         digests: dict[Digest, None] = {}
         for text in (value or ()) if self.several else (value,):
-            if type(text) is str and len(text) < _CID_CHARACTERS_MAX:
+            if type(text) is str:
                 with suppress(InvalidRequest):
-                    if cid_text(digest := parse_cid(text)) == text:
-                        digests[digest] = None
-            await self.run.spend(3)
+                    digests[parse_cid(text)] = None
+            await self.run.spend(10)
         self.run.take(passing=100 * len(digests))
         return digests

@@ -18,7 +18,16 @@ from cluster_core.cypher.functions.lists import integers
 from cluster_core.cypher.operators import truth
 from cluster_core.cypher.running.closures import Closure
 from cluster_core.cypher.running.pipeline import Subplan
-from cluster_core.cypher.running.run import BATCH, BULKY, PAUSE_AFTER, Row, Rows, Run, row_bytes
+from cluster_core.cypher.running.run import (
+    BATCH,
+    BULKY,
+    PAUSE_AFTER,
+    READ_WORK,
+    Row,
+    Rows,
+    Run,
+    row_bytes,
+)
 from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.values import Datum, Element, Unread, kind_of
 
@@ -73,6 +82,7 @@ class Plain(Formula):
     ) -> dict[int, Element]:
         """Read what was missed, and try those rows again; they may miss something else."""
         await run.load(unread.values())
+        await run.spend(READ_WORK)
         still: dict[int, Element] = {}
         for index, element in unread.items():
             try:

@@ -15,7 +15,7 @@ from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
 from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.graph.records import EDGE, VERTEX, record_entity, record_kind
+from cluster_core.graph.records import EDGE, VERTEX, decode_record, record_entity, record_kind
 from cluster_core.graph.unique import unique_key
 from cluster_core.graph.values import Value
 from cluster_core.node.meta.index_table import IndexTable
@@ -299,5 +299,10 @@ def _is_edge(stored: Stored, digest: Digest) -> bool:
 
 
 async def _decoded(records: list[Stored | None]) -> list[Entity | None]:
+    if len(records) == 1:  # where a pattern begins: not worth a turn of the loop
+        return [
+            decode_record(it.id, it.timestamp, it.record) if it and it.record else None
+            for it in records
+        ]
     live = iter(await decode_rows(one for one in records if one is not None and one.record))
     return [next(live) if one is not None and one.record else None for one in records]
