@@ -12,7 +12,7 @@ from cluster_core.cypher.checking.checked import (
     NewNode,
     NewRelationship,
 )
-from cluster_core.cypher.checking.expressions import check, check_condition, conjuncts
+from cluster_core.cypher.checking.expressions import check, check_condition, conjuncts, slots_of
 from cluster_core.cypher.checking.scopes import Scope
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.syntax import expressions as tree
@@ -48,6 +48,7 @@ class _GraphChecker:
 
     def check(self, patterns: list[PathPattern], where: Expression | None) -> Graph:
         nodes = sum(len(pattern.nodes) for pattern in patterns)
+        self.findings.graphs += 1
         self.findings.pairs += nodes**2
         if nodes > PATTERN_NODES_MAX or self.findings.pairs > _PAIRS_MAX:
             sentence = f"too much to plan: search for at most {PATTERN_NODES_MAX} nodes at a time"
@@ -65,8 +66,7 @@ class _GraphChecker:
         for condition in graph.conditions:
             if isinstance(condition, tree.HasLabels):
                 self.findings.labels.update(condition.labels.names("all") or ())
-        is_first = self.findings.pairs == nodes**2
-        self.findings.has_choices |= not (is_first and _has_one_beginning(graph))
+        self.findings.has_choices |= self.findings.graphs > 1 or not _has_one_beginning(graph)
         return graph
 
     def _path(self, pattern: PathPattern) -> None:
@@ -106,7 +106,7 @@ class _GraphChecker:
         types = tuple(dict.fromkeys(names)) if names else None
         self.findings.types.update(types or ())
         link = Link(slot, left, left, relationship.direction, types, relationship.length)
-        link.clause = self.findings.pairs
+        link.clause = self.findings.graphs
         self.graph.links.append(link)
         self.elements.append((relationship, slot, link))
         return link
@@ -131,8 +131,13 @@ class _GraphChecker:
 
 def _has_one_beginning(graph: Graph) -> bool:
     """A single node, or one hop from a CID: no census could tell a better way."""
+    if len(graph.nodes) == 1 and not graph.links:
+        return all(
+            slots_of(it) <= graph.declares or (isinstance(it, tree.Binary) and it.operator == "=")
+            for it in graph.conditions
+        )
     if len(graph.nodes) != 2 or len(graph.links) != 1:
-        return len(graph.nodes) == 1 and not graph.links
+        return False
     return any(
         isinstance(it, tree.Binary)
         and it.operator == "="

@@ -35,6 +35,7 @@ class Findings:
     procedures: list[Procedure] = field(default_factory=list)
     has_choices: bool = False
     """Whether some pattern can be searched in several ways."""
+    graphs: int = 0
     pairs: int = 0
     """Of nodes in one clause, in all clauses: the optimizer weighs each against each."""
     writes: int = 0

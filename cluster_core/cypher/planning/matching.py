@@ -54,6 +54,8 @@ class _GraphPlanner:
         self.pattern = Pattern(graph)
         self.unbound = set(graph.declares)
         self.pending = self.pattern.conditions
+        each = (condition for link in self.pattern.links for _, condition in link.each)
+        self.needed_by_links = set().union(*map(slots_of, each))
         self.paths = [path for path in graph.paths if self._is_wanted(path.slot)]
         self.walked: list[Link] = []
         self.supply = Supply(demand.counted)
@@ -82,7 +84,11 @@ class _GraphPlanner:
         return self.draft.statement.uses[slot] > 0 if slots is None else slot in slots
 
     def _is_wanted(self, slot: int) -> bool:
-        return self._is_demanded(slot) or any(slot in it.needs for it in self.pending)
+        return (
+            self._is_demanded(slot)
+            or slot in self.needed_by_links
+            or any(slot in it.needs for it in self.pending)
+        )
 
     def _is_looked_at(self, link: Link) -> bool:
         """Whether its relationships are wanted, if only to keep a later link from them."""

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
 from cluster_core.cypher import comparing, operators, regular
-from cluster_core.cypher.comparing import equivalence_key
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.running.run import BULKY, Row, Run
@@ -207,14 +206,9 @@ def _membership(left: Closure, right: Closure, start: int) -> Closure:
     def is_in(row: Row, run: Run) -> Datum:
         value, items = left(row, run), right(row, run)
         if type(items) is list and len(items) > _SHORT_LIST and type(value) in _HASHED:
-            last, members = run.lists.get(is_in, (None, None))
-            if last is items:
-                if members is None:
-                    run.take(kept=2 * run.handle(items) * (len(items) > 1000))
-                    members = frozenset(map(equivalence_key, items))
-                    run.lists[is_in] = items, members
+            members = run.members_of(items, is_in)
+            if members is not None:
                 return value in members or (None if None in members else False)
-            run.lists[is_in] = items, None
         (run.handle if type(value) in _HASHED else run.examine)(items)
         try:
             return comparing.is_in(value, items)

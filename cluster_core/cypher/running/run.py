@@ -49,6 +49,13 @@ class Spent:
     scanned: int = 0
 
 
+@dataclass(slots=True)
+class _Seen:
+    items: list[Datum]
+    size_bytes: int
+    members: frozenset[Hashable] | None = None
+
+
 class Run:
     def __init__(
         self, store: Store, parameters: Mapping[str, Datum], world: World, limits: LimitConfig
@@ -64,8 +71,7 @@ class Run:
         self._held_unread: set[int] = set()
         """The ``id`` of elements that are kept, and grow when they are read."""
         self.profile: dict[object, Spent] | None = None
-        self.lists: dict[object, tuple[list[Datum], frozenset[Hashable] | None]] = {}
-        """For each ``IN`` the long list that it saw last, and from the second time on its set."""
+        self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """For each ``=~`` the one that it saw last."""
 
@@ -106,6 +112,18 @@ class Run:
                 self.examine(value)
             key.append(equivalence_key(value))
         return tuple(key)
+
+    def members_of(self, items: list[Datum], asker: object) -> frozenset[Hashable] | None:
+        """Its keys, from the second time in a row that ``asker`` comes with the same list."""
+        seen = self._lists.get(asker)
+        if seen is None or seen.items is not items:
+            self._lists[asker] = _Seen(items, size := 2 * self.handle(items))
+            self.take(kept=size - (0 if seen is None else seen.size_bytes))
+            return None
+        if seen.members is None:
+            self.charge(len(items) // 4)
+            seen.members = frozenset(map(equivalence_key, items))
+        return seen.members
 
     def take(self, *, kept: int = 0, passing: int = 0) -> None:
         """Count bytes of memory. Raises TooLarge."""

@@ -209,7 +209,10 @@ class ExpressionParser(PatternParser):
         return tree.Reduce(accumulator, initial, variable, source, self.expression())
 
     def _reserve_bar(self, opening: int) -> None:
-        self.bars.update([at for at in self.directly_inside(opening) if self.keys[at] == "|"][-1:])
+        """The first ``|``; but a ``WHERE`` before it has all except the last for its labels."""
+        signs = [at for at in self.directly_inside(opening) if self.keys[at] in ("|", "WHERE")]
+        if signs:
+            self.bars.add(signs[0] if self.keys[signs[0]] == "|" else signs[-1])
 
     def _bracketed(self) -> Expression:
         opening = self.position

@@ -31,6 +31,7 @@ def expression(text: str) -> tree.Expression:
         ("(a)--1", "a - (-1)"),
         ("[a IN b, c]", "[(a IN b), c]"),
         ("[x IN l WHERE x:A|B | x]", "[x IN l WHERE (x:A|B) | x]"),
+        ("[x IN l | x:A|B]", "[x IN l | (x:A|B)]"),
         ("n:A:B", "n:A&B"),
         ("n {.a, b}", "n {a: n.a, b: b}"),
         ("0x1e-0o7 + 1_000 + .5e1", "30 - 7 + 1000 + 5.0"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -53,6 +54,11 @@ ANSWERS: list[tuple[str, list[Any]]] = [
     ("MATCH (a {age: 25})-[*1..2]-(b) RETURN count(DISTINCT b)", [3]),
     ("MATCH (a {age: 25})-[*1..3]-(b) RETURN count(DISTINCT b)", [4]),
     ("MATCH (a {age: 25})-[*1..3]-(b) WHERE b <> a RETURN count(DISTINCT b)", [3]),
+    (
+        "MATCH (:City)<-[l:LIVES_IN]-()-[r:KNOWS* WHERE l IS NOT NULL AND r.since = 1]->() "
+        "RETURN count(*)",
+        [1],
+    ),
     # Shortest paths
     (f"{ADA_AND_CY}, p = shortestPath((a)-[*]->(c)) RETURN {NAMES}", [["Ada", "Cy"]]),
     (f"{ADA_AND_CY}, p = allShortestPaths((a)-[*]-(c)) RETURN length(p)", [1, 1]),
@@ -167,3 +173,17 @@ async def test_a_procedure_of_ones_own_is_called_until_it_is_taken_away(
         unregister("my.halves")
     with pytest.raises(CypherError, match="no procedure"):
         await rows_of(town, "CALL my.halves", whole=3)
+
+
+@pytest.mark.parametrize("arrow", ["-[*]->", "<-[*..2]-", "-[*]-", "-[:KNOWS*2..]-"])
+async def test_the_shortest_paths_are_the_shortest_of_all(town: KotobaCluster, arrow: str) -> None:
+    ends = "MATCH (a), (b) WHERE a <> b"
+    every = await rows_of(town, f"{ends} MATCH p = (a){arrow}(b) RETURN [a, b], length(p), p")
+    least = {tuple(pair): length for pair, length, _ in sorted(every, key=lambda row: -row[1])}
+    shortest = Counter(path for pair, length, path in every if length == least[tuple(pair)])
+
+    found = await rows_of(town, f"{ends} MATCH p = allShortestPaths((a){arrow}(b)) RETURN p")
+    assert Counter(path for (path,) in found) == shortest
+    found = await rows_of(town, f"{ends} MATCH p = shortestPath((a){arrow}(b)) RETURN p")
+    assert len(found) == len(least)
+    assert all(path in shortest for (path,) in found)
