@@ -26,9 +26,11 @@ from cluster_core.errors import (
 )
 from cluster_core.events import Change
 from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.operations import DeleteEdge
 from cluster_core.hlc import first_of_ms
 from cluster_core.node.restoring.job import JOB, Job, decode_job
-from cluster_core.query.plan import FindEdges, FindNodes
+from cluster_core.query.plan import FindEdges, FindNodes, Traverse
+from cluster_core.query.plan import History as Versions
 from cluster_core.types import META_GROUP, Digest, Timestamp
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
@@ -43,6 +45,7 @@ from tests.simulation.schedules.steps import (
     ask,
     at_rest,
     create,
+    execute,
     leading,
     settle,
 )
@@ -267,7 +270,9 @@ async def bring_a_deletion_first(world: World) -> None:
 
 
 async def bring_half_edges(world: World) -> None:
-    """A backup whose sums are right has edges at a vertex that it lacks."""
+    """A backup whose sums are right has edges at a vertex that it lacks. The operator insists,
+    and deletes them."""
+    watch = Watch(world)
     await settle(world, AT_HOME_S)
     past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - 10_000))
     graph = past.graph(past.times[-1])
@@ -286,6 +291,11 @@ async def bring_half_edges(world: World) -> None:
     await world.nodes[1].ask(lambda cluster: cluster.insist_on_restore("differs"))
     await come_to(world, "done")
     assert await are_there(world.nodes[0], *(row.entity for row in rows))
+    await ask(world.nodes[0], Traverse(start=(ends.source,)))
+    for row in rows:
+        if ends.target in (content_of(row).ends or ()):
+            await execute(world.nodes[0], DeleteEdge(row.entity))
+    await at_rest(world, watch, History())
 
 
 async def bring_the_future(world: World) -> None:
@@ -316,6 +326,8 @@ async def look_into_the_gap(world: World) -> None:
         (outcome,) = await asyncio.gather(asking, return_exceptions=True)
         assert isinstance(outcome, HistoryLost), "who has seen what is lost is not told"
     await node.ask(lambda cluster: _listen(cluster, as_of))
+    changed = next(row for row in past.graph(as_of).values() if row.version != row.entity)
+    assert (await ask(node, Versions(digest=changed.entity))).rows
     await require_graph(node, past.graph(as_of), consistency="read_your_writes", session=as_of)
 
 
