@@ -76,6 +76,10 @@ def backups(
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="With --expire: only say what would go.")
     ] = False,
+    rows: Annotated[
+        str | None,
+        typer.Option(help="Print the rows of one backup: its folder, or last.", metavar="BACKUP"),
+    ] = None,
     cluster: _Cluster = None,
     stop: Annotated[
         str | None, typer.Option(help="End a job: its schedule, its pin, its work.", metavar="JOB")
@@ -88,6 +92,7 @@ def backups(
     \b
       kotoba backups s3://backups/graph
       kotoba backups s3://backups/graph --expire 30d
+      kotoba backups /var/backups/lost --rows last
       kotoba backups --watch
       kotoba backups --stop 5f0c9a1e
     """
@@ -96,8 +101,8 @@ def backups(
     if dry_run and expire is None:
         raise Misused("--dry-run goes with --expire")
     if target is None:
-        if expire is not None or cluster is not None:
-            raise Misused("--expire and --cluster need a target")
+        if (expire, rows, cluster) != (None, None, None):
+            raise Misused("--expire, --rows and --cluster need a target")
         if stop is not None:
             jobs.stop_job(context.obj, stop, as_json=as_json)
         else:
@@ -107,7 +112,11 @@ def backups(
         raise Misused("--stop and --watch go without a target")
     from app.commands import shelf
 
-    if expire is None:
+    if rows is not None and expire is not None:
+        raise Misused("--rows goes without --expire")
+    if rows is not None:
+        shelf.print_rows(target, cluster, rows)
+    elif expire is None:
         shelf.show(target, cluster, as_json=as_json)
     else:
         kept_s = jobs.seconds_of(expire, "--expire")

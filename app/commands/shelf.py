@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import time
 from collections.abc import Coroutine
@@ -13,15 +14,18 @@ from app.client import CommandFailed, Misused
 from app.commands.client import console, print_json
 from app.commands.tables import size
 from app.commands.views import Notice, page, table
-from cluster_core.archive.chains import links, stretches
+from cluster_core.archive.chains import links, of_cluster, stretches
 from cluster_core.archive.manifests import Manifest
+from cluster_core.archive.rows import Row, content_of
 from cluster_core.archive.shelf import Catalogue, Shelf
 from cluster_core.archive.targets import canonical, open_store
 from cluster_core.archive.verifying import verify
-from cluster_core.errors import InvalidRequest, KotobaError
+from cluster_core.errors import InvalidRequest, KotobaError, NotFound
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.values import properties_to_json
 from cluster_core.hlc import first_of_ms, format_timestamp, parse_timestamp, rfc3339
 
-__all__ = ["check", "expire", "show"]
+__all__ = ["check", "expire", "print_rows", "show"]
 
 T = TypeVar("T")
 
@@ -98,6 +102,43 @@ def _json(backup: Manifest) -> dict[str, Any]:
         "rows": backup.rows,
         "bytes": backup.size,
     }
+
+
+def print_rows(target: str, cluster: str | None, which: str) -> None:
+    """A line of JSON for each, partition after partition. It needs no other backup."""
+    shelf = _shelf(target)
+
+    async def work() -> None:
+        backups = of_cluster((await shelf.catalogue(cluster)).backups, None)
+        named = [one for one in backups if one.span.folder.endswith(which)]
+        if which != "last" and len(named) != 1:
+            raise NotFound(f"{which!r} is not the folder of one backup; --json lists them")
+        backup = backups[-1] if which == "last" else named[0]
+        for name in backup.pages:
+            for row in (await shelf.page(backup.span, name)).rows:
+                print(json.dumps(_row_json(row)))  # in ASCII: a terminal obeys some codes
+
+    _run(work())
+
+
+def _row_json(row: Row) -> dict[str, Any]:
+    content = None if row.version is None else content_of(row)
+    ends = row.ends if content is None else content.ends
+    verb = "delete" if content is None else "create" if row.version == row.entity else "update"
+    told: dict[str, Any] = {
+        "op": f"{verb}_{'node' if ends is None else 'edge'}",
+        "timestamp": format_timestamp(row.written),
+        "cid": cid_text(row.entity),
+        "version": None if row.version is None else cid_text(row.version),
+    }
+    if ends is not None:
+        told["label"] = ends.label
+        told["source_cid"], told["target_cid"] = cid_text(ends.source), cid_text(ends.target)
+    elif content is not None:
+        told["labels"] = content.labels
+    if content is not None:
+        told["properties"] = properties_to_json(content.properties)
+    return told
 
 
 def expire(target: str, cluster: str | None, kept_s: int, *, dry_run: bool, as_json: bool) -> None:

@@ -32,6 +32,14 @@ _REASONS: Final = re.compile(
     r"<Code>(\w+)</Code>|status code: (\d+ [A-Za-z ]+)|message: \"([^\"\n]+)\""
 )
 
+_NO_CREDENTIALS: Final = "the environment has no credentials, and the machine gives none"
+_HINTS: Final = {
+    "169.254.169.254": _NO_CREDENTIALS,
+    "metadata.google.internal": _NO_CREDENTIALS,
+    "BadScheme": "an endpoint without TLS needs AWS_ALLOW_HTTP=true",
+}
+"""By what the library's story has, where its own words would mislead."""
+
 
 class Bucket:
     """A :class:`~cluster_core.ports.Target`."""
@@ -146,5 +154,8 @@ def _reason(error: Exception) -> str:
     """The few words of a long story that tell an operator what to do."""
     if isinstance(error, OSError) and error.strerror:
         return error.strerror
+    for sign, reason in _HINTS.items():
+        if sign in str(error):
+            return reason
     told = [word for found in _REASONS.findall(str(error)) for word in found if word]
     return ", ".join(dict.fromkeys(told))[:200] or str(error).partition("\n")[0][:200]

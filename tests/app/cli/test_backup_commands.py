@@ -96,6 +96,17 @@ def test_an_increment_without_its_base_is_named(kotoba: Kotoba, target: Path) ->
     assert "increments that lack their base: 1" in kotoba("backups", target)[1]
 
 
+def test_the_rows_of_a_backup_are_read_without_its_base(kotoba: Kotoba, target: Path) -> None:
+    def rows(which: str) -> list[dict[str, Any]]:
+        return [*map(json.loads, kotoba("backups", target, "--rows", which)[1].splitlines())]
+
+    shutil.rmtree(folder(target, None, 40))
+    assert [(row["op"], row["label"]) for row in rows("last")] == [("delete_edge", "KNOWS")]
+    (row,) = rows(folder(target, 40, 20).name)
+    assert (row["op"], row["properties"]) == ("update_node", {"at": ago(30)})
+    assert kotoba("backups", target, "--rows", "increment")[0] == 1
+
+
 def test_expiry_keeps_what_is_needed_and_what_may_be_under_way(
     kotoba: Kotoba, target: Path
 ) -> None:

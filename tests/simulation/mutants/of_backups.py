@@ -107,6 +107,18 @@ def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(running, "_has", always)
 
 
+def builds_over_a_restore(patch: pytest.MonkeyPatch) -> None:
+    """A chain goes on where history is kept, though a restore has written below its end."""
+    hold = Pins.hold
+
+    async def from_ever(*arguments: Any) -> int:
+        await hold(*arguments)
+        return 0
+
+    patch.setattr(Pins, "hold", from_ever)
+    trusts_its_pin(patch)
+
+
 def compares_no_sums(patch: pytest.MonkeyPatch) -> None:
     """A full backup is not compared with the chain before it."""
     extended = Job._extended
@@ -170,6 +182,11 @@ MUTANTS: Final = [
         builds_on_what_is_gone,
         "an increment is made only where its base is still there",
         schedules.a_base_is_deleted,
+    ),
+    _mutant(
+        builds_over_a_restore,
+        "the first backup after a restore is a full one",
+        schedules.a_restore_comes_between,
     ),
     _mutant(
         compares_no_sums,

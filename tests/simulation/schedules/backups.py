@@ -9,10 +9,12 @@ from contextvars import copy_context
 from dataclasses import replace
 from typing import Any, Final
 
+import pytest
+
 from cluster_core.archive.manifests import Manifest
 from cluster_core.archive.memory import MemoryTarget
 from cluster_core.archive.shelf import Shelf
-from cluster_core.errors import KotobaError
+from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.graph.operations import CreateEdge, DeleteNode
 from cluster_core.graph.records import VERTEX, record_kind
 from cluster_core.hlc import parse_timestamp
@@ -21,11 +23,14 @@ from cluster_core.status import BackupJobStatus, BackupStatus
 from cluster_core.storage import keys
 from cluster_core.txn.memory import decode_remembered
 from cluster_core.types import META_GROUP, Digest
+from tests.cluster_core.archive.examples import shelve
+from tests.cluster_core.archive.examples import vertex as vertex_row
 from tests.simulation.checks.backups import compare_backups
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.loop import Process, ProcessDied
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import (
+    AT_HOME_S,
     CLOSED_S,
     IDLE,
     HeldUp,
@@ -36,6 +41,7 @@ from tests.simulation.schedules.steps import (
     leading,
     named,
     replica_of,
+    settle,
     update,
     write,
 )
@@ -52,6 +58,7 @@ __all__ = [
     "a_node_dies_at_a_step",
     "a_pin_is_forgotten",
     "a_pin_is_taken_away",
+    "a_restore_comes_between",
     "a_target_loses_its_pages",
     "a_transaction_is_undecided",
     "each_has_a_folder_of_its_own",
@@ -351,6 +358,20 @@ async def a_base_is_deleted(world: World) -> None:
     await archive.back_up()
     await Shelf(archive.target).remove((await archive.compare())[0].span.folder)
     assert (await archive.back_up()).kind == "full", "an increment builds on nothing"
+
+
+async def a_restore_comes_between(world: World) -> None:
+    """It writes below the end of the chain, where no increment would look."""
+    await settle(world, AT_HOME_S)
+    archive, node = Archive(world), world.nodes[0]
+    await archive.back_up()
+    await shelve(Shelf(archive.target), None, 10, [vertex_row("Ada", 1)])
+    await node.ask(lambda cluster: cluster.restore(archive.target.url, cluster="c1"))
+    with pytest.raises(Unavailable, match="being restored"):
+        await archive.ask()
+    await world.until(lambda: node.cluster.node.mode().name == "open", 30, "it is open")
+    backup = await archive.back_up()
+    assert (backup.kind, backup.rows) == ("full", 1), "what was restored is in no backup"
 
 
 async def requests_are_remembered(world: World) -> None:
