@@ -42,7 +42,12 @@ BEYOND_SCHEMAS: Final = (
     "is not known; it is the name of a property",  # a count by another name with an @
     "needs either label=<label> or all=true",
     "is for statements that only read",
+    "goes with every_s",
+    "goes without full and every_s",
+    "must not be above upto",
+    "go with its upto",  # a cursor of pages
     # What there is.
+    "a pin only moves forward",
     "is the last admin key that does not expire",
     "has no vote in this partition",
     " would be left: start ",  # a node leaves, and there are too few others
@@ -58,6 +63,7 @@ BEYOND_SCHEMAS: Final = (
     "belongs to another point in time",
     # Texts that no pattern describes.
     "is no CID",
+    "and not begin with backup-",  # the name of a pin
     "must be the whole path of a folder",
     "must have a path of letters",
     "no temporal value: ",

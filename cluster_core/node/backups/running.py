@@ -115,6 +115,8 @@ class Running:
     async def _plan(self, job: Job, backup: Backup, shelf: Shelf) -> None:
         means = self._means
         kept_since = await means.pins.hold(means.pins.newest(self._led), self._deadline())
+        # The meta group opens after a restore before the partitions do.
+        kept_since = max(kept_since, self._led.mode.begins)
         if backup.after is not None and backup.after < kept_since:
             raise collected(kept_since)
         chain = job.chain

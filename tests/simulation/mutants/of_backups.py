@@ -108,14 +108,9 @@ def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
 
 
 def builds_over_a_restore(patch: pytest.MonkeyPatch) -> None:
-    """A chain goes on where history is kept, though a restore has written below its end."""
-    hold = Pins.hold
-
-    async def from_ever(*arguments: Any) -> int:
-        await hold(*arguments)
-        return 0
-
-    patch.setattr(Pins, "hold", from_ever)
+    """A chain goes on though a restore has written below its end."""
+    planned = Job.planned
+    patch.setattr(Job, "planned", lambda *given, **_: planned(*given, may_go_on=True))
     trusts_its_pin(patch)
 
 
