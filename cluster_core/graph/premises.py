@@ -24,6 +24,8 @@ Ranges = tuple[tuple[bytes, bytes], ...]
 """Of the keys that values have in an index: disjoint, ascending, ``begin <= key < end``."""
 
 _ADJACENCY: Final = keys.OUT + keys.IN
+_ENTRY_SHAPES: Final = ((keys.ENTITY, 3 + ID_BYTES), (keys.UNIQUE, 3 + 4 + 32))
+"""Table and length."""
 
 
 class Sieve(msgspec.Struct, array_like=True, frozen=True):
@@ -67,6 +69,17 @@ class Premises(msgspec.Struct, array_like=True, frozen=True, tag=13):
     entries: list[bytes] = []
     lists: list[bytes] = []
     sieves: list[Sieve] = []
+
+    def __post_init__(self) -> None:
+        """What is raised here says that the bytes of another node cannot be read."""
+        if self.since >= keys.TIMESTAMP_MAX:
+            raise ValueError("nothing is after its snapshot")
+        if not all((key[2:3], len(key)) in _ENTRY_SHAPES for key in self.entries):
+            raise ValueError("an entry is neither of an entity nor of a unique key")
+        if not all(
+            len(key) >= keys.ADJACENCY_PREFIX and key[2] in _ADJACENCY for key in self.lists
+        ):
+            raise ValueError("a list is not of the edges of a vertex")
 
     @property
     def sifts_edges(self) -> bool:

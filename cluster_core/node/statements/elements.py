@@ -116,8 +116,10 @@ class Elements:
                 if one.properties is None:
                     unread = nodes if type(one) is Node else relationships
                     unread.setdefault(identity_of(one), []).append(one)
-        await self._load(VERTEX, nodes)
-        await self._load(EDGE, relationships)
+        if nodes:
+            await self._load(VERTEX, nodes)
+        if relationships:
+            await self._load(EDGE, relationships)
 
     async def _load(self, kind: int, unread: dict[bytes, list[Element]]) -> None:
         ids, sources = [one[:ID_BYTES] for one in unread], [one[-ID_BYTES:] for one in unread]

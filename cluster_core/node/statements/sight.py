@@ -30,13 +30,13 @@ from cluster_core.query.gather import (
     Expansion,
     Gather,
     Hop,
-    decode_rows,
     in_chunks,
 )
 from cluster_core.query.host import ReadAgain
 from cluster_core.query.plan import Count, FindEdges, FindNodes, OrderBy
 from cluster_core.query.results import CountRow, ServedConsistency
 from cluster_core.query.tasks import Stored, Task
+from cluster_core.query.work import PAUSE_AFTER
 from cluster_core.storage import keys
 from cluster_core.types import ID_BYTES, Digest, EntityId, Name, NodeId, Timestamp
 
@@ -299,10 +299,13 @@ def _is_edge(stored: Stored, digest: Digest) -> bool:
 
 
 async def _decoded(records: list[Stored | None]) -> list[Entity | None]:
-    if len(records) == 1:  # where a pattern begins: not worth a turn of the loop
-        return [
-            decode_record(it.id, it.timestamp, it.record) if it and it.record else None
-            for it in records
+    """A few take no turn of the loop."""
+    found: list[Entity | None] = []
+    for some in in_chunks(records, PAUSE_AFTER):
+        if found:
+            await asyncio.sleep(0)
+        found += [
+            decode_record(one.id, one.timestamp, one.record) if one and one.record else None
+            for one in some
         ]
-    live = iter(await decode_rows(one for one in records if one is not None and one.record))
-    return [next(live) if one is not None and one.record else None for one in records]
+    return found

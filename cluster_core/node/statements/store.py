@@ -88,7 +88,8 @@ class SnapshotStore:
         return await self._finding.seek(labels, names, wanted)
 
     async def by_digest(self, of: Of, digests: Sequence[Digest]) -> list[Element | None]:
-        known: dict[Digest, Element] = dict(self.naming.named)
+        named = self.naming.named
+        known = {one: named[one] for one in digests if one in named}
         asked = [one for one in dict.fromkeys(digests) if one not in known]
         if of == "nodes":
             stored = await self.sight.entities(VERTEX, asked, asked)

@@ -23,7 +23,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.cid import parse_cid
 from cluster_core.node.statements import notes, transactions
-from cluster_core.query.plan import Get
+from cluster_core.query.plan import Get, History
 from cluster_core.txn import premises
 from tests.cluster_core.single_node import single_node
 
@@ -78,6 +78,8 @@ async def test_a_cid_that_was_told_stays(cluster: KotobaCluster) -> None:
     (((cid,),)) = await rows(cluster, "CREATE (a) SET a.own = elementId(a) RETURN a.own")
     (stored,) = (await cluster.execute_query(Get(cids=(parse_cid(cid),)))).rows
     assert stored.properties == {"own": cid}  # type: ignore[union-attr]
+    history = await cluster.execute_query(History(digest=parse_cid(cid)))
+    assert (len(history.rows), history.bound) == (1, "history"), "as if the first were collected"
 
 
 async def test_a_constraint_holds_once_it_is_made(cluster: KotobaCluster) -> None:
