@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from cluster_core.cluster import KotobaCluster
 from cluster_core.config import ClusterConfig
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
+from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT
 from tests.tck.notation import canonical, read
 
@@ -23,12 +23,7 @@ def test_every_function_is_named() -> None:
 async def test_the_examples_are_true() -> None:
     examples = re.findall(r"^\| `([^`]+)` \| `([^`]+)` \|", TEXT, re.MULTILINE)
     assert len(examples) > 20
-    node = KotobaCluster("node1", ClusterConfig(partition_count=1))
-    await node.start("node1:1")
-    try:
-        await node.ready()
+    async with single_node(ClusterConfig(partition_count=1)) as node:
         for expression, shown in examples:
             result = await node.execute_cypher(f"RETURN {expression}")
             assert canonical(result.rows[0][0]) == canonical(read(shown)), expression
-    finally:
-        await node.stop()

@@ -7,9 +7,14 @@ import random
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
-__all__ = ["Graph", "Match", "graph_by_chance", "match_by_chance"]
+from cluster_core.graph.temporal import Date, Duration
 
-_VALUES: Final = (0, 1, 1.0, 2, "1", "a", "ab", True, [1], None, None)
+__all__ = ["Graph", "Match", "graph_by_chance", "match_by_chance", "rank_of"]
+
+_VALUES: Final = (
+    *([1], Date(-1), Date(1), Duration(days=1), "1", "a", "ab", True, 0, 1, 1.0, 2, None, None),
+)
+"""In the order of ``ORDER BY``. Python writes them as Cypher does."""
 _ORDERS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 
 
@@ -48,6 +53,17 @@ class Graph(NamedTuple):
         ]
         return f"CREATE {', '.join(nodes + edges)}"
 
+    def shortest(self, arrow: str, label: str) -> list[tuple[int, int, int]]:
+        """Ends and length of each shortest path between two nodes."""
+        step = _Step(arrow, _Filler("", (label,) * bool(label), None), range(1, 5), _ANY)
+        paths = [
+            (node.i, end, len(used))
+            for node in self.nodes
+            for end, used in step.walks(self, node.i, [])
+            if end != node.i
+        ]
+        return [path for path in paths if path == min(it for it in paths if it[:2] == path[:2])]
+
 
 def graph_by_chance(chance: random.Random) -> Graph:
     count = chance.randint(2, 5)
@@ -71,7 +87,14 @@ def _compared(found: Any, symbol: str, value: Any) -> bool | None:
         return (_family(found) is _family(value) and found == value) == (symbol == "=")
     if symbol == "STARTS WITH":
         return found.startswith(value) if type(found) is type(value) is str else None
-    return _ORDERS[symbol](found, value) if _family(found) is _family(value) else None
+    if _family(found) is not _family(value) or type(found) is Duration:
+        return None
+    return bool(_ORDERS[symbol](rank_of(found), rank_of(value)))
+
+
+def rank_of(value: Any) -> int:
+    ranks = (rank for rank, each in enumerate(_VALUES) if _family(each) is _family(value))
+    return next(rank for rank in ranks if _VALUES[rank] == value)
 
 
 def _either(truths: list[bool | None], decisive: bool) -> bool | None:
@@ -131,6 +154,9 @@ class _Filler(NamedTuple):
         has = [label in thing.labels for label in self.labels]
         is_labelled = all(has) if thing.source < 0 else any(has) or not has
         return is_labelled and (self.k is None or bool(_compared(thing.k, "=", self.k)))
+
+
+_ANY: Final = _Filler("", (), None)
 
 
 class _Step(NamedTuple):

@@ -24,6 +24,7 @@ _LITERALS: Final = {
     Kind.DATETIME: ("datetime('2024-03-31T02:30[Europe/Rome]')",),
     Kind.DURATION: ("duration('P1M-1D')",),
 }
+_AMOUNTS: Final = (*"0011223", "$n", "$z", "9223372036854775807")
 _COMPARISONS: Final = ("=", "<>", "<", ">=", "STARTS WITH", "CONTAINS", "=~")
 _PIECES: Final = (
     *"()[]{}'\"`$.,:;|*-<>=\\\0\n",
@@ -43,6 +44,10 @@ def garbled(chance: random.Random, text: str) -> str:
     end = begin + chance.choice((0, 1, 3, 20))
     piece = chance.choice(("", text[begin:end] * chance.choice((2, 300)), chance.choice(_PIECES)))
     return text[:begin] + piece + text[end:]
+
+
+def _gives(function: Signature, kind: Kind) -> bool:
+    return function.gives in kind or kind in function.gives
 
 
 class _Writer:
@@ -66,7 +71,7 @@ class _Writer:
         return name
 
     def _known(self, kind: Kind) -> str:
-        names = [name for name, its in self.scope.items() if its & kind]
+        names = [name for name, its in self.scope.items() if its in kind]
         return self.chance.choice(names) if names else ""
 
     def _inner(self) -> _Writer:
@@ -147,8 +152,8 @@ class _Writer:
         return (
             f"{word} {self._maybe(0.2, 'DISTINCT ')}{listed}"
             + self._maybe(0.3, lambda: f" ORDER BY {self.expression()}{self._maybe(0.5, ' DESC')}")
-            + self._maybe(0.1, lambda: f" SKIP {self._one(*_LITERALS[Kind.INTEGER])}")
-            + self._maybe(0.2, lambda: f" LIMIT {self._one(*_LITERALS[Kind.INTEGER])}")
+            + self._maybe(0.1, lambda: f" SKIP {self._one(*_AMOUNTS)}")
+            + self._maybe(0.2, lambda: f" LIMIT {self._one(*_AMOUNTS)}")
         )
 
     # Patterns
@@ -189,14 +194,14 @@ class _Writer:
             return self.expression(of, depth - 1)
 
         choices: list[Callable[[], str]] = [
-            lambda: self._call([each for each in FUNCTIONS.values() if each.gives & kind], part),
+            lambda: self._call([each for each in FUNCTIONS.values() if _gives(each, kind)], part),
             lambda: f"CASE WHEN {part(Kind.BOOLEAN)} THEN {part(kind)} ELSE {part(kind)} END",
             lambda: f"[{part(kind)}, {part(kind)}][{part(Kind.INTEGER)}]",
         ]
         if kind & Kind.BOOLEAN:
             choices += [
                 lambda: f"({part()} {self._one(*_COMPARISONS)} {part()})",
-                lambda: f"({self._leaf(Kind.BYTES)} {self._one('=', '<', 'IN')} {part()})",
+                lambda: f"({self._leaf(Kind.BYTES)} {self._one('=', '<', 'IN')} {part(Kind.LIST)})",
                 lambda: (
                     f"({part(Kind.BOOLEAN)} {self._one('AND', 'OR', 'XOR')} {part(Kind.BOOLEAN)})"
                 ),

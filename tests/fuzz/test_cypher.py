@@ -9,7 +9,7 @@ from typing import Any, Final
 import httpx
 
 from cluster_core.cluster import KotobaCluster
-from tests.fuzz.matching import Graph, Row, graph_by_chance, match_by_chance
+from tests.fuzz.matching import Graph, Row, graph_by_chance, match_by_chance, rank_of
 from tests.fuzz.runs import fuzz, serving
 from tests.fuzz.statements import PARAMETERS, garbled, statement
 
@@ -18,8 +18,8 @@ STATEMENTS: Final = 20
 
 
 async def _fill(cluster: KotobaCluster, graph: Graph) -> None:
-    await cluster.execute_cypher("MATCH (n) DETACH DELETE n")
-    await cluster.execute_cypher(graph.creation())
+    for text in ("MATCH (n) CALL (n) { DETACH DELETE n } IN TRANSACTIONS", graph.creation()):
+        await cluster.execute_cypher(text, timeout_ms=15_000)
 
 
 async def test_any_statement_is_answered_or_refused() -> None:
@@ -45,6 +45,8 @@ async def test_any_statement_is_answered_or_refused() -> None:
 
 def _question(chance: random.Random, graph: Graph) -> tuple[str, list[tuple[Any, ...]]]:
     """A statement that reads, and its rows in some order."""
+    if chance.random() < 0.1:
+        return _about_shortest_paths(chance, graph)
     rows: list[Row] = [{}]
     text, names = "", list[str]()
     for _ in range(chance.choice((1, 1, 2))):
@@ -54,6 +56,12 @@ def _question(chance: random.Random, graph: Graph) -> tuple[str, list[tuple[Any,
     one = chance.choice(names)
     numbers = [getattr(row[one], "i", None) for row in rows]
     ordered = sorted(numbers, key=lambda i: (i is None, i))
+    ranks = {
+        (rank_of(getattr(row[one], "k", None)), i) for row, i in zip(rows, numbers, strict=True)
+    }
+    by_value = sorted(
+        numbers, key=lambda i: next((rank, i is None, i) for rank, own in ranks if own == i)
+    )
     whole = [tuple(getattr(row[name], "i", None) for name in names) for row in rows]
     endings: list[tuple[str, list[tuple[Any, ...]]]] = [
         (", ".join(f"{name}.i" for name in names), whole),
@@ -64,9 +72,19 @@ def _question(chance: random.Random, graph: Graph) -> tuple[str, list[tuple[Any,
         (f"{one}.i, count(*)", [*Counter(numbers).items()]),
         (f"{one}.i ORDER BY {one}.i SKIP 1 LIMIT 2", [(i,) for i in ordered[1:3]]),
         (f"{one}.i ORDER BY {one}.i DESC LIMIT 2", [(i,) for i in ordered[::-1][:2]]),
+        (f"{one}.i ORDER BY {one}.k, {one}.i LIMIT 2", [(i,) for i in by_value[:2]]),
+        (f"{one}.i ORDER BY {one}.k DESC, {one}.i DESC LIMIT 1", [(i,) for i in by_value[-1:]]),
     ]
     ending, answer = chance.choice(endings)
     return f"{text}RETURN {ending}", answer
+
+
+def _about_shortest_paths(chance: random.Random, graph: Graph) -> tuple[str, list[tuple[Any, ...]]]:
+    arrow, label = chance.choice(("-[%s]->", "<-[%s]-", "-[%s]-")), chance.choice(("", "R"))
+    paths, name = graph.shortest(arrow, label), chance.choice(("shortestPath", "allShortestPaths"))
+    pattern = f"(a){arrow % (f':{label}*' if label else '*')}(b)"
+    text = f"MATCH (a), (b) WHERE a <> b MATCH p = {name}({pattern}) RETURN a.i, b.i, length(p)"
+    return text, [*(set(paths) if name == "shortestPath" else paths)]
 
 
 async def test_patterns_match_what_trying_everything_finds() -> None:
@@ -85,7 +103,7 @@ async def test_patterns_match_what_trying_everything_finds() -> None:
                     emptied = "MATCH (n) DETACH DELETE n WITH count(*) AS _"
                     before = f"{emptied} {graph.creation()} WITH 1 AS _ "
                 text, rows = _question(chance, graph)
-                result = await cluster.execute_cypher(before + text)
+                result = await cluster.execute_cypher(before + text, timeout_ms=15_000)
                 assert Counter(map(tuple, result.rows)) == Counter(rows), (
                     graph.creation(),
                     before,

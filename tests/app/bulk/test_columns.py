@@ -61,6 +61,11 @@ def test_a_header_that_says_nothing_is_refused(text: str, said: str) -> None:
         ("a:string[]", "x", ["x"]),
         ("a:bytes", "aGk=", {"/": {"bytes": "aGk"}}),
         ("a:link", CID, {"/": CID}),
+        (
+            "a:date[]",
+            "2024W094; 1984",
+            [{"/": {"date": "2024-02-29"}}, {"/": {"date": "1984-01-01"}}],
+        ),
         # What JSON has typed already
         ("a", "", ""),
         ("a", 1.5, 1.5),
@@ -88,6 +93,7 @@ def test_fields_become_values(column: str, field: Any, value: Any) -> None:
         ("a:bool", "yes"),
         ("a:bytes", "a"),
         ("a:link", "bafy"),
+        ("a:datetime", "yesterday"),
         ("a:int[]", "1;x"),
         ("a:int[]", 5),
     ],

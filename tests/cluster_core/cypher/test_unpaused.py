@@ -9,15 +9,13 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.config import ClusterConfig
 from cluster_core.errors import TooLarge
+from tests.cluster_core.single_node import single_node
 
 
 @pytest.fixture
 async def node() -> AsyncIterator[KotobaCluster]:
-    node = KotobaCluster("node1", ClusterConfig(partition_count=1))
-    await node.start("node1:1")
-    await node.ready()
-    yield node
-    await node.stop()
+    async with single_node(ClusterConfig(partition_count=2)) as node:
+        yield node
 
 
 @pytest.mark.parametrize(
