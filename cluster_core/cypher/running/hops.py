@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.running.formulas import Formula
-from cluster_core.cypher.running.run import Row, Rows, Run
+from cluster_core.cypher.running.run import READ_WORK, Row, Rows, Run
 from cluster_core.cypher.values import Datum, Node, Relationship, kind_of
 from cluster_core.query.plan import Direction
 from cluster_core.types import EntityId
@@ -21,6 +21,7 @@ No object is made for it until a row needs one."""
 
 OPPOSITE: Final[dict[Direction, Direction]] = {"out": "in", "in": "out", "both": "both"}
 HOPS_AT_A_TIME: Final = 50_000
+_PIECE: Final = 8_192
 ID_BYTES_IN_SET: Final = 100
 
 
@@ -102,12 +103,16 @@ async def hops_of(
     *,
     typed: bool,
     at_a_time: int = HOPS_AT_A_TIME,
+    first: int = _PIECE,
 ) -> AsyncGenerator[dict[EntityId, list[Hop]], None]:
     """By node; in several parts only where there are more than ``at_a_time``."""
     only = types[0] if types is not None and len(types) == 1 else None
     found: dict[EntityId, list[Hop]] = {}
     count = 0
-    pieces = run.store.expand(nodes, direction, types, typed=typed and only is None)
+    await run.spend(READ_WORK)
+    pieces = run.store.expand(
+        nodes, direction, types, typed=typed and only is None, first=min(first, _PIECE)
+    )
     async with aclosing(pieces):
         async for links in pieces:
             hops = zip(
