@@ -15,7 +15,7 @@ from benchmarks.command import say, start
 from benchmarks.graph.report import as_json, print_report
 from benchmarks.graph.run import Plan, run
 
-_PLAIN_WIDTH = 120
+_PLAIN_WIDTH = 130
 _QUICK = Plan(vertices=5_000, edges=25_000, seconds=3.0, asked_max=300)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import orjson
@@ -28,11 +28,13 @@ class Question(NamedTuple):
 
 
 class Kind(NamedTuple):
-    """``told`` takes from an answer what has to be ``right``."""
+    """``told`` takes from an answer what has to be ``right``. ``statements`` ask the same as the
+    questions, in Cypher."""
 
     name: str
     questions: list[Question]
     told: Callable[[Any], object]
+    statements: Sequence[Question] = ()
 
 
 class Questions:
@@ -48,7 +50,7 @@ class Questions:
         return [
             self._point_reads(),
             self._nothing(),
-            *(kind for depth in SIZES for kind in self._counts(depth)),
+            *map(self._counts, SIZES),
             self._rows(2),
             self._paths(),
         ]
@@ -84,18 +86,15 @@ class Questions:
         ]
         return Kind("no edge to follow", questions, _count_in)
 
-    def _counts(self, depth: int) -> tuple[Kind, Kind]:
-        """As a query, and from the same starts in Cypher."""
+    def _counts(self, depth: int) -> Kind:
         sizes = self._neighbourhoods(depth)
         statement = (
             f"MATCH (a)-[*1..{depth}]-(b) WHERE elementId(a) = $cid AND b <> a "
             "RETURN count(DISTINCT b)"
         )
         stated = [_cypher(size, statement, cid=self._cids[one]) for one, size in sizes.items()]
-        return (
-            Kind(f"{depth}-hop count", self._traversals(sizes, depth, "count"), _count_in),
-            Kind(f"{depth}-hop count, Cypher", stated, lambda answer: answer["rows"][0][0]),
-        )
+        asked = self._traversals(sizes, depth, "count")
+        return Kind(f"{depth}-hop count", asked, _count_in, stated)
 
     def _rows(self, depth: int) -> Kind:
         questions = self._traversals(self._neighbourhoods(depth), depth, "nodes")
@@ -139,4 +138,5 @@ def _cypher(count: int, statement: str, **parameters: object) -> Question:
 
 
 def _count_in(answer: Any) -> object:
-    return answer["rows"][0]["count"]
+    (row,) = answer["rows"]
+    return row[0] if "columns" in answer else row["count"]

@@ -23,15 +23,16 @@ def print_report(console: Console, results: Results, plan: Plan) -> None:
     if results.loading is not None:
         _print_loading(console, results.loading)
     passes = ("cold p50", "p99", "hits", "warm p50", "p99", "hits", "written p50", "p99")
-    asking = _table("strong, ms", "vertices", *passes, "answers")
+    asking = _table("strong, ms", "vertices", *passes, "Cypher", "answers")
     for asked in results.asked:
-        count = sum(len(one.latencies_ms) for one in (asked.cold, asked.warm, asked.written))
+        count = sum(len(one.latencies_ms) for one in asked.passes)
         asking.add_row(
             asked.name,
             f"{asked.vertices:,.0f}",
             *_cells(asked.cold),
             *_cells(asked.warm),
             *_cells(asked.written)[:2],
+            "" if asked.cypher_ratio is None else f"x {asked.cypher_ratio:.2f}",
             Text(f"{asked.wrong} wrong", "bold red") if asked.wrong else f"{count:,} right",
         )
     console.print(asking)
@@ -42,7 +43,8 @@ def print_report(console: Console, results: Results, plan: Plan) -> None:
         "One client. Starts are chosen by the size of their neighbourhoods, paths at random.\n"
         "Cold: each question for the first time since the nodes were started. Warm: the same "
         "again; nobody writes.\nWritten: warm, each right after a write elsewhere.\n"
-        "Hits: records and lists of edges that a node had in memory.",
+        "Hits: records and lists of edges that a node had in memory.\n"
+        "Cypher: the same as a statement, asked in turn with the query, warm.",
         style="dim",
     )
 

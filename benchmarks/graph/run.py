@@ -3,7 +3,8 @@
 Each kind of question is asked three times. *Cold*: of nodes that were just started, so only what
 earlier questions of the pass have read is in their memory (and their files in the system's).
 *Warm*: the same questions again, of the same nodes. *Written*: once more, each after a write
-elsewhere in the graph, for a snapshot is cheaper while nobody writes.
+elsewhere in the graph, for a snapshot is cheaper while nobody writes. What can be asked in Cypher
+too is asked both ways in turn, warm, so that a slow moment of the machine meets both.
 """
 
 from __future__ import annotations
@@ -88,10 +89,22 @@ class Asked:
     cold: Pass
     warm: Pass
     written: Pass
+    in_turn: Pass
+    """Warm: each question, then its statement. Empty where there are none."""
+
+    @property
+    def passes(self) -> tuple[Pass, ...]:
+        return self.cold, self.warm, self.written, self.in_turn
 
     @property
     def wrong(self) -> int:
-        return self.cold.wrong + self.warm.wrong + self.written.wrong
+        return sum(one.wrong for one in self.passes)
+
+    @property
+    def cypher_ratio(self) -> float | None:
+        """How many times as long a statement takes as its query, by their medians."""
+        took = self.in_turn.latencies_ms
+        return statistics.median(took[1::2]) / statistics.median(took[::2]) if took[1:] else None
 
 
 @dataclass(slots=True)
@@ -200,10 +213,11 @@ def _ask(cluster: LocalCluster, kind: Kind, seconds: float, say: Callable[[str],
         cold = _pass(connections, kind, seconds)
         asked = kind._replace(questions=kind.questions[: len(cold.latencies_ms)])
         warm = _pass(connections, asked, seconds)
+        pairs = zip(asked.questions, kind.statements, strict=False)
+        in_turn = _pass(connections, kind._replace(questions=[*itertools.chain(*pairs)]), seconds)
         written = _pass(connections, asked, seconds, writes=True)
-    return Asked(
-        kind.name, statistics.median(one.vertices for one in asked.questions), cold, warm, written
-    )
+    vertices = statistics.median(one.vertices for one in asked.questions)
+    return Asked(kind.name, vertices, cold, warm, written, in_turn)
 
 
 def _pass(

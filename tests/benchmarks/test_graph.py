@@ -54,28 +54,30 @@ def test_the_files_are_what_import_reads(tmp_path: Path) -> None:
 
 def results() -> Results:
     cold, warm = Pass([float(n) for n in range(1, 101)], misses=9), Pass([0.25], hits=3, misses=1)
-    wrong = Asked("shortest path", 5, Pass([7.0]), Pass([7.0], wrong=1), Pass())
+    wrong = Asked("shortest path", 5, Pass([7.0]), Pass([7.0], wrong=1), Pass(), Pass())
     loading = Loading(Loaded(100, 2.0), Loaded(500, 5.0), 60.0, [100.0, 200.0], 1 << 20)
-    return Results(loading, [Asked("point read", 1, cold, warm, Pass([0.75])), wrong])
+    in_turn = Pass([2.0, 3.0, 2.0, 3.0])
+    return Results(loading, [Asked("count", 1, cold, warm, Pass([0.75]), in_turn), wrong])
 
 
 def test_starts_are_chosen_by_the_size_of_their_neighbourhoods() -> None:
     questions = Questions(Graph.grow(2_000, 10_000), {n: str(n) for n in range(2_000)}, 10)
-    kinds = {kind.name: kind.questions for kind in questions.of_the_graph()}
+    kinds = {kind.name: kind for kind in questions.of_the_graph()}
     for depth, size in SIZES.items():
-        assert all(one.right == pytest.approx(size, rel=0.1) for one in kinds[f"{depth}-hop count"])
-        both = (kinds[f"{depth}-hop count{how}"] for how in ("", ", Cypher"))
-        assert all(query.right == statement.right for query, statement in zip(*both, strict=True))
-    assert all(len({one[:2] for one in asked}) == 10 for asked in kinds.values())
+        counts = kinds[f"{depth}-hop count"]
+        assert all(one.right == pytest.approx(size, rel=0.1) for one in counts.questions)
+        assert [one.right for one in counts.statements] == [one.right for one in counts.questions]
+    assert all(len({one[:2] for one in kind.questions}) == 10 for kind in kinds.values())
 
 
 def test_the_report_tells_rates_latencies_and_what_was_wrong() -> None:
-    console = Console(file=io.StringIO(), width=120)
+    console = Console(file=io.StringIO(), width=130)
     print_report(console, results(), Plan())
     assert isinstance(console.file, io.StringIO)
     text = console.file.getvalue()
-    for part in ("51.0", "100.0", "0.25", "75%", "0.75", "102 right", "1 wrong", "vertices  "):
+    for part in ("51.0", "100.0", "0.25", "75%", "0.75", "x 1.50", "106 right", "1 wrong"):
         assert part in text
+    assert "vertices  " in text
     assert "import 60 MiB, nodes 100, 200" in text
 
 
