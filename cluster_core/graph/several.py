@@ -420,7 +420,8 @@ def _with_keys_as_left(parts: list[tuple[int, int, Part]]) -> list[tuple[int, in
     for key, (index, partition) in homes.items():
         if len(takers[key]) > 1:
             twin = max(takers[key].values())
-            raise AlreadyExists("an operation before it gives a node the same values", index=twin)
+            sentence = "this transaction gives two nodes the same values of a unique key"
+            raise AlreadyExists(sentence, index=twin)
         if takers[key] or givers[key]:
             taker = next(iter(takers[key]), b"")
             others.append((index, partition, ChangeKey(key, tuple(givers[key]), taker)))
