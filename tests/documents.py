@@ -3,6 +3,9 @@
 A session is all ``console`` blocks of a document, in order. A line that begins with ``$`` is a
 command, indented lines after it belong to it, and the rest is the output that the document shows.
 What differs from run to run (CIDs, times, counts) is made equal on both sides first.
+
+Blocks of ``sh`` show no output: each of their commands has to succeed, and its test looks at what
+came of it.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ import os
 import pty
 import re
 import select
+import shutil
 import signal
 import subprocess
 import sys
@@ -31,8 +35,10 @@ __all__ = [
     "blocks_of",
     "commands_of",
     "comparable",
+    "copy_of_the_project",
     "programs_of",
     "run_program",
+    "typed_in",
 ]
 
 ROOT: Final = Path(__file__).parents[1]
@@ -43,6 +49,8 @@ DEFAULT_URL: Final = "http://127.0.0.1:8080"
 
 _BLOCK: Final = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _DONE: Final = "the command before this line is done"
+_EXIT_CODE: Final = "its exit code is "
+_QUESTION: Final = b"type yes to go on: "
 
 _EQUAL_EVERYWHERE: Final = (
     (re.compile(r"bafyrei[a-z2-7]{52}"), "<CID>"),
@@ -91,6 +99,18 @@ def commands_of(block: str) -> list[Command]:
             length += 1
         commands.append(Command("\n".join(lines[:length]), "\n".join(lines[length:])))
     return commands
+
+
+def typed_in(document: Path, *, under: str = "", language: str = "sh") -> list[str]:
+    """The commands of blocks that show no output, with their comments and continued lines."""
+    text = "".join(blocks_of(document, language, under=under))
+    return re.split(r"(?<!\\)\n", text)[:-1]
+
+
+def copy_of_the_project(folder: Path) -> Path:
+    """``folder``, with what a reader has after cloning."""
+    ignored = [Path(line).name for line in (ROOT / ".gitignore").read_text().split()]
+    return shutil.copytree(ROOT, folder, ignore=shutil.ignore_patterns(".git", *ignored))
 
 
 def comparable(output: str) -> str:
@@ -150,7 +170,7 @@ class Shell:
         self._process.stdin.close()
         os.close(self._output)
 
-    def run(self, command: str) -> str:
+    def run(self, command: str, within_s: float = COMMAND_S) -> str:
         """What ``command`` prints; in the background it prints into ``background.log``."""
         command = _with_ports(command, self._ports)
         if command.endswith("&"):
@@ -158,7 +178,7 @@ class Shell:
         assert self._process.stdin is not None
         self._process.stdin.write(f"{command}\necho; echo {_DONE}\n".encode())
         self._process.stdin.flush()
-        output = self._read_until_done(command).removesuffix("\n")
+        output = self._read_until_done(command, within_s).removesuffix("\n")
         return _with_ports(output, {theirs: shown for shown, theirs in self._ports.items()})
 
     def run_until(self, command: str, expected: str, timeout_s: float = COMMAND_S) -> str:
@@ -170,20 +190,49 @@ class Shell:
                 return output
             time.sleep(0.2)
 
-    def _read_until_done(self, command: str) -> str:
-        seen = b""
+    def do(self, command: str, within_s: float = COMMAND_S) -> str:
+        """What ``command`` prints, which has to succeed. Its input is the terminal too, and where
+        it asks whether to go on, it is told yes."""
+        output, exit_code = self._attempt(command, within_s)
+        assert exit_code == 0, f"{command}\n{output}"
+        return output
+
+    def do_until(self, command: str, expected: str = "") -> str:
+        """As :meth:`do`, again and again until it succeeds, and has ``expected`` in its output."""
         deadline = time.monotonic() + COMMAND_S
+        while True:
+            output, exit_code = self._attempt(command, COMMAND_S)
+            if exit_code == 0 and expected in output:
+                return output
+            assert time.monotonic() < deadline, f"{command}\n{output}\n{self.background()}"
+            time.sleep(0.5)
+
+    def background(self) -> str:
+        """What the commands in the background have printed."""
+        log = self._folder / "background.log"
+        return log.read_text() if log.exists() else ""
+
+    def _attempt(self, command: str, within_s: float) -> tuple[str, int]:
+        printed = self.run(f'{{ {command}\n}} <&1; echo "{_EXIT_CODE}$?"', within_s)
+        output, _, exit_code = printed.rpartition(_EXIT_CODE)
+        return output, int(exit_code)
+
+    def _read_until_done(self, command: str, within_s: float) -> str:
+        seen = b""
+        deadline = time.monotonic() + within_s
         while not seen.endswith(f"\n{_DONE}\n".encode()):
             left = deadline - time.monotonic()
             if left <= 0 or not select.select([self._output], [], [], left)[0]:
                 raise AssertionError(f"no end of {command!r}: {seen.decode()}")
             seen += os.read(self._output, 1 << 16).replace(b"\r", b"")
+            if seen.endswith(_QUESTION):
+                os.write(self._output, b"yes\n")
         return _STYLE.sub("", seen.decode().removesuffix(f"\n{_DONE}\n"))
 
 
 def _with_ports(text: str, ports: Mapping[int, int]) -> str:
-    found = "|".join(map(str, ports))
-    return re.sub(rf"\b({found})\b", lambda match: str(ports[int(match[1])]), text)
+    others = {str(shown): str(port) for shown, port in ports.items()}
+    return re.sub(r"\b[0-9]+\b", lambda match: others.get(match[0], match[0]), text)
 
 
 def _environment() -> dict[str, str]:

@@ -1,5 +1,5 @@
-"""Every command of ours in the documents can be typed as it stands there. Those whose output is
-shown are run too, by the tests of their documents."""
+"""Every command of ours in the documents can be typed as it stands there. The tests of their
+documents run them too; this one says so in a second."""
 
 from __future__ import annotations
 

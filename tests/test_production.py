@@ -1,4 +1,5 @@
-"""``systemd/`` runs a node, and docs/production.md has the numbers of this version."""
+"""``systemd/`` runs a node; docs/production.md has the numbers of this version, and its command for
+many cores makes a cluster. What it installs is in ``tests/installed``."""
 
 from __future__ import annotations
 
@@ -17,7 +18,8 @@ from app.dev_cluster import free_ports
 from app.settings import NodeSettings, child_environment
 from cluster_core.data_format import FORMAT_VERSION, OLDEST_READ
 from cluster_core.membership.hello import SPOKEN
-from tests.documents import ROOT
+from tests.documents import ROOT, typed_in
+from tests.machine import HOSTS, machine, wait_until_ready
 
 UNIT: Final = ROOT / "systemd/kotoba.service"
 SETTINGS: Final = dict(
@@ -78,3 +80,21 @@ def test_a_node_tells_systemd_when_it_serves_and_when_it_stops(tmp_path: Path) -
                 node.send_signal(signal.SIGTERM)
             assert manager.recv(1_000) == b"STOPPING=1"
             assert node.wait(60) == 0
+
+
+@pytest.mark.process
+@pytest.mark.operations
+@pytest.mark.timeout(600)
+def test_three_machines_of_many_cores_are_one_cluster(tmp_path: Path) -> None:
+    certs, start = typed_in(ROOT / "docs/production.md", under="Many cores")
+    (tmp_path / "admin.key").write_text("0123456789abcdef" * 4)
+    with machine(tmp_path, partition_count=4) as shell:
+        shell.do(certs)
+        shell.run(f"{start} &")
+        for number, host in enumerate(HOSTS[1:], start=2):
+            own = start.replace("db1", f"db{number}").replace("/kotoba ", f"/kotoba{number} ")
+            shell.run(own.replace(f"address={HOSTS[0]}", f"address={host}") + " &")
+        wait_until_ready(shell, *(f"{host}:{port}" for host in HOSTS for port in range(8080, 8084)))
+        client = "kotoba --url=https://10.0.0.3:8083 --tls-ca=certs/ca.crt --key-file=admin.key"
+        shell.do_until(f"{client} members", "12 nodes, all well")
+        shell.do("test -d /var/lib/kotoba/db1-4")

@@ -36,6 +36,9 @@ _CLIENT_PORT: Final = 8080
 _PEER_PORT: Final = 7080
 _CLUSTER_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,32}")
 _AUTHORITY_OF: Final = "kotoba authority of "
+_ADMIN_KEY: Final = (
+    "all nodes get the same admin.key; to make one: openssl rand -hex 32 > admin.key"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,9 +260,11 @@ def _next_steps(out: Path, nodes: Sequence[NodeSpec], *, renew: bool) -> str:
             "running node takes it up within seconds"
         )
     where = _addresses(nodes)
+    needs_key = not all(_is_loopback(node.hosts[0]) for node in nodes)
     lines = [
         f"certificates for {named} are in {out}",
         f"{out}/ca.key makes nodes of this cluster: keep it where no node runs",
+        *([_ADMIN_KEY] if needs_key else []),
         "",
         "copy ca.crt and a node's own two files to it, and start it there:",
     ]
@@ -273,10 +278,11 @@ def _next_steps(out: Path, nodes: Sequence[NodeSpec], *, renew: bool) -> str:
             f"--tls-cert={out}/{node.node_id}.crt",
             f"--tls-key={out}/{node.node_id}.key",
             f"--tls-ca={out}/ca.crt",
-            *([] if _is_loopback(node.hosts[0]) else ["--admin-key-file=admin.key"]),
+            *(["--admin-key-file=admin.key"] if needs_key else []),
         ]
         lines += ["", "kotoba-cluster " + " \\\n  ".join(options)]
-    lines += ["", f"kotoba --url=https://{where[0][0]} --tls-ca={out}/ca.crt status"]
+    key = " --key-file=admin.key" if needs_key else ""
+    lines += ["", f"kotoba --url=https://{where[0][0]} --tls-ca={out}/ca.crt{key} status"]
     return "\n".join(lines)
 
 

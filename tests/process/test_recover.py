@@ -1,5 +1,5 @@
-"""A cluster of real processes loses two of three disks for good, and the commands of
-docs/operations.md recover its survivor, as they are written there."""
+"""A cluster of real processes loses its majority for good, and the commands of
+docs/operations.md recover what is left, as they are written there."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ import httpx
 import pytest
 
 from app.dev_cluster import LocalCluster, LocalNode
-from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable
+from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable, typed_in
 
 pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
 
+DOCUMENT: Final = ROOT / "docs/operations.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)
 THINGS: Final = 30
 WAIT_S: Final = 120.0
@@ -38,7 +39,7 @@ def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
             cluster.kill(node.node_id)
         ports = [int(node.address.partition(":")[2]) for node in nodes]
         with Shell(tmp_path, dict(zip(SHOWN_PORTS, ports, strict=True))) as shell:
-            for command in session(tmp_path):
+            for command in session():
                 output = shell.run(command.text)
                 assert comparable(output) == comparable(command.shown), output
             until(lambda: all(count(node) == THINGS for node in nodes))
@@ -49,12 +50,33 @@ def test_a_survivor_of_three_recovers(tmp_path: Path) -> None:
             assert [count(node) for node in nodes] == [THINGS + 3] * 3
 
 
-def session(folder: Path) -> list[Command]:
-    """What the section *Recover* has to type."""
-    _, _, rest = (ROOT / "docs/operations.md").read_text().partition("\n## Recover\n")
-    section = folder / "recover.md"
-    section.write_text(rest.partition("\n## ")[0])
-    commands = [one for block in blocks_of(section, "console") for one in commands_of(block)]
+def test_two_survivors_of_four_recover_by_one_plan(tmp_path: Path) -> None:
+    with LocalCluster(4, folder=tmp_path / "data", options={"partition_count": 4}) as cluster:
+        cluster.wait_ready(WAIT_S)
+        left = [cluster.nodes["node1"], cluster.nodes["node4"]]
+        before = status(left[0])["cluster_id"]
+        for number in range(THINGS):
+            create(left[number % 2])
+        until(lambda: all(count(node, "eventual") == THINGS for node in left))
+        cluster.kill("node2")
+        cluster.kill("node3")
+        cluster.stop()
+        with Shell(tmp_path, {}) as shell:
+            said = [shell.do(command) for command in typed_in(DOCUMENT, under="Recover")]
+        assert "node1, node4 will be a new cluster" in said[2]
+        for node in left:
+            cluster.start(node.node_id)
+        until(lambda: all(count(node) == THINGS for node in left))
+        assert status(left[0])["cluster_id"] == status(left[1])["cluster_id"] != before
+        for node in left:
+            create(node)
+        assert [count(node) for node in left] == [THINGS + 2] * 2
+
+
+def session() -> list[Command]:
+    """What is typed where one node is left."""
+    blocks = blocks_of(DOCUMENT, "console", under="Recover")
+    commands = [one for block in blocks for one in commands_of(block)]
     assert len(commands) == 5
     return commands
 

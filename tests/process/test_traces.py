@@ -19,7 +19,7 @@ TRACE = "0af7651916cd43dd8448eb211c80319c"
 pytestmark = pytest.mark.process
 
 
-class _Collector(BaseHTTPRequestHandler):
+class Collector(BaseHTTPRequestHandler):
     spans: set[tuple[str, str]]
     """Names of nodes, and of what they did in the trace."""
 
@@ -41,19 +41,19 @@ class _Collector(BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def collector(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[_Collector]]:
-    _Collector.spans = set()
-    with HTTPServer(("127.0.0.1", 0), _Collector) as server:
+def collector(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[Collector]]:
+    Collector.spans = set()
+    with HTTPServer(("127.0.0.1", 0), Collector) as server:
         thread = Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()
         monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", f"http://127.0.0.1:{server.server_port}")
         monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "100")
-        yield _Collector
+        yield Collector
         server.shutdown()
         thread.join()
 
 
-def test_a_write_and_its_way_to_the_leader_are_one_trace(collector: type[_Collector]) -> None:
+def test_a_write_and_its_way_to_the_leader_are_one_trace(collector: type[Collector]) -> None:
     with LocalCluster(3) as cluster:
         cluster.wait_ready(START_S)
         headers = {"traceparent": f"00-{TRACE}-b7ad6b7169203331-01"}

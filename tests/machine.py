@@ -1,0 +1,64 @@
+"""A shell as on a machine of its own, for documents that name its addresses and its folders.
+
+It has namespaces for the network and for mounts, which takes root. The addresses of the documents
+are its own, and what it changes in ``/etc``, ``/opt`` and ``/var/lib`` ends with it.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import pytest
+
+from tests.documents import Shell
+
+__all__ = ["HOSTS", "machine", "online", "wait_until_ready"]
+
+HOSTS: Final = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
+_UNSHARE: Final = ("unshare", "--net", "--mount")
+_SET_UP: Final = """set -e
+ip link set lo up
+for host in {hosts}; do ip address add $host dev lo; done
+mount -t tmpfs changes {changes}
+cp -a /etc {changes}/etc
+mount --bind {changes}/etc /etc
+for folder in /opt /var/lib; do
+  mkdir -p {changes}/upper$folder {changes}/work$folder
+  mount -t overlay changes $folder \
+    -o lowerdir=$folder,upperdir={changes}/upper$folder,workdir={changes}/work$folder
+done"""
+"""``/etc`` is copied, for an overlay would hide the files that containers have mounted there."""
+
+
+@contextmanager
+def machine(folder: Path, **settings: object) -> Iterator[Shell]:
+    """``settings`` are those of all its nodes. Skips the test where there cannot be one."""
+    with TemporaryDirectory() as changes:
+        set_up = ["sh", "-c", _SET_UP.format(hosts=" ".join(HOSTS), changes=changes)]
+        tried = subprocess.run(
+            ["env", *_UNSHARE, *set_up], capture_output=True, text=True, check=False
+        )
+        if tried.returncode != 0:
+            pytest.skip(f"needs namespaces of its own, and so root: {tried.stderr.strip()}")
+        with Shell(folder, {}, disk_reserve_bytes=0, **settings) as shell:
+            shell.run(f"exec {shlex.join(_UNSHARE)} bash --norc")
+            shell.do(shlex.join(set_up))
+            yield shell
+
+
+def online(command: str) -> str:
+    """``command`` with the network of the test: on such a machine, pip reaches no registry."""
+    return f"nsenter --net=/proc/{os.getpid()}/ns/net bash -c {shlex.quote(command)}"
+
+
+def wait_until_ready(shell: Shell, *addresses: str) -> None:
+    """Of nodes whose authority is ``certs/ca.crt``."""
+    for address in addresses:
+        shell.do_until(f"curl --silent --fail --cacert certs/ca.crt https://{address}/readyz")

@@ -1,0 +1,101 @@
+"""What docs/bulk.md has people type does what it says, and so does the import of
+docs/modelling.md. *Refresh* is in ``tests/app/cli/test_update_processes.py``."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+
+from app.dev_cluster import LocalCluster
+from kotoba_client import Client
+from tests.documents import (
+    COMMAND_S,
+    ROOT,
+    Command,
+    Shell,
+    blocks_of,
+    commands_of,
+    comparable,
+    typed_in,
+)
+
+pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+
+DOCUMENT: Final = ROOT / "docs/bulk.md"
+PEOPLE: Final = "MATCH (p:Person) RETURN p.name, p.age ORDER BY p.name"
+WHO_KNOWS: Final = "MATCH (a:Person:Admin)-[k:KNOWS]->(b) RETURN a.name, a.tags, k.since, b.name"
+ALICE_KNOWS_BOB: Final = [["Alice", ["kind", "tall"], 2020, "Bob"]]
+
+
+@pytest.fixture
+def port(tmp_path: Path) -> Iterator[int]:
+    with LocalCluster(1, folder=tmp_path / "nodes", options={"partition_count": 4}) as one:
+        one.wait_ready(COMMAND_S)
+        yield int(one.nodes["node1"].address.rpartition(":")[2])
+
+
+@pytest.fixture
+def shell(port: int, tmp_path: Path) -> Iterator[Shell]:
+    """In a folder with the two files of the document."""
+    for name, text in zip(("people.csv", "knows.csv"), blocks_of(DOCUMENT, "csv"), strict=True):
+        (tmp_path / name).write_text(text)
+    with Shell(tmp_path, {8080: port}) as opened:
+        opened.do("set -o pipefail")
+        yield opened
+
+
+def section(name: str) -> list[Command]:
+    return [
+        one for block in blocks_of(DOCUMENT, "console", under=name) for one in commands_of(block)
+    ]
+
+
+def ask(port: int, statement: str) -> list[list[Any]]:
+    with Client(f"127.0.0.1:{port}") as db:
+        return [list(row) for row in db.cypher(statement).rows]
+
+
+def test_a_first_load_is_exported_and_deleted(shell: Shell, port: int, tmp_path: Path) -> None:
+    (load,) = section("The first load")
+    shell.do(load.text)
+    assert ask(port, WHO_KNOWS) == ALICE_KNOWS_BOB
+
+    to_files, to_pipe, to_archive = section("Export")
+    shell.do(to_files.text)
+    (edge,) = map(json.loads, (tmp_path / "edges.ndjson").read_text().splitlines())
+    assert edge["properties"] == {"since": 2020}
+    assert {'"Alice"', '"Bob"'} <= set(shell.do(to_pipe.text).split())
+    shell.do(to_archive.text)
+    assert b"kotoba-export" in (tmp_path / "graph.car").read_bytes()
+
+    people, edges, everything = section("Delete")
+    assert comparable(shell.do(people.text)) == comparable(people.shown)
+    assert ask(port, PEOPLE) == []
+    shell.do("kotoba import --nodes nodes.ndjson --edges edges.ndjson")
+    assert ask(port, WHO_KNOWS) == ALICE_KNOWS_BOB
+    shell.do(edges.text)
+    assert (ask(port, WHO_KNOWS), len(ask(port, PEOPLE))) == ([], 2)
+    shell.do(everything.text)
+    assert ask(port, PEOPLE) == []
+
+
+def test_files_are_imported_with_either_header_and_by_a_key(
+    shell: Shell, port: int, tmp_path: Path
+) -> None:
+    plain, mapped = section("Import")
+    shell.do(plain.text)
+    assert ask(port, WHO_KNOWS) == ALICE_KNOWS_BOB
+
+    (tmp_path / "people.csv").write_text("no,name,Age (years)\n7,Carol,41\n")
+    shell.do(mapped.text)
+    assert ask(port, PEOPLE) == [["Alice", 30], ["Bob", 27], ["Carol", 41]]
+
+    (by_key,) = typed_in(ROOT / "docs/modelling.md")
+    for age in (19, 20):
+        (tmp_path / "people.csv").write_text(f"email,name,age:int\nd@example.org,Dan,{age}\n")
+        shell.do(by_key)
+        assert ask(port, PEOPLE)[3:] == [["Dan", age]]

@@ -1,0 +1,41 @@
+"""What docs/tls.md has people type does what it says, at the addresses that it names."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tests.documents import ROOT, typed_in
+from tests.machine import HOSTS, machine, wait_until_ready
+
+pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+
+DOCUMENT: Final = ROOT / "docs/tls.md"
+PRINTED_COMMAND: Final = re.compile(r"^kotoba(?:.*\\\n)*.*", re.MULTILINE)
+SHOWN_CERTIFICATE: Final = "openssl s_client -connect 10.0.0.1:8080 </dev/null"
+
+
+def test_nodes_start_as_printed_are_asked_and_take_up_a_new_certificate(tmp_path: Path) -> None:
+    make_key, certs, start, status, curl, renew = typed_in(DOCUMENT)
+    with machine(tmp_path, partition_count=4) as shell:
+        shell.do(make_key)
+        printed = shell.do(certs)
+        *starts, printed_status = PRINTED_COMMAND.findall(printed)
+        assert (starts[0], printed_status) == (start, status)
+        assert make_key in printed
+        for command in starts:
+            shell.run(f"{command} &")
+        wait_until_ready(shell, *(f"{host}:8080" for host in HOSTS))
+        assert shell.do_until(status).startswith("healthy")
+        assert json.loads(shell.do(curl))["node_id"] == "node1"
+
+        certificate = tmp_path / "certs/node1.crt"
+        before = certificate.read_text()
+        shell.do(renew)
+        assert certificate.read_text() != before
+        shell.do_until(SHOWN_CERTIFICATE, certificate.read_text())
+        shell.do(status)
