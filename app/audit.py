@@ -14,6 +14,7 @@ from typing import Final
 
 from starlette.types import Scope
 
+from app.following import FOLLOWERS_PATH
 from app.request_ids import request_id_of
 
 __all__ = ["AUDIT_LOG", "AuditLog"]
@@ -23,6 +24,8 @@ AUDIT_LOG: Final = "kotoba.audit"
 LINES_MAX: Final = 20
 """Of one kind, in :data:`WINDOW_S`."""
 WINDOW_S: Final = 10.0
+FOLLOWERS_WINDOW_S: Final = 60.0
+"""A cluster that follows asks several times a second: it must not crowd out what people do."""
 TEXT_CHARACTERS_MAX: Final = 200
 
 _log: Final = logging.getLogger(AUDIT_LOG)
@@ -35,6 +38,7 @@ class AuditLog:
     def __init__(self) -> None:
         self._refusals = _Bounded("refused")
         self._acts = _Bounded("administration")
+        self._followers = _Bounded("following", 1, FOLLOWERS_WINDOW_S)
 
     def refused(self, scope: Scope, outcome: str, key_id: str = "") -> None:
         """A request was not let in; ``outcome`` is the code of its problem."""
@@ -42,23 +46,27 @@ class AuditLog:
 
     def administered(self, scope: Scope, status: int, key_id: str) -> None:
         """A request that only an admin may make was answered with ``status``."""
-        self._acts.write(scope, str(status), key_id)
+        lines = self._followers if scope["path"] == FOLLOWERS_PATH else self._acts
+        lines.write(scope, str(status), key_id)
 
 
 class _Bounded:
     """Lines of one kind."""
 
-    def __init__(self, event: str) -> None:
+    def __init__(self, event: str, lines_max: int = 0, window_s: float = 0.0) -> None:
+        """Without bounds of its own, those of the module."""
         self._event = event
+        self._lines_max = lines_max
+        self._window_s = window_s
         self._lines = 0
         self._left_out: Counter[str] = Counter()
 
     def write(self, scope: Scope, outcome: str, key_id: str) -> None:
-        if self._lines >= LINES_MAX:
+        if self._lines >= (self._lines_max or LINES_MAX):
             self._left_out[outcome] += 1
             return
         if not self._lines:
-            asyncio.get_running_loop().call_later(WINDOW_S, self._end_window)
+            asyncio.get_running_loop().call_later(self._window_s or WINDOW_S, self._end_window)
         self._lines += 1
         client = scope.get("client") or ("unknown", 0)
         fields = {

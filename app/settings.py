@@ -226,6 +226,18 @@ class NodeSettings(BaseSettings):
         description="Where backups may be written and read, separated by commas: folders that all "
         "nodes share, or s3://, gs:// and az:// with a bucket; and all below them. None: nowhere.",
     )
+    follow_sources: Annotated[tuple[str, ...], NoDecode] = Field(
+        (),
+        description="URLs of the nodes of the other cluster, separated by commas: the one that "
+        "this one may follow, or follows after a switch. No others are ever asked.",
+    )
+    follow_key_file: KeyFile = Field(
+        None, description="File with the API key of an admin of that cluster, where it has keys."
+    )
+    follow_ca: Path | None = Field(
+        None,
+        description="Authorities of that cluster's certificates, beside the system's: a PEM file.",
+    )
     replication_factor: int = Field(
         _DEFAULTS.replication_factor,
         ge=1,
@@ -414,7 +426,7 @@ class NodeSettings(BaseSettings):
             raise ValueError("an accepted secret goes with a cluster secret, and there is none")
         return values
 
-    @field_validator("peers", "allowed_hosts", "backup_targets", mode="before")
+    @field_validator("peers", "allowed_hosts", "backup_targets", "follow_sources", mode="before")
     @classmethod
     def _split(cls, value: object) -> object:
         if isinstance(value, str):
@@ -435,6 +447,14 @@ class NodeSettings(BaseSettings):
             return tuple(map(canonical, value))
         except InvalidRequest as error:
             raise ValueError(f"a {error.detail}") from None
+
+    @field_validator("follow_sources")
+    @classmethod
+    def _check_sources(cls, value: tuple[str, ...]) -> tuple[str, ...]:
+        for url in value:
+            if not re.fullmatch(r"https?://[A-Za-z0-9.:\[\]_-]+(/[A-Za-z0-9._/-]*)?", url):
+                raise ValueError("each must be a URL like https://db1.example.com:8080")
+        return tuple(url.rstrip("/") for url in value)
 
     @field_validator("allowed_hosts")
     @classmethod
@@ -498,6 +518,11 @@ class NodeSettings(BaseSettings):
         if self.failure_timeout_ms < self.suspect_after_ms:
             raise ValueError("--failure-timeout-ms must not be below --suspect-after-ms")
         return self
+
+    @property
+    def follow_key(self) -> str | None:
+        """With which this node asks the other cluster."""
+        return _key_of(self.follow_key_file, None)
 
     @property
     def advertised(self) -> str:

@@ -61,7 +61,7 @@ from cluster_core.node.observe import (
 from cluster_core.node.reading.closed_reads import Freshness
 from cluster_core.placement.distribution import DistributionStats
 from cluster_core.placement.zones import is_within
-from cluster_core.ports import Clock, Engine, Random, Target, Transport
+from cluster_core.ports import Clock, Engine, OtherCluster, Random, Target, Transport
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.query.plan import FindEdges, FindNodes, Query
 from cluster_core.query.planner import Explanation
@@ -69,6 +69,7 @@ from cluster_core.query.results import QueryResult
 from cluster_core.status import (
     BackupJobStatus,
     ClusterStatus,
+    FollowStatus,
     HealthStatus,
     IndexStatus,
     ListedMember,
@@ -134,6 +135,7 @@ class KotobaCluster:
         open_engine: Callable[[], Engine] | None = None,
         random: Random | None = None,
         open_target: Callable[[str], Target] | None = None,
+        other_cluster: OtherCluster | None = None,
         surroundings: Callable[[], Surroundings] = Surroundings,
     ) -> None:
         if not re.match(NODE_ID_PATTERN, node_id):
@@ -154,6 +156,7 @@ class KotobaCluster:
             open_engine=open_engine,
             random=random,
             open_target=open_target,
+            other_cluster=other_cluster,
             surroundings=surroundings,
         )
 
@@ -499,6 +502,37 @@ class KotobaCluster:
     async def finish_load(self, initial: str, total: int) -> RestoreStatus:
         """That was all, with the sum ``total`` (``archive/rows.py``): it opens once checked."""
         return await self.node.restores.finish(initial, total, self._deadline(None))
+
+    # Following another cluster.
+
+    async def follow(self, source: str) -> FollowStatus:
+        """Let this cluster, which has no data, copy the one at ``source``, an address of the port
+        ``other_cluster``, and then take its changes. From now on it takes no writes, and lets in
+        who has an API key of that one. Raises AlreadyExists, InvalidRequest."""
+        return await self.node.following.follow(source, lambda: self._deadline(None))
+
+    async def following(self) -> FollowStatus:
+        """How far that is, or what has become of it. Raises NotFound."""
+        return await self.node.following.wish("show", self._deadline(None))
+
+    async def switch(self) -> FollowStatus:
+        """Change places with the source, and lose nothing. Returns when that is decided; it is done
+        when :meth:`following` says ``open``. Raises InvalidRequest."""
+        return await self.node.following.wish("switch", self._deadline(None))
+
+    async def promote(self) -> FollowStatus:
+        """Open without the source, with what it had at ``applied``; it is fenced once it is
+        reached, unless the following was stopped before. Raises InvalidRequest."""
+        return await self.node.following.wish("promote", self._deadline(None))
+
+    async def stop_following(self, *, empty: bool = False) -> FollowStatus:
+        """A follower stays read-only; a source takes back a switch. With ``empty`` a follower, or a
+        cluster that a promotion has fenced, opens without data. Raises InvalidRequest."""
+        return await self.node.following.wish("empty" if empty else "stop", self._deadline(None))
+
+    async def answer_follower(self, question: bytes) -> bytes:
+        """For the port ``other_cluster`` of a cluster that follows this one."""
+        return await self.node.following.source.answer(question)
 
     # Members.
 

@@ -49,6 +49,7 @@ class EventType(StrEnum):
         "The replica of `partition` at `node_id` differs from the others, and is withdrawn",
     )
     REPLICA_REBUILT = "ReplicaRebuilt", "That replica was made anew, and serves again"
+    FOLLOW_CHANGED = "FollowChanged", "Following has come to the state in `detail`"
     RESTORE_CHANGED = "RestoreChanged", "A restore has come to the state in `detail`"
     CERTIFICATE_REFUSED = (
         "CertificateRefused",

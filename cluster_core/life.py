@@ -42,11 +42,11 @@ from cluster_core.node.entry import JOIN, admit, enter
 from cluster_core.node.events.bus import EventBus
 from cluster_core.node.examination import Examination
 from cluster_core.node.identity import Identity
-from cluster_core.node.local import NoTransport, SystemClock
+from cluster_core.node.local import NoOtherCluster, NoTransport, SystemClock
 from cluster_core.node.meta.api_keys import ANYBODY, ApiKey, ApiKeys, founding_keys
 from cluster_core.node.node import ClusterNode
 from cluster_core.node.observe import Observed
-from cluster_core.ports import Clock, Engine, Hello, Random, Target, Transport
+from cluster_core.ports import Clock, Engine, Hello, OtherCluster, Random, Target, Transport
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.storage import MemoryDisk, MemoryEngine, RocksEngine
 from cluster_core.types import Digest, NodeId, NodeName, Timestamp, name_of
@@ -82,6 +82,7 @@ class Life:
         open_engine: Callable[[], Engine] | None,
         random: Random | None,
         open_target: Callable[[str], Target] | None,
+        other_cluster: OtherCluster | None,
         surroundings: Callable[[], Surroundings],
     ) -> None:
         self.node_id = node_id
@@ -98,6 +99,7 @@ class Life:
         self._engine: Engine | None = None
         self._random: Random = random or random_module.Random()
         self._targets = Targets(config.backup.targets, open_target or open_store)
+        self._other_cluster: OtherCluster = other_cluster or NoOtherCluster()
         limits = self.config.limits
         self._bus = EventBus(limits.event_queue_max, limits.event_queue_bytes_max)
         self._identity: Identity | None = None
@@ -290,6 +292,7 @@ class Life:
             config=self.config,
             random=self._random,
             targets=self._targets,
+            other_cluster=self._other_cluster,
             bus=self._bus,
             on_storage_full=self._reopen_when_there_is_room,
             storage_was_full=self._was_full,

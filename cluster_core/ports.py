@@ -7,7 +7,7 @@ networks, and the same seed gives the same run.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple, Protocol
 
 import msgspec
@@ -136,6 +136,19 @@ class Engine(Protocol):
         ...
 
     def close(self) -> None: ...
+
+
+class OtherCluster(Protocol):
+    """The way to the cluster that this one follows, or has followed."""
+
+    @property
+    def addresses(self) -> Sequence[str]:
+        """Of its nodes: the only ones that are ever asked."""
+        ...
+
+    async def ask(self, address: str, question: bytes) -> bytes:
+        """What :meth:`KotobaCluster.answer_follower` says there, or raises; Unreachable."""
+        ...
 
 
 class Target(Protocol):

@@ -15,6 +15,8 @@ __all__ = [
     "BackupJobStatus",
     "BackupStatus",
     "ClusterStatus",
+    "FollowState",
+    "FollowStatus",
     "HealthStatus",
     "IndexStatus",
     "ListedMember",
@@ -167,6 +169,39 @@ class BackupJobStatus(msgspec.Struct, kw_only=True):
         return next((one.state for one in self.backups if one.ended_at), None) == "failed"
 
 
+FollowState = Literal[
+    "open",
+    "copying",
+    "following",
+    "stopped",
+    "switching",
+    "opening",
+    "promoting",
+    "promoted",
+    "fencing",
+    "fenced",
+    "handing_over",
+    "emptying",
+]
+
+
+class FollowStatus(msgspec.Struct, kw_only=True):
+    """How a cluster stands to the one that it follows, has followed, or has given way to: the shape
+    of ``GET /v1/follow``."""
+
+    state: FollowState
+    cluster: str | None
+    source: str | None
+    applied: str | None
+    lag_ms: int | None
+    source_seen: str | None
+    rows_copied: int
+    fenced_at: str | None
+    unplanned: bool
+    switch_refused: str | None
+    problem: str | None
+
+
 class ClusterStatus(msgspec.Struct, kw_only=True):
     cluster_id: str | None
     node_id: NodeName
@@ -181,6 +216,7 @@ class ClusterStatus(msgspec.Struct, kw_only=True):
     mode: str = "open"
     """open, restoring, following or fenced."""
     pins: list[PinStatus] = []
+    follow: FollowStatus | None = None
 
 
 class HealthStatus(msgspec.Struct, kw_only=True):

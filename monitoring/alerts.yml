@@ -197,3 +197,17 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The newest backup of job {{ $labels.backup }} is {{ $value | humanizeDuration }} old"
+
+      - alert: KotobaFollowerLags
+        expr: min(kotoba_follow_lag_seconds > 0) > 60
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The cluster is {{ $value | humanizeDuration }} behind the one that it follows"
+
+      - alert: KotobaOldClusterNotFenced
+        expr: max(kotoba_follow_unfenced) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The cluster was promoted, and its old source may take writes too"

@@ -13,6 +13,7 @@ from app.cli.bulk import export, import_
 from app.cli.completion import completion
 from app.cli.cypher import cypher
 from app.cli.delete import delete
+from app.cli.follow import follow
 from app.cli.indexes import indexes_app
 from app.cli.keys import keys_app
 from app.cli.members import members_app, partitions_app
@@ -289,6 +290,7 @@ client_app.command("delete")(delete)
 client_app.command("import")(import_)
 client_app.command("export")(export)
 client_app.command("restore")(restore)
+client_app.command("follow")(follow)
 client_app.command("backup")(backup)
 client_app.command("backups")(backups)
 client_app.command("verify")(verify)

@@ -207,6 +207,7 @@ def _compose(
     *,
     wants_keys: bool,
 ) -> KotobaCluster:
+    from app.following import HttpCluster
     from app.gateway.main import create_app
     from cluster_core.cluster import KotobaCluster
     from cluster_core.issues import Certificate, Surroundings
@@ -226,6 +227,7 @@ def _compose(
         peer_address=settings.peer_advertised,
         bolt_address=settings.bolt_advertised,
         transport=transport,
+        other_cluster=HttpCluster(settings.follow_sources, settings.follow_key, settings.follow_ca),
         surroundings=surroundings,
     )
 

@@ -258,6 +258,7 @@ _EVENT_STYLE: Final = {
     "StorageFull": "red",
     "ReplicaDiverged": "red",
     "ReplicaRebuilt": "green",
+    "FollowChanged": "yellow",
     "RestoreChanged": "yellow",
     "CertificateRefused": "red",
     "BackupFinished": "green",

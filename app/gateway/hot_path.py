@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from pydantic import TypeAdapter, ValidationError
 from starlette.types import Receive, Scope, Send
 
+from app.following import FOLLOWERS_PATH, QUESTION_TYPE
 from app.gateway.access import Access, digest_of, identity_of, new_key
 from app.gateway.batch import (
     Batch,
@@ -43,7 +44,14 @@ from app.gateway.problems import (
     invalid_body,
     stopped_answer,
 )
-from app.gateway.reading import read_blocks, read_entity, timeout_of
+from app.gateway.reading import (
+    names_strong,
+    of_the_present,
+    read_blocks,
+    read_entity,
+    require_present,
+    timeout_of,
+)
 from app.gateway.rendering import (
     archive_answer,
     batch_answer,
@@ -72,6 +80,7 @@ from app.gateway.requests import (
 )
 from app.gateway.schemas.backups import BACKUP_REQUEST, PIN_REQUEST
 from app.gateway.schemas.cypher import CYPHER_REQUEST, CypherRequest
+from app.gateway.schemas.follow import FOLLOW_REQUEST
 from app.gateway.schemas.indexes import INDEX_REQUEST
 from app.gateway.schemas.keys import KEY_REQUEST
 from app.gateway.schemas.members import MEMBER_CHANGE, REBALANCING_CHANGE, MemberChange
@@ -105,6 +114,7 @@ __all__ = [
     "BLOCKS_PATH",
     "CYPHER_PATH",
     "EXPLAIN_PATH",
+    "FOLLOW_PATH",
     "INDEXES_PATH",
     "INSIST_PATH",
     "KEYS_PATH",
@@ -115,9 +125,12 @@ __all__ = [
     "NODE_PREFIX",
     "OPERATIONS_PATH",
     "PIN_PATH",
+    "PROMOTE_PATH",
     "QUERY_PATH",
     "REBALANCE_PATH",
     "RESTORE_PATH",
+    "STOP_PATH",
+    "SWITCH_PATH",
     "TRANSACTIONS_PATH",
     "HotPath",
     "HotRoute",
@@ -138,6 +151,10 @@ LEADER_PATH: Final = "/v1/partitions/{partition}/leader"
 MEMBER_PATH: Final = "/v1/members/{node_id}"
 REBALANCE_PATH: Final = "/v1/rebalance"
 KEYS_PATH: Final = "/v1/keys"
+FOLLOW_PATH: Final = "/v1/follow"
+SWITCH_PATH: Final = "/v1/follow/switch"
+PROMOTE_PATH: Final = "/v1/follow/promote"
+STOP_PATH: Final = "/v1/follow/stop"
 RESTORE_PATH: Final = "/v1/restore"
 INSIST_PATH: Final = "/v1/restore/insist"
 LOAD_PAGES_PATH: Final = "/v1/loads/{initial}/pages"
@@ -149,6 +166,7 @@ _NODE_PATH: Final = NODE_PREFIX + "{cid}"
 
 _JSON_ONLY: Final = frozenset({JSON})
 _JSON_OR_LINES: Final = frozenset({JSON, NDJSON})
+_QUESTION_ONLY: Final = frozenset({QUESTION_TYPE.encode()})
 _PAGE_ONLY: Final = frozenset({PAGE_TYPE})
 _WRITE_DEFAULTS: Final = WriteParameters()
 _BATCH_DEFAULTS: Final = BatchParameters()
@@ -169,6 +187,7 @@ MEMBER_BYTES_MAX: Final = 1 << 10
 REBALANCE_BYTES_MAX: Final = 1 << 10
 BACKUP_BYTES_MAX: Final = 4 << 10
 KEY_REQUEST_BYTES_MAX: Final = 1 << 10
+FOLLOW_BYTES_MAX: Final = 1 << 10
 RESTORE_BYTES_MAX: Final = 4 << 10
 REMEMBERED_BYTES_MAX: Final = 100
 
@@ -214,6 +233,11 @@ class HotPath:
                 MEMBER_PATH: self._member,
                 REBALANCE_PATH: self._rebalance,
                 RESTORE_PATH: self._restore,
+                FOLLOW_PATH: self._follow,
+                SWITCH_PATH: self._change_following,
+                PROMOTE_PATH: self._change_following,
+                STOP_PATH: self._change_following,
+                FOLLOWERS_PATH: self._answer_follower,
                 INSIST_PATH: self._insist,
                 LOAD_PAGES_PATH: self._load_page,
                 LOAD_FINISH_PATH: self._finish_load,
@@ -361,6 +385,8 @@ class HotPath:
             max_staleness_ms=request.max_staleness_ms,
             timeout_ms=times.timeout_ms,
         )
+        if names_strong(request):
+            asking = of_the_present(asking)
         return await query_answer(await while_connected(receive, asking), Pace(self.turns))
 
     async def _cypher(self, scope: Scope, receive: Receive) -> Answer:
@@ -387,6 +413,8 @@ class HotPath:
                 timeout_ms=times.timeout_ms,
             )
             result = await (while_connected(receive, running) if kind == "read" else running)
+        if names_strong(request):
+            require_present(result.consistency)
         as_lines = NDJSON in headers.get(b"accept", b"")
         return await cypher_answer(result, pace, as_lines=as_lines)
 
@@ -528,6 +556,32 @@ class HotPath:
         seen = await self._request(scope, receive, headers_of(scope), INSISTENCE, RESTORE_BYTES_MAX)
         status = await self._database.insist_on_restore(seen.state)
         return json_answer(msgspec.to_builtins(status), status=202)
+
+    async def _follow(self, scope: Scope, receive: Receive) -> Answer:
+        headers = headers_of(scope)
+        request = await self._request(scope, receive, headers, FOLLOW_REQUEST, FOLLOW_BYTES_MAX)
+        status = await self._database.follow(request.source)
+        return json_answer(msgspec.to_builtins(status), status=202)
+
+    async def _change_following(self, scope: Scope, receive: Receive) -> Answer:
+        """A body says nothing; the request has come when that has."""
+        parameters_of(scope["query_string"], NoParameters)
+        await self._read(scope, receive, headers_of(scope), FOLLOW_BYTES_MAX)
+        database = self._database
+        changes = {
+            SWITCH_PATH: database.switch,
+            PROMOTE_PATH: database.promote,
+            STOP_PATH: database.stop_following,
+        }
+        return json_answer(msgspec.to_builtins(await changes[scope["path"]]()), status=202)
+
+    async def _answer_follower(self, scope: Scope, receive: Receive) -> Answer:
+        headers = headers_of(scope)
+        parameters_of(scope["query_string"], NoParameters)
+        question = await self._read(scope, receive, headers, FOLLOW_BYTES_MAX)
+        media_type_of(headers, _QUESTION_ONLY)
+        answer = await self._database.answer_follower(question)
+        return Answer(200, [(b"content-type", QUESTION_TYPE.encode())], answer)
 
     async def _load_page(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)

@@ -176,6 +176,17 @@ def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
     yield _gauge(
         "kotoba_storage_free_bytes", "Bytes that the disk has left.", storage.disk_free_bytes
     )
+    follow = status.follow
+    yield _gauge(
+        "kotoba_follow_lag_seconds",
+        "How far this cluster is behind the one that it follows; 0 where it follows none.",
+        (follow.lag_ms or 0) / 1000 if follow and follow.state != "stopped" else 0,
+    )
+    yield _gauge(
+        "kotoba_follow_unfenced",
+        "1 while this cluster is promoted and the old one may take writes too; else 0.",
+        follow is not None and follow.state == "promoted",
+    )
     yield _gauge(
         "kotoba_pinned_seconds",
         "The age of the oldest pin: so much history is kept at least. 0 without any.",

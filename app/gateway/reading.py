@@ -2,24 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Coroutine
 from itertools import zip_longest
 from typing import Any, Final, NamedTuple
+
+from pydantic import BaseModel
 
 from app.gateway.ports import Database
 from app.gateway.problems import Answer, invalid
 from app.gateway.rendering import entity_answer
 from app.gateway.schemas.reads import EdgeParameters, NodeParameters, ReadParameters
 from cluster_core.config import LimitConfig
-from cluster_core.errors import NotFound
+from cluster_core.errors import NotFound, ReadOnly
 from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.hlc import parse_timestamp
 from cluster_core.query.plan import Blocks, Get, Query
-from cluster_core.query.results import BlockRow, QueryResult
+from cluster_core.query.results import BlockRow, QueryResult, ServedConsistency
 from cluster_core.types import Digest, Timestamp
 
-__all__ = ["FoundBlocks", "read", "read_blocks", "read_entity", "timeout_of"]
+__all__ = [
+    "FoundBlocks",
+    "names_strong",
+    "of_the_present",
+    "read",
+    "read_blocks",
+    "read_entity",
+    "require_present",
+    "timeout_of",
+]
 
 _NAMES: Final[dict[type, str]] = {Vertex: "node", Edge: "edge"}
 
@@ -36,7 +47,7 @@ def read(
 ) -> Coroutine[Any, Any, QueryResult]:
     """Execute ``query`` as new, or as old, as ``parameters`` and the session ask."""
     as_of = parameters.as_of
-    return database.execute_query(
+    asking = database.execute_query(
         query,
         consistency=parameters.consistency,
         as_of=None if as_of is None else parse_timestamp(as_of, where="query.as_of"),
@@ -44,6 +55,25 @@ def read(
         max_staleness_ms=parameters.max_staleness_ms,
         timeout_ms=timeout_of(parameters.timeout_ms, database.config.limits),
     )
+    return of_the_present(asking) if names_strong(parameters) else asking
+
+
+def names_strong(request: BaseModel) -> bool:
+    """Who says nothing is served by a follower too; who insists is not."""
+    return "consistency" in request.model_fields_set and vars(request)["consistency"] == "strong"
+
+
+def require_present(served: ServedConsistency) -> None:
+    if served == "follower":
+        why = "this cluster follows another, which alone serves strong reads; leave consistency out"
+        raise ReadOnly(why, mode="following")
+
+
+async def of_the_present(asking: Awaitable[QueryResult]) -> QueryResult:
+    """What is asked for as ``strong``, by name."""
+    result = await asking
+    require_present(result.statistics.consistency)
+    return result
 
 
 async def read_entity(

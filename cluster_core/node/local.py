@@ -8,7 +8,7 @@ from cluster_core.errors import Unreachable
 from cluster_core.ports import Hello, Peer, Receiver
 from cluster_core.types import NodeId
 
-__all__ = ["NoTransport", "SystemClock"]
+__all__ = ["NoOtherCluster", "NoTransport", "SystemClock"]
 
 
 class SystemClock:
@@ -44,3 +44,12 @@ class NoTransport:
 
     async def close(self) -> None:
         return None
+
+
+class NoOtherCluster:
+    """Follows nobody; it may be followed."""
+
+    addresses = ()
+
+    async def ask(self, address: str, question: bytes) -> bytes:
+        raise Unreachable(f"this node knows no way to {address}")

@@ -30,6 +30,7 @@ from cluster_core.node.events.bus import EventBus
 from cluster_core.node.events.feed import Feed
 from cluster_core.node.events.member_news import member_news
 from cluster_core.node.events.storage_watch import StorageWatch
+from cluster_core.node.following.following import Following
 from cluster_core.node.identity import Identity
 from cluster_core.node.liveness import LOOK_EVERY_S, Liveness
 from cluster_core.node.meta.api_keys import ApiKeys
@@ -55,7 +56,7 @@ from cluster_core.node.writing.delivery import Delivery
 from cluster_core.node.writing.merges import Merges
 from cluster_core.node.writing.writes import Writes
 from cluster_core.placement.table import GroupTable, smallest_quorum
-from cluster_core.ports import Engine, Peer, Protocols, Random, Transport
+from cluster_core.ports import Engine, OtherCluster, Peer, Protocols, Random, Transport
 from cluster_core.replication.beats import Beats
 from cluster_core.replication.closed import ClosedTimestamps
 from cluster_core.replication.comparison import Comparison
@@ -120,6 +121,7 @@ class ClusterNode:
         config: ClusterConfig,
         random: Random,
         targets: Targets,
+        other_cluster: OtherCluster,
         bus: EventBus,
         on_storage_full: Callable[[], None],
         on_removed: Callable[[], None],
@@ -280,6 +282,7 @@ class ClusterNode:
             count,
             self.indexes.ready,
             wall.steady_s,
+            self.closed,
         )
         self.queries = Queries(
             self.reads,
@@ -377,6 +380,20 @@ class ClusterNode:
             api_keys=self.api_keys,
             on_change=self._report_restore,
         )
+        self.following = Following(
+            founding=founding,
+            meta=meta,
+            router=self.router,
+            closed=self.closed,
+            engine=engine,
+            clock=clock,
+            other=other_cluster,
+            backups=self.backups,
+            restores=self.restores,
+            indexes=self.indexes,
+            api_keys=self.api_keys,
+            on_change=self._report_following,
+        )
         self._peers: dict[NodeId, Peer] = {}
         """To whom there is to be a stream."""
         self._told = known.members
@@ -430,6 +447,7 @@ class ClusterNode:
             self._residence.run(),
             self._mover.run(),
             self.restores.driver.run(),
+            self.following.driver.run(),
             self.rebalancer.run(),
             self.comparison.run(),
             self.acquaintances.run(),
@@ -618,6 +636,10 @@ class ClusterNode:
     def _report_restore(self, job: Job) -> None:
         log.info("the restore is %s", job.state)
         self._publish(EventType.RESTORE_CHANGED, self.node_id, detail=job.state)
+
+    def _report_following(self, state: str) -> None:
+        log.info("towards the other cluster, this one is %s", state)
+        self._publish(EventType.FOLLOW_CHANGED, self.node_id, detail=state)
 
     def _report_storage(self, error: KotobaError) -> None:
         """Tell the others at once, so that they elect other leaders."""

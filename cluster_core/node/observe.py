@@ -99,6 +99,7 @@ def status_of(cluster: Observed) -> ClusterStatus:
         storage=_storage(cluster),
         mode=node.mode().name,
         pins=node.backups.pins.known(),
+        follow=node.following.known(),
     )
 
 

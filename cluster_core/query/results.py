@@ -90,7 +90,7 @@ Row = (
 )
 
 
-ServedConsistency = Consistency | Literal["as_of"]
+ServedConsistency = Consistency | Literal["as_of", "follower"]
 
 
 class Statistics(msgspec.Struct, frozen=True, kw_only=True):

@@ -42,6 +42,7 @@ from cluster_core.hlc import HybridClock
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.mesh import Mesh
+from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.types import META_GROUP, GroupId, NodeId, Timestamp
 
@@ -62,6 +63,8 @@ class Point(msgspec.Struct, frozen=True, order=True, gc=False):
 
 
 NOTHING_CLOSED: Final = Point(0, 0)
+
+_OPEN: Final = Mode()
 
 
 class _Promise(NamedTuple):
@@ -143,10 +146,10 @@ class ClosedTimestamps:
             evaluation = replica.evaluation
             if evaluation is None:
                 continue
-            if evaluation.mode.name == "restoring" and replica.group != META_GROUP:
-                continue  # a feed would pass over the gap (``mode.py``)
+            mode = _OPEN if replica.group == META_GROUP else evaluation.mode
             if replica.sleeps:
-                self.learn(replica.group, Point(resting, replica.applied))
+                if not mode.turn or mode.closes(resting):
+                    self.learn(replica.group, Point(resting, replica.applied))
                 continue
             if not replica.is_leader:
                 continue  # who was just deposed has an evaluation until its next flush
@@ -154,6 +157,8 @@ class ClosedTimestamps:
             timestamp = self._clock.latest if passed is None else min(self._clock.latest, passed)
             if lowest is not None:
                 timestamp = min(timestamp, lowest - 1)
+            if not mode.closes(timestamp):
+                continue
             promise = _Promise(replica, evaluation, Point(timestamp, replica.raft.last_index))
             if passed is None:
                 replica.read_barrier().add_done_callback(partial(self._acknowledged, promise))

@@ -46,6 +46,9 @@ log = logging.getLogger("kotoba.history")
 VERSIONED: Final = (keys.ENTITY, keys.IN, keys.LABEL, keys.OUT, keys.PROPERTY, keys.UNIQUE)
 """The tables whose keys end in an inverted timestamp."""
 
+_BY_TIME: Final = (keys.CHANGE, keys.ASKED)
+"""Those whose keys begin with one."""
+
 ADVANCES: Final = 16
 """A horizon moves this often in the time of one retention: so much more than that is kept at most,
 and an idle partition costs no more entries."""
@@ -71,6 +74,8 @@ class Pinned(msgspec.Struct, array_like=True, frozen=True):
     floor: Timestamp | None = None
     cluster: str = ""
     """Whose table: one that was recovered may go on from an older version."""
+    is_followed: bool = False
+    """One of them is of a cluster that follows."""
 
 
 def pinned(evaluation: Evaluation) -> Pinned:
@@ -81,6 +86,7 @@ def pinned(evaluation: Evaluation) -> Pinned:
 
 def pin(draft: Draft, group: GroupId, lowest: Pinned) -> None:
     draft.put(keys.state(group, _PINNED), msgspec.msgpack.encode(lowest))
+    draft.note_followed(is_followed=lowest.is_followed)
 
 
 class Sieve:
@@ -134,7 +140,7 @@ class KeptSieve:
         if table in VERSIONED:
             kept = self._sieve.keeps(key, value)
             return kept and (table != keys.ENTITY or self._is_pointed_to(key, value))
-        if table == keys.CHANGE:
+        if table in _BY_TIME:
             timestamp: Timestamp = _U64.unpack_from(key, 3)[0]
             return timestamp > self._horizon
         return table != keys.VERSION
@@ -172,8 +178,9 @@ class Collection:
         batch = self._engine.batch()
         if not self._begun:
             self._begun = True
-            changes = keys.table_prefix(self._group, keys.CHANGE)
-            batch.delete_range(DATA, changes, changes + _U64.pack(self.horizon + 1))
+            for table in _BY_TIME:
+                prefix = keys.table_prefix(self._group, table)
+                batch.delete_range(DATA, prefix, prefix + _U64.pack(self.horizon + 1))
         elif self._tables:
             self._sift(batch, self._tables[0])
         else:

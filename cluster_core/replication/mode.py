@@ -5,7 +5,7 @@ mode       clients write          clients read        closed and collected
 =========  =====================  ==================  ===========================================
 open       yes                    yes                 yes
 restoring  503 ``unavailable``    503                 neither: versions are added in the past
-following  403 ``read_only``      yes                 yes
+following  403 ``read_only``      whole windows       up to the last whole window
 fenced     403 ``read_only``      yes                 nothing is collected: it may be asked for
 =========  =====================  ==================  ===========================================
 
@@ -48,13 +48,33 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
     begins: Timestamp = 0
     """When the cluster opened after a restore. Nothing before it is read, whatever the horizon: it
     was closed, and is not as it was then."""
+    source: str = ""
+    """While it follows: where clients find the cluster that takes writes."""
 
     def next(self, name: ModeName) -> Mode:
-        return msgspec.structs.replace(self, name=name, turn=self.turn + 1)
+        return msgspec.structs.replace(self, name=name, turn=self.turn + 1, source="")
+
+    def following(self, source: str) -> Mode:
+        return msgspec.structs.replace(self.next("following"), source=source)
+
+    def copied(self, at: Timestamp, source: str) -> Mode:
+        """The one in which a cluster goes on that was given what its source had at that time."""
+        return Mode("following", self.turn + 1, (), at, source)
+
+    def promoted(self, gap: Gap) -> Mode:
+        """The one in which a follower goes on without its source, of which it lacks ``gap``."""
+        return Mode("open", self.turn + 1, (*self.gaps, gap), self.begins)
 
     def restored(self, gap: Gap) -> Mode:
         """The one in which a cluster goes on that was given the graph of another time."""
         return Mode("open", self.turn + 1, (*self.gaps, gap), gap[1])
+
+    def closes(self, timestamp: Timestamp) -> bool:
+        """Whether the leader of a partition may close that time of its clock. A follower closes the
+        ends of its windows instead; and a feed would pass over a gap."""
+        if self.name in ("restoring", "following"):
+            return False
+        return not self.gaps or timestamp >= self.gaps[-1][1]
 
     @property
     def collects(self) -> bool:
@@ -66,8 +86,10 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
         if self.name == "restoring":
             why = "the cluster is being restored, and opens when that is done: kotoba restore"
             return Unavailable(f"{why} --watch shows how far it is", mode=self.name)
-        why = "follows another" if self.name == "following" else "was fenced"
-        return ReadOnly(f"this cluster {why}, and takes no writes", mode=self.name)
+        if self.name == "fenced":
+            return ReadOnly("this cluster was fenced, and takes no writes", mode=self.name)
+        why = f"this cluster follows {self.source or 'another'}, and takes no writes"
+        return ReadOnly(why, mode=self.name, source=self.source)
 
     def kept(self, seen: Timestamp, who: str) -> Timestamp:
         """The time at which to go on for ``who``, who has seen the graph at ``seen``: behind a gap

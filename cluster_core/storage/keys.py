@@ -23,6 +23,8 @@ PLACEMENT group                                  in the meta group: a table of t
 CHANGE    timestamp · id                         change (``graph/parts.py``)
 DEDUPE    request                                fingerprint + result (``txn/memory.py``)
 ANSWER    batch · operation                      the same, of one operation of a batch
+ASKED     timestamp · request or operation       nothing: finds those two by time, while a
+                                                 cluster follows
 INTENT    transaction id                         intent
 RECORD    transaction id                         transaction record
 REFUSAL   transaction id                         begin timestamp
@@ -64,6 +66,7 @@ INDEX: Final = b"X"
 CHANGE: Final = b"C"
 DEDUPE: Final = b"D"
 ANSWER: Final = b"B"
+ASKED: Final = b"W"
 INTENT: Final = b"K"
 RECORD: Final = b"T"
 REFUSAL: Final = b"R"
@@ -221,6 +224,10 @@ def dedupe(group: GroupId, request: bytes) -> bytes:
 def answer(group: GroupId, operation: bytes) -> bytes:
     """Of an operation of a batch; all of a batch begin with its name."""
     return _GROUP(group) + ANSWER + operation
+
+
+def asked(group: GroupId, timestamp: Timestamp, name: bytes) -> bytes:
+    return _GROUP(group) + ASKED + _U64(timestamp) + name
 
 
 def intent(group: GroupId, transaction: bytes) -> bytes:

@@ -83,6 +83,8 @@ def recall(evaluation: Evaluation, dedupe: bytes, fingerprint: bytes) -> Remembe
     value = evaluation.plain(remembered_key(evaluation.group, dedupe))
     if value is None:
         return None
+    if evaluation.mode.name == "following":
+        raise evaluation.mode.refusal()  # it may be of half a window
     entry = decode_remembered(value)
     if entry.fingerprint != fingerprint:
         raise IdempotencyKeyReused(
@@ -119,6 +121,7 @@ def require_memory(replica: Replica, dedupe: bytes) -> None:
 def remember(replica: Replica, draft: Draft, dedupe: bytes, entry: Remembered) -> None:
     """The answer to a request, in the command that writes what it asked for."""
     draft.put(remembered_key(replica.group, dedupe), encode_remembered(entry))
+    draft.note_asked(dedupe, entry.timestamp)
 
 
 def remember_batch(
@@ -129,6 +132,7 @@ def remember_batch(
     key = keys.dedupe(replica.group, batch)
     if not draft.has_put(key):
         draft.put(key, encode_remembered(Remembered(fingerprint, [], timestamp)))
+        draft.note_asked(batch, timestamp)
 
 
 def forget(replica: Replica, draft: Draft, dedupe: bytes) -> None:

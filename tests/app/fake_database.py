@@ -38,6 +38,7 @@ from cluster_core.status import (
     BackupJobStatus,
     BackupStatus,
     ClusterStatus,
+    FollowStatus,
     HealthStatus,
     IndexStatus,
     ListedMember,
@@ -407,6 +408,41 @@ class FakeDatabase:
     async def archive_page(self, partition: int, **how: Any) -> ArchivePage:
         self._note(("archive_page", partition), **how)
         return ArchivePage(b"a page", "c1", TIMESTAMP, TIMESTAMP, b"E1")
+
+    def _follow(self, asked: Any, **how: Any) -> FollowStatus:
+        self._note(asked, **how)
+        return FollowStatus(
+            state="copying",
+            cluster="c2",
+            source="https://db1.example.com:8080",
+            applied=None,
+            lag_ms=None,
+            source_seen=None,
+            rows_copied=0,
+            fenced_at=None,
+            unplanned=False,
+            switch_refused=None,
+            problem=None,
+        )
+
+    async def follow(self, source: str) -> FollowStatus:
+        return self._follow(("follow", source))
+
+    async def following(self) -> FollowStatus:
+        return self._follow("following")
+
+    async def switch(self) -> FollowStatus:
+        return self._follow("switch")
+
+    async def promote(self) -> FollowStatus:
+        return self._follow("promote")
+
+    async def stop_following(self, *, empty: bool = False) -> FollowStatus:
+        return self._follow("stop_following", empty=empty)
+
+    async def answer_follower(self, question: bytes) -> bytes:
+        self._note(("answer_follower", question))
+        return b"an answer"
 
     def addresses(self) -> list[str]:
         return [member.address for member in self.listed.values()]

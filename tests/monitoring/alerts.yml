@@ -187,3 +187,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="KotobaBackupFails"}', value: 1}
           - {labels: '{alertname="KotobaBackupLate"}', value: 1}
+
+  - name: a follower loses its source, and is promoted
+    interval: 1m
+    input_series:
+      - {series: 'kotoba_follow_lag_seconds{instance="a"}', values: 0.4x10 60+60x9 0x40}
+      - {series: 'kotoba_follow_unfenced{instance="a"}', values: 0x20 1x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+      - expr: *firing
+        eval_time: 19m
+        exp_samples:
+          - {labels: '{alertname="KotobaFollowerLags"}', value: 1}
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="KotobaOldClusterNotFenced"}', value: 1}

@@ -32,6 +32,7 @@ _PROBLEMS: Final = problems(
     "overloaded",
     "timeout",
     "storage_full",
+    "read_only",
     "internal",
 )
 

@@ -39,6 +39,7 @@ router: Final = APIRouter(route_class=HotRoute, tags=["cypher"])
         "overloaded",
         "timeout",
         "storage_full",
+        "read_only",
         "internal",
     ),
 )

@@ -38,6 +38,7 @@ _READ_PROBLEMS: Final = problems(
     "invalid_request",
     "not_found",
     "history_collected",
+    "read_only",
     "history_lost",
     "no_leader",
     "unavailable",

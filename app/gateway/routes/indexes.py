@@ -36,6 +36,7 @@ _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "int
             "too_large",
             "unsupported_media_type",
             "storage_full",
+            "read_only",
             *_UNAVAILABLE,
         ),
     },
@@ -67,7 +68,7 @@ async def get_indexes(database: ServedDatabase) -> Response:
     INDEXES_PATH + "/{label:text}/{property:text}",
     summary="Drop an index",
     response_model=Index,
-    responses=problems("invalid_request", "not_found", "storage_full", *_UNAVAILABLE),
+    responses=problems("invalid_request", "not_found", "storage_full", "read_only", *_UNAVAILABLE),
 )
 async def drop_index(
     request: Request,

@@ -106,6 +106,7 @@ _NDJSON: Final[dict[str, Any]] = {
             "overloaded",
             "timeout",
             "storage_full",
+            "read_only",
             "internal",
         ),
         200: {"headers": _HEADERS},

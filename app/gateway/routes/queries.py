@@ -26,6 +26,7 @@ router: Final = APIRouter(route_class=HotRoute, tags=["reading"])
         "invalid_request",
         "not_found",
         "history_collected",
+        "read_only",
         "history_lost",
         "too_large",
         "unsupported_media_type",

@@ -40,6 +40,7 @@ router: Final = APIRouter(route_class=HotRoute, tags=["writing"])
         "overloaded",
         "timeout",
         "storage_full",
+        "read_only",
         "internal",
     ),
 )

@@ -477,7 +477,7 @@ class Statistics(AnswerModel):
     scanned: int
     elapsed_ms: float
     consistency: Annotated[
-        Literal["strong", "read_your_writes", "eventual", "as_of"],
+        Literal["strong", "read_your_writes", "eventual", "as_of", "follower"],
         Field(description="What was given; it may be more than was asked for."),
     ]
     staleness_ms: Annotated[

@@ -8,6 +8,7 @@ from typing import Annotated, Final, Literal
 from pydantic import Field, TypeAdapter
 from typing_extensions import TypeAliasType
 
+from app.gateway.schemas.follow import Follow
 from app.gateway.schemas.values import (
     AnswerModel,
     CidText,
@@ -107,6 +108,7 @@ class ClusterStatus(AnswerModel):
         Field(description="Only an open cluster takes writes; see `GET /v1/restore`."),
     ]
     pins: list[Pin] = Field(default_factory=list)
+    follow: Annotated[Follow | None, Field(description="As of `GET /v1/follow`.")]
     cautions: Annotated[
         list[str],
         Field(

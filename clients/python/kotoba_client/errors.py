@@ -10,7 +10,7 @@
         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed
         ├── Unauthorized, Forbidden
         ├── HistoryCollected, HistoryLost
-        ├── TargetFailed, BackupDamaged
+        ├── ReadOnly, TargetFailed, BackupDamaged
         ├── MethodNotAllowed, UnsupportedMediaType, Internal
         └── RetryError            it was tried again, until there was no time left
             ├── Conflict, StorageFull, RateLimited, Overloaded
@@ -49,6 +49,7 @@ __all__ = [
     "PreconditionFailed",
     "ProblemError",
     "RateLimited",
+    "ReadOnly",
     "RetryError",
     "StorageFull",
     "TargetFailed",
@@ -197,6 +198,12 @@ class HistoryLost(ProblemError):
     """The cluster was recovered after a loss, and what this client saw may be gone: begin anew."""
 
     code = "history_lost"
+
+
+class ReadOnly(ProblemError):
+    """The cluster follows another, or was fenced. Nothing was executed: ask the open one."""
+
+    code = "read_only"
 
 
 class TargetFailed(ProblemError):

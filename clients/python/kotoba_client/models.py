@@ -28,6 +28,8 @@ __all__ = [
     "CypherStatisticsConsistency",
     "Edge",
     "Entity",
+    "Follow",
+    "FollowState",
     "Graph",
     "HeardState",
     "Index",
@@ -77,6 +79,7 @@ if TYPE_CHECKING:
         "StorageRecovered",
         "ReplicaDiverged",
         "ReplicaRebuilt",
+        "FollowChanged",
         "RestoreChanged",
         "CertificateRefused",
         "BackupFinished",
@@ -85,6 +88,20 @@ if TYPE_CHECKING:
     ClusterStatusMode: TypeAlias = Literal["open", "restoring", "following", "fenced"]
     CypherStatisticsConsistency: TypeAlias = Literal[
         "strong", "read_your_writes", "eventual", "as_of"
+    ]
+    FollowState: TypeAlias = Literal[
+        "open",
+        "copying",
+        "following",
+        "stopped",
+        "switching",
+        "opening",
+        "promoting",
+        "promoted",
+        "fencing",
+        "fenced",
+        "handing_over",
+        "emptying",
     ]
     HeardState: TypeAlias = Literal["active", "suspected", "failed"]
     IndexState: TypeAlias = Literal["building", "conflicted", "ready", "dropping", "gone"]
@@ -109,6 +126,7 @@ if TYPE_CHECKING:
         "overloaded",
         "precondition_failed",
         "rate_limited",
+        "read_only",
         "storage_full",
         "target_failed",
         "timeout",
@@ -130,7 +148,9 @@ if TYPE_CHECKING:
         "emptying",
         "given_up",
     ]
-    StatisticsConsistency: TypeAlias = Literal["strong", "read_your_writes", "eventual", "as_of"]
+    StatisticsConsistency: TypeAlias = Literal[
+        "strong", "read_your_writes", "eventual", "as_of", "follower"
+    ]
     StorageState: TypeAlias = Literal["ok", "full", "failed"]
 else:  # a newer database may say more
     BackupState = str
@@ -138,6 +158,7 @@ else:  # a newer database may say more
     ClusterEventType = str
     ClusterStatusMode = str
     CypherStatisticsConsistency = str
+    FollowState = str
     HeardState = str
     IndexState = str
     MemberRole = str
@@ -238,6 +259,8 @@ class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     mode: ClusterStatusMode
     """Only an open cluster takes writes; see ``GET /v1/restore``."""
     pins: list[Pin] | None = None
+    follow: Follow | None
+    """As of ``GET /v1/follow``."""
     cautions: list[str]
     """What whoever runs this node should see to, in sentences: it is insecure, a certificate
     expires, or a new one is no good."""
@@ -299,6 +322,33 @@ class Edge(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def __post_init__(self) -> None:
         force_setattr(self, "properties", properties_from_json(self.properties))
+
+
+class Follow(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """How this cluster stands to the one that it follows, has followed, or has given way to."""
+
+    state: FollowState
+    """``open``, ``following``, ``stopped`` and ``fenced`` last; the others pass. ``promoted``: it
+    takes writes, and the old cluster, which is not fenced yet, may too."""
+    cluster: str | None
+    """The id of the other one."""
+    source: str | None
+    applied: str | None
+    """Up to when it has all of its source."""
+    lag_ms: int | None
+    """How long ago that was, while it follows."""
+    source_seen: str | None
+    """The source's clock when it was last heard."""
+    rows_copied: int
+    """By the first copy."""
+    fenced_at: str | None
+    """The old cluster has taken no write since."""
+    unplanned: bool
+    """A promotion: what the old cluster wrote after ``applied`` is only there."""
+    switch_refused: str | None
+    """Why the last one came to nothing."""
+    problem: str | None
+    """What is in its way."""
 
 
 class Graph(Struct, frozen=True, kw_only=True, omit_defaults=True):

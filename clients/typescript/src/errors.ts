@@ -10,7 +10,7 @@
  *         ├── NotFound, AlreadyExists, PreconditionFailed, HasEdges, DependencyFailed
  *         ├── Unauthorized, Forbidden
  *         ├── HistoryCollected, HistoryLost
- *         ├── TargetFailed, BackupDamaged
+ *         ├── ReadOnly, TargetFailed, BackupDamaged
  *         ├── Internal
  *         └── RetryError            was tried again until there was no time left
  *             ├── Conflict, NotLeader, NoLeader, Unavailable, Overloaded, RateLimited, StorageFull
@@ -104,6 +104,9 @@ export class HistoryLost extends ProblemError {}
 
 /** The folder or the bucket of backups is full, gone, or does not let the nodes in. */
 export class TargetFailed extends ProblemError {}
+
+/** The cluster follows another, or was fenced. Nothing was executed: ask the one that is open. */
+export class ReadOnly extends ProblemError {}
 
 /** What a target has is not what was written to it. */
 export class BackupDamaged extends ProblemError {}

@@ -58,6 +58,7 @@ class ArchivePage(NamedTuple):
     """In every partition: the latest ``upto`` that could have been asked for."""
     cursor: bytes | None
     """Of the next page; None: this is the last one."""
+    is_empty: bool = False
 
 
 class Backups:
@@ -130,6 +131,8 @@ class Backups:
         upto: Timestamp | None,
         cursor: bytes,
         deadline: float,
+        *,
+        by_time: bool = False,
     ) -> ArchivePage:
         """See :meth:`~cluster_core.cluster.KotobaCluster.archive_page`."""
         if not 0 <= partition < self._count:
@@ -143,7 +146,7 @@ class Backups:
             raise Unavailable(f"all is settled up to {format_timestamp(closed)}, and no further")
         if (after or 0) > span.upto:
             raise invalid([{"where": "after", "why": "must not be above upto"}])
-        step = Step("send", span, "", ARCHIVE_SHARE, partition, cursor)
+        step = Step("send", span, "", ARCHIVE_SHARE, partition, cursor, by_time=by_time)
         reading, own = self._means.reading, self._means.router.node_id
         trouble: KotobaError = Unavailable(f"no node with partition {partition} is in reach")
         for node in sorted(reading.readers(partition), key=lambda node: node != own):
@@ -154,7 +157,14 @@ class Backups:
             except KotobaError as error:
                 trouble = Unavailable(error.detail)
             else:
-                return ArchivePage(piece.packed, span.cluster, span.upto, closed, piece.position)
+                return ArchivePage(
+                    piece.packed,
+                    span.cluster,
+                    span.upto,
+                    closed,
+                    piece.position,
+                    piece.name is None,
+                )
         raise trouble
 
     # What it looks after.

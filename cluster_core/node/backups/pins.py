@@ -46,6 +46,7 @@ from cluster_core.types import META_GROUP, GroupId, NodeId, Timestamp
 __all__ = [
     "LEASE_S_MAX",
     "OF_BACKUPS",
+    "OF_FOLLOWERS",
     "PINS_MAX",
     "PIN_NAME_PATTERN",
     "Pin",
@@ -66,6 +67,9 @@ PIN_NAME_PATTERN: Final = r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$"
 OF_BACKUPS: Final = "backup-"
 """So begin the names of those that jobs keep."""
 
+OF_FOLLOWERS: Final = "follower-"
+"""And those of clusters that follow: while there is one, requests are found by their time."""
+
 _TABLE: Final = b"pins"
 
 
@@ -83,9 +87,9 @@ class PinTable(msgspec.Struct, array_like=True, frozen=True):
     @property
     def pinned(self) -> Pinned:
         """What partitions are to know of it."""
-        return Pinned(
-            self.version, min((one.timestamp for one in self.pins.values()), default=None)
-        )
+        floor = min((one.timestamp for one in self.pins.values()), default=None)
+        is_followed = any(name.startswith(OF_FOLLOWERS) for name in self.pins)
+        return Pinned(self.version, floor, is_followed=is_followed)
 
 
 class _Wish(msgspec.Struct, array_like=True, frozen=True):
@@ -147,6 +151,20 @@ class Pins:
             await self.remove(name, deadline)
             raise collected(kept_since)
         return self._status(name, table.pins[name])
+
+    async def keep(self, name: str, timestamp: Timestamp | None, deadline: float) -> None:
+        """As :meth:`put`, but that one which is there stays where it is, unless ``timestamp`` is
+        later."""
+        there = self._applied().pins.get(name)
+        await self.put(
+            name, max(there.timestamp, timestamp or 0) if there else timestamp, None, deadline
+        )
+
+    async def advance(self, name: str, timestamp: Timestamp, deadline: float) -> None:
+        """Only one that is there, and only for progress: without any its lease is to end."""
+        there = self._applied().pins.get(name)
+        if there is not None and there.timestamp < timestamp:
+            await self.put(name, timestamp, None, deadline)
 
     async def remove(self, name: str, deadline: float) -> PinStatus:
         """Raises NotFound."""

@@ -66,6 +66,7 @@ class Step(msgspec.Struct, array_like=True, frozen=True):
     partition: Partition = 0
     position: _Position = b""
     until: _Position | None = None
+    by_time: bool = False
 
 
 class Piece(msgspec.Struct, array_like=True, frozen=True):
@@ -178,7 +179,9 @@ class PageReading:
             total = _sum_of(page)
             name, packed = encode_page(page)
         if step.wanted == "send":
-            return Piece(total, position, name, len(page.rows), len(packed), packed)
+            return Piece(
+                total, position, name if page else None, len(page.rows), len(packed), packed
+            )
         if not page or desk.shelf is None:
             return Piece(total, position)
         await desk.shelf.put_page(step.span, name, packed)
@@ -204,7 +207,7 @@ class PageReading:
         found = (
             scanning.rows(step.position, step.until)
             if step.wanted == "sum"
-            else scanning.everything(step.position)
+            else (scanning.by_time if step.by_time else scanning.everything)(step.position)
         )
         try:
             return await _fill(draft, found, desk.pace, step.share, replica)

@@ -19,12 +19,13 @@ from msgspec.structs import replace
 from cluster_core.archive.manifests import Span
 from cluster_core.archive.pages import RequestKey
 from cluster_core.archive.rows import Row, row_of
-from cluster_core.errors import BackupDamaged
+from cluster_core.errors import BackupDamaged, HistoryCollected
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.hlc import COUNTER_BITS
 from cluster_core.ports import DATA, Engine
+from cluster_core.replication.evaluation import followed_since
 from cluster_core.storage import keys, mvcc
-from cluster_core.txn.memory import Remembered, decode_remembered, encode_remembered
+from cluster_core.txn.memory import Remembered, decode_remembered, encode_remembered, remembered_key
 from cluster_core.types import ID_BYTES, EntityId, Timestamp, group_of
 
 __all__ = ["Found", "Scanning"]
@@ -54,6 +55,32 @@ class Scanning:
         yield from self._requests(keys.DEDUPE, position)
         if self._span.after is None:
             yield from self.rows(position)
+
+    def by_time(self, position: bytes) -> Iterator[Found]:
+        """As :meth:`everything` of an increment, without a look at older requests: for a cluster
+        that follows, and asks several times a second. Raises HistoryCollected."""
+        after, group = self._span.after or 0, self._group
+        since = followed_since(self._engine, group)
+        if since is None or since > after:
+            raise HistoryCollected(
+                "the source has not kept what the follower lacks, for its pin has ended: empty "
+                "that, and let it follow anew"
+            )
+        yield from self.rows(position)
+        begin, end = keys.asked(group, after + 1, b""), keys.asked(group, self._span.upto + 1, b"")
+        for key, _ in self._engine.scan(DATA, *self._within(begin, end, position)):
+            yield key[_GROUP_BYTES:] + b"\0", (), self._asked(key[len(begin) :])
+
+    def _asked(self, name: bytes) -> list[RequestKey]:
+        """Nothing of what was aborted, or has expired; what was renewed since comes later."""
+        value = self._engine.get(DATA, remembered_key(self._group, name))
+        entry, upto = value and decode_remembered(value), self._span.upto
+        if not entry or not (self._span.after or 0) < entry.timestamp <= upto:
+            return []
+        found = [self._key(name, replace(entry, transaction=b""))]
+        if len(name) > NONCE_BYTES:
+            found.append(self._key(name[:NONCE_BYTES], Remembered(entry.fingerprint, [], upto)))
+        return found
 
     def rows(self, position: bytes, until: bytes | None = None) -> Iterator[Found]:
         """Only that of which all replicas have the same, whenever they are asked."""

@@ -71,6 +71,7 @@ OPEN_AFTER_S: Final = 5.0
 """A node that starts and knows of no key waits so long at most to hear of the first one."""
 
 _TABLE: Final = b"api-keys"
+_BORROWED_KEY: Final = keys.state(META_GROUP, b"borrowed-keys")
 
 Role = Literal["reader", "writer", "admin"]
 
@@ -318,6 +319,26 @@ class ApiKeys:
             table = _Table(before.version + 1, tuple(after.values()))
             draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
 
+    def borrow(self, draft: Draft, evaluation: Evaluation, others: Sequence[ApiKey]) -> None:
+        """Let in the keys of the cluster that is followed, and no longer those that it had and has
+        revoked. Keys that were made here stay."""
+        before, lent = self._newest(evaluation), evaluation.plain(_BORROWED_KEY) or b""
+        ids = _ids_of(others)
+        if ids == lent and set(others) <= set(before.keys):
+            return
+        gone = set(lent.decode().split())
+        after = {
+            key.id: key for key in (*(one for one in before.keys if one.id not in gone), *others)
+        }
+        if any(key.keeps_the_door for key in after.values()):
+            table = _Table(before.version + 1, tuple(after.values()))
+            draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
+            draft.put(_BORROWED_KEY, ids)
+
+    def lend_all(self, draft: Draft, evaluation: Evaluation) -> None:
+        """The cluster that has borrowed these keys says from now on which of them count."""
+        draft.put(_BORROWED_KEY, _ids_of(self._newest(evaluation).keys))
+
     async def _serve_table(self, peer: NodeId, body: bytes) -> bytes:
         """The newest table, or nothing where the one who asks has it."""
         replica, evaluation = self._meta.leading()
@@ -332,6 +353,10 @@ class ApiKeys:
 
 def _unless_known(table: _Table, version: bytes) -> bytes:
     return b"" if table.version == int.from_bytes(version, "big") else _encode(table)
+
+
+def _ids_of(some: Sequence[ApiKey]) -> bytes:
+    return " ".join(key.id for key in some).encode()
 
 
 def _by_id(table: _Table) -> dict[bytes, ApiKey]:

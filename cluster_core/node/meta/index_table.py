@@ -173,6 +173,10 @@ class IndexTable:
         found = sorted(_decode_table(answer), key=lambda one: (one.label, one.property, one.id))
         return list(zip(found, await self._statuses(found), strict=True))
 
+    async def newest(self, deadline: float) -> list[IndexDefinition]:
+        """The definitions as the leader of the meta group has them."""
+        return _decode_table(await self._meta.ask("index.table", b"", deadline))
+
     async def require_no_twins(self, index: IndexDefinition) -> None:
         """Raise InvalidRequest with some vertices that have the same values there."""
         twins = (await self._twins([index])).get(index.id)

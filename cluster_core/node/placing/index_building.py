@@ -155,6 +155,8 @@ class IndexBuilder:
         self, replica: Replica, evaluation: Evaluation, definition: IndexDefinition
     ) -> bool:
         """Whether it is built."""
+        if evaluation.mode.name == "following":
+            return False  # between two windows, at their time (``following/partitions.py``)
         own = evaluation.definitions.get(definition.id)
         if own is None:
             own = await self._put(replica, evaluation, definition, IndexState.BUILDING)

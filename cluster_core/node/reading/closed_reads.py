@@ -104,7 +104,7 @@ class ClosedReads:
         if replica is None or replica.failed is not None or replica.mode.name == "restoring":
             return None
         timestamp = self._closed.of(group).timestamp
-        if not replica.intents:
+        if not replica.intents and replica.mode.name != "following":
             timestamp = max(timestamp, replica.applied_timestamp)
         return timestamp if timestamp >= oldest and timestamp >= replica.mode.begins else None
 

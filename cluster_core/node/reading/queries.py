@@ -12,9 +12,16 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from cluster_core.config import LimitConfig
-from cluster_core.errors import HistoryCollected, KotobaError, NoLeader, NotFound, Overloaded
+from cluster_core.errors import (
+    HistoryCollected,
+    KotobaError,
+    NoLeader,
+    NotFound,
+    Overloaded,
+    Unavailable,
+)
 from cluster_core.graph.entities import Edge
-from cluster_core.hlc import HybridClock
+from cluster_core.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.node.meta.index_table import IndexTable
 from cluster_core.node.meta.named_nodes import KeyFinder
 from cluster_core.node.reading.ages import Ages
@@ -80,7 +87,7 @@ class Queries:
         freshness = Freshness(consistency, session, max_staleness_ms)
         if session is not None and consistency != "strong":
             self._require_kept(session, "this session")
-        is_plain = as_of is None and not sought
+        is_plain = as_of is None and not sought and self._mode().name != "following"
         if isinstance(query, Get) and len(query.cids) == 1 and is_plain and not query.exact:
             found = await self._get_at_home(query.cids[0], freshness, deadline)
             if found is not None:
@@ -178,6 +185,15 @@ class Queries:
     ) -> tuple[Snapshot, ServedConsistency]:
         """Where to read, and what that gives: from what is closed here, else from the leaders."""
         partitions = range(self._reads.partition_count)
+        while self._mode().name == "following":
+            if (followed := self._followed(freshness, pinned)) is not None:
+                return Snapshot(followed), "follower" if pinned is None else "as_of"
+            if not self._router.may_try_again(deadline):
+                raise Unavailable(
+                    "this cluster follows another, and has not come as far as the read asks for; "
+                    "kotoba follow status shows its lag"
+                )
+            await asyncio.sleep(RETRY_DELAY_S)
         if pinned is not None:
             closed = self._closed_reads.at(pinned, partitions)
             return Snapshot(closed or await self._reads.at(pinned, deadline)), "as_of"
@@ -189,6 +205,20 @@ class Queries:
             if closed is not None:
                 return Snapshot(closed), freshness.consistency
         return await self._reads.snapshot(deadline), "strong"
+
+    def _followed(self, freshness: Freshness, pinned: Timestamp | None) -> ReadPoint | None:
+        """In a cluster that follows only what is closed is whole. None while that is too old."""
+        partitions = range(self._reads.partition_count)
+        if pinned is not None:
+            return self._closed_reads.at(pinned, partitions)
+        oldest = max(freshness.session or 0, self._mode().begins)
+        if freshness.max_staleness_ms is not None:
+            oldest = max(oldest, self._now() - first_of_ms(freshness.max_staleness_ms))
+        return self._closed_reads.newest(oldest, partitions)
+
+    def _now(self) -> Timestamp:
+        """The age of another cluster's time is only as right as the clocks of both."""
+        return self._clock.beyond(margin=0, lead=0)
 
     def _in_pages(self, freshness: Freshness) -> Freshness:
         """A node without peers has the present at hand, and need not go back for a snapshot."""
@@ -225,6 +255,8 @@ class Queries:
         staleness: float | None
         if given == "strong":
             staleness = 0.0
+        elif given == "follower":
+            staleness = max(0, wall_of(self._now()) - wall_of(point.timestamp))
         elif given == "as_of" or not complete:
             staleness = None
         else:

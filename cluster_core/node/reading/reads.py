@@ -32,6 +32,7 @@ from cluster_core.node.reading.snapshot_rounds import Snapshot, SnapshotRounds
 from cluster_core.ports import Engine
 from cluster_core.query.host import ReadAgain, ReadPoint
 from cluster_core.query.local import run_task_bytes
+from cluster_core.replication.closed import ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
 from cluster_core.replication.mesh import decoded
 from cluster_core.replication.router import RETRY_DELAY_S, Router
@@ -92,7 +93,9 @@ class Reads:
         partition_count: int,
         indexes: Callable[[], Sequence[IndexDefinition]],
         steady_s: Callable[[], float],
+        closed: ClosedTimestamps,
     ) -> None:
+        self._closed = closed
         self.engine = engine
         self.warm = router.host.warm
         self.indexes = indexes
@@ -215,6 +218,8 @@ class Reads:
                     continue
             replica.require_intact()
             replica.require_readable()
+            if replica.mode.name == "following":
+                return None  # its newest versions may be of half a window
             found = self.warm.record(replica.group, digest)
             if found is not None and replica.intents.detaching:
                 ends = map(id_of, edge_ends(found[1]))
@@ -307,6 +312,11 @@ class Reads:
         if replica is None:
             raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
         replica.require_readable()
+        if (
+            replica.mode.name == "following"
+            and timestamp > self._closed.of(replica.group).timestamp
+        ):
+            raise NoLeader(f"partition {partition} follows, and has not come so far; ask again")
         if timestamp < replica.kept_since:
             raise HistoryCollected(
                 f"{format_timestamp(timestamp)} is older than what is kept",

@@ -291,7 +291,9 @@ class Driver:
     def _open(self, job: Job, evaluation: Evaluation, draft: Draft) -> Job:
         """The time of this entry is above all that any partition has closed: each has answered
         since it entered its mode, and closed nothing after that."""
-        draft.enter(evaluation.mode.restored((job.as_of, draft.timestamp)))
+        mode = evaluation.mode
+        gap = job.as_of, draft.timestamp
+        draft.enter(mode.copied(job.as_of, job.source) if job.source else mode.restored(gap))
         for index in job.tally.twins:  # built the usual way, it is conflicted and names them
             twinned = evaluation.definitions[index]
             drop_in(draft, twinned)

@@ -121,6 +121,8 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
     passes_over: bool = False
     """The operator wants what can be had."""
     problem: str = ""
+    source: str = ""
+    """Of a first copy (``following/copying.py``): the address of the cluster that is followed."""
 
     @property
     def is_over(self) -> bool:

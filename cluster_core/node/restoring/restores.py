@@ -45,7 +45,7 @@ from cluster_core.replication.router import Router, confirm
 from cluster_core.status import Obstacle, RestoreStatus
 from cluster_core.types import Digest, NodeId, Timestamp
 
-__all__ = ["INITIAL_PATTERN", "Restores"]
+__all__ = ["INITIAL_PATTERN", "Restores", "begun", "given_up", "newest_job"]
 
 INITIAL_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}$"
 
@@ -86,13 +86,13 @@ class Restores:
         self._config = config
         self._targets = targets
         self._api_keys = api_keys
-        self._partitions = Partitions(router, clock, partition_count)
-        self._pages = Pages(self._partitions, router.mesh, targets, config)
+        self.partitions = Partitions(router, clock, partition_count)
+        self.pages = Pages(self.partitions, router.mesh, targets, config)
         self.driver = Driver(
             meta,
-            self._partitions,
-            self._pages,
-            Checking(self._partitions, engine),
+            self.partitions,
+            self.pages,
+            Checking(self.partitions, engine),
             targets=targets,
             api_keys=api_keys,
             clock=clock,
@@ -118,7 +118,7 @@ class Restores:
         chain = await chain_in(self._targets, target, cluster, as_of)
         self._require_fit(chain)
         last = chain.backups[-1]
-        is_alike = last.partition_count == self._partitions.count
+        is_alike = last.partition_count == self.partitions.count
         is_open = self._api_keys.identify(None, may_be_old=True) is ANYBODY
         are_found = is_alike and (with_keys if last.api_keys else is_open)
         expire = chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
@@ -139,7 +139,7 @@ class Restores:
         return await self._begin(job, deadline())
 
     def _require_fit(self, chain: Chain) -> None:
-        had, has = chain.backups[-1].partition_count, self._partitions.count
+        had, has = chain.backups[-1].partition_count, self.partitions.count
         if has % had:
             raise InvalidRequest(
                 f"the backup is of {had} partitions and this cluster has {has}: found one with "
@@ -159,16 +159,16 @@ class Restores:
         return await self._begin(Job(as_of=0, initial=initial), deadline)
 
     async def _begin(self, job: Job, deadline: float) -> RestoreStatus:
-        begun: Job = decode_job(await self._meta.ask("restore.begin", encode_job(job), deadline))
-        return begun.status()
+        decided: Job = decode_job(await self._meta.ask("restore.begin", encode_job(job), deadline))
+        return decided.status()
 
     async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
         """A cluster that is at work is asked before any of its partitions refuses a write."""
         asked = decode_job(body)
-        before = _newest(self._meta.leading()[1])
+        before = newest_job(self._meta.leading()[1])
         if before is None or before.is_over:
-            await self._partitions.require_empty()
-        return await self._change(lambda *seen: _begun(asked, *seen))
+            await self.partitions.require_empty()
+        return await self._change(lambda *seen: begun(asked, *seen))
 
     # While it is under way.
 
@@ -195,7 +195,7 @@ class Restores:
             if row.version != row.entity or row.written != job.as_of or page.keys:
                 raise BackupDamaged("a page of a first load has first versions, all of its as_of")
             check_size(row.block, self._config.limits)
-        return (await self._pages.load(page, job.turn, job.as_of, keeps_keys=False)).rows
+        return (await self.pages.load(page, job.turn, job.as_of, keeps_keys=False)).rows
 
     async def finish(self, initial: str, total: int, deadline: float) -> RestoreStatus:
         return (await self._ask(_Asked("finish", initial, sum_bytes(total)), deadline)).status()
@@ -224,9 +224,9 @@ class Restores:
                 raise NotFound(_NEVER)
             match asked.what:
                 case "give_up":
-                    return _given_up(job, evaluation, draft)
+                    return given_up(job, evaluation, draft)
                 case "finish":
-                    return _finished(job, asked, self._partitions.count)
+                    return _finished(job, asked, self.partitions.count)
                 case obstacle:
                     return _insisted(job, obstacle)
 
@@ -235,7 +235,7 @@ class Restores:
     async def _change(self, change: Callable[[Job | None, Evaluation, Draft], Job]) -> bytes:
         """``change`` writes to the draft only where it gives another job."""
         replica, evaluation = self._meta.leading()
-        before, draft = _newest(evaluation), self._meta.draft(replica)
+        before, draft = newest_job(evaluation), self._meta.draft(replica)
         try:
             job = change(before, evaluation, draft)
         except KotobaError:
@@ -249,12 +249,12 @@ class Restores:
         return encode_job(job)
 
 
-def _newest(evaluation: Evaluation) -> Job | None:
+def newest_job(evaluation: Evaluation) -> Job | None:
     value = evaluation.plain(JOB_KEY)
     return None if value is None else decode_job(value)
 
 
-def _begun(asked: Job, before: Job | None, evaluation: Evaluation, draft: Draft) -> Job:
+def begun(asked: Job, before: Job | None, evaluation: Evaluation, draft: Draft) -> Job:
     if before is not None and not before.is_over:
         is_same = (before.target, before.initial) == (asked.target, asked.initial)
         if is_same and asked.as_of in (0, before.as_of) and before.state != "emptying":
@@ -290,7 +290,7 @@ def _insisted(job: Job, seen: Obstacle) -> Job:
             return replace(job, wait_until=0)
 
 
-def _given_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+def given_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
     if job.state in ("opening", "done"):
         raise InvalidRequest("the cluster is open by now, and clients may have written to it")
     return job if job.state in ("emptying", "given_up") else give_up(job, evaluation, draft)

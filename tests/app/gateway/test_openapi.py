@@ -248,6 +248,7 @@ def test_the_codes_of_the_contract_have_their_statuses() -> None:
         "dependency_failed": 424,
         "unauthorized": 401,
         "forbidden": 403,
+        "read_only": 403,
         "too_large": 413,
         "headers_too_large": 431,
         "not_leader": 307,

@@ -42,7 +42,8 @@ _GROWTH_BYTES: Final = 1_000
 class Watch:
     """Ends the run with an AssertionError the moment that something does not hold."""
 
-    def __init__(self, world: World):
+    def __init__(self, world: World, *, beside: bool = False):
+        """``beside``: the watch of another cluster goes on."""
         self._world = world
         self._views = Views(world)
         self._elections = ElectionSafety()
@@ -66,9 +67,12 @@ class Watch:
         self._sizes: dict[Life, int] = {}
         """Of the logs, when they were looked at."""
         self._leaders_noted = 0
+        self._before = world.loop.after_turn if beside else None
         world.loop.after_turn = self._after_turn
 
     def _after_turn(self) -> None:
+        if self._before is not None:
+            self._before()
         replicas = self._views()
         self._elections.check(replicas)
         self._note_leaders()

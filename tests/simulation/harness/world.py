@@ -29,6 +29,7 @@ from cluster_core.errors import StorageFailed
 from cluster_core.membership.hello import SPOKEN
 from cluster_core.node.node import ClusterNode
 from cluster_core.node.observe import readiness_of
+from cluster_core.ports import OtherCluster
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.loop import Process, ProcessDied, SimLoop
@@ -128,6 +129,7 @@ class SimNode:
             clock=self.clock,
             open_engine=self._open_engine,
             open_target=lambda url: self.target or world.target,
+            other_cluster=world.other_cluster,
             random=random.Random(f"{world.seed}/{self.name}/{self.incarnation}"),
         )
 
@@ -230,6 +232,7 @@ class World:
         nodes: int = 3,
         config: ClusterConfig = SIM_CONFIG,
         faults: NetworkFaults | None = None,
+        name: str = "node",
     ):
         self.loop = loop
         self.seed = seed
@@ -241,9 +244,9 @@ class World:
         self.trace: list[str] = []
         self.failures: list[str] = []
         self.network = SimNetwork(loop, random.Random(f"{seed}/network"), faults, self.note)
-        self.addresses = [f"node{number}:1" for number in range(1, nodes + 1)]
+        self.addresses = [f"{name}{number}:1" for number in range(1, nodes + 1)]
         self.nodes = [
-            SimNode(self, f"node{number}", address)
+            SimNode(self, f"{name}{number}", address)
             for number, address in enumerate(self.addresses, start=1)
         ]
         """Those that are members, or are to be."""
@@ -251,6 +254,17 @@ class World:
         """All that there ever were."""
         self.ghosts: list[SimNode] = []
         """Those that were given up, and may come back with what they had; nobody watches them."""
+        self.other_cluster: OtherCluster | None = None
+        """The way of its nodes to another world, from their next start on."""
+        self._beside: list[World] = []
+
+    def beside(self, name: str, config: ClusterConfig) -> World:
+        """Another cluster of as many nodes, under the same time; it ends with this one."""
+        other = World(self.loop, self.seed + 1, nodes=len(self.nodes), config=config, name=name)
+        other.trace, other.failures = self.trace, self.failures
+        self.machines += other.machines
+        self._beside.append(other)
+        return other
 
     def add(self, *, peers: Sequence[SimNode]) -> SimNode:
         """Another machine, with an empty disk, that is to join those of ``peers``."""
@@ -318,6 +332,8 @@ class World:
             await asyncio.sleep(every)
 
     async def close(self) -> None:
+        for other in self._beside:
+            await other.close()
         for node in [*self.nodes, *self.ghosts]:
             if node.alive:
                 await node.crash()

@@ -8,6 +8,7 @@ from tests.simulation.mutants import (
     of_backups,
     of_bundles,
     of_feed,
+    of_following,
     of_indexes,
     of_members,
     of_membership,
@@ -48,6 +49,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_moves.MUTANTS,
     *of_refounding.MUTANTS,
     *of_restoring.MUTANTS,
+    *of_following.MUTANTS,
     *of_backups.MUTANTS,
 )
 

@@ -202,7 +202,7 @@ def test_a_fenced_cluster_is_read_and_takes_no_write() -> None:
         first, second, *_ = (await at_home(world)).values()
         node = world.nodes[0]
         fenced = node.cluster.node.mode().next("fenced")
-        await node.ask(lambda cluster: cluster.node.restores._partitions.enter(fenced))
+        await node.ask(lambda cluster: cluster.node.restores.partitions.enter(fenced))
         for writing in (update(node, first, n=1), execute(node, CreateEdge("TO", first, second))):
             with pytest.raises(ReadOnly, match="was fenced"):
                 await writing

@@ -205,7 +205,7 @@ async def write_before_it_begins(world: World) -> None:
     watch = Watch(world)
     await backed_up(world)
     driver, _ = leading(world, META_GROUP)
-    entering = HeldUp(driver.cluster.node.restores._partitions, "enter")
+    entering = HeldUp(driver.cluster.node.restores.partitions, "enter")
     await begin(driver)
     await entering.begun()
     made = await create(driver, client=True)
@@ -237,7 +237,7 @@ async def bring_a_page_late(world: World) -> None:
     page = await Shelf(world.target).page(backup.span, backup.pages[0])
     with suppress(KotobaError):
         await slow.ask(
-            lambda cluster: cluster.node.restores._pages.load(
+            lambda cluster: cluster.node.restores.pages.load(
                 page, turn, past.times[-1], keeps_keys=True
             )
         )

@@ -73,7 +73,7 @@ class IndexConsistency:
             return
         self.checked += 1
         _same(where, name, found, wanted)
-        horizon = view.replica.horizon
+        horizon = view.replica.kept_since
         for at in {max(definition.since, horizon), max((definition.since + now) // 2, horizon)}:
             past = _values_wanted(_content(view, at), definition)
             _same(where, f"{name} at {at}", _values(view, definition, at), past)

@@ -38,7 +38,7 @@ class UniqueOwnership:
                 if definition.unique:
                     indexes.setdefault(definition.id, []).append(definition)
         now = min(view.clock for view in partitions)
-        horizon = max(view.replica.horizon for view in partitions)
+        horizon = max(view.replica.kept_since for view in partitions)
         for found in indexes.values():
             states = {one.state for one in found}
             if len(found) == len(partitions) and states == {IndexState.READY}:

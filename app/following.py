@@ -1,0 +1,94 @@
+"""The way from a node to the cluster that it follows: HTTP, with a key and TLS.
+
+Only addresses of ``--follow-sources`` are ever asked, no proxy of the environment is used and no
+redirect followed: the key goes nowhere else.
+"""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import orjson
+
+from cluster_core.errors import KotobaError, NotFound, Unavailable, Unreachable
+
+if TYPE_CHECKING:
+    import httpx
+
+__all__ = ["FOLLOWERS_PATH", "QUESTION_TYPE", "HttpCluster"]
+
+FOLLOWERS_PATH: Final = "/v1/followers"
+QUESTION_TYPE: Final = "application/msgpack"
+
+ANSWER_BYTES_MAX: Final = 20 << 20
+"""The largest page, and what an answer has before it."""
+
+CONNECT_S: Final = 2.0
+
+
+class HttpCluster:
+    """Implements ``ports.OtherCluster``. ``authorities`` are trusted beside the system's."""
+
+    def __init__(self, addresses: Sequence[str], key: str | None, authorities: Path | None) -> None:
+        self.addresses = addresses
+        self._key = key
+        self._authorities = authorities
+        self._client: httpx.AsyncClient | None = None
+
+    async def ask(self, address: str, question: bytes) -> bytes:
+        import httpx
+
+        assert address in self.addresses
+        try:
+            request = self._connected().stream("POST", address + FOLLOWERS_PATH, content=question)
+            async with request as response:
+                body = await _body_of(response)
+        except (httpx.HTTPError, OSError) as error:
+            raise Unreachable(f"it cannot be reached: {error or type(error).__name__}") from None
+        if response.status_code != 200:
+            raise _refusal(response.status_code, body)
+        return body
+
+    def _connected(self) -> httpx.AsyncClient:
+        import httpx
+
+        if self._client is None:
+            trusted = ssl.create_default_context()
+            if self._authorities is not None:
+                trusted.load_verify_locations(self._authorities)
+            key = {} if self._key is None else {"authorization": f"Bearer {self._key}"}
+            self._client = httpx.AsyncClient(
+                headers={"content-type": QUESTION_TYPE, "accept-encoding": "identity", **key},
+                verify=trusted,
+                trust_env=False,
+                timeout=httpx.Timeout(None, connect=CONNECT_S),
+            )
+        return self._client
+
+
+async def _body_of(response: httpx.Response) -> bytes:
+    body = bytearray()
+    async for chunk in response.aiter_raw():
+        body += chunk
+        if len(body) > ANSWER_BYTES_MAX:
+            raise Unreachable(f"its answer has more than {ANSWER_BYTES_MAX} bytes")
+    return bytes(body)
+
+
+def _refusal(status: int, body: bytes) -> KotobaError:
+    if status in (401, 403):
+        hint = "--follow-key-file must have the key of an admin there"
+        return Unavailable(f"{_detail(body) or 'it lets nobody in'} ({hint})")
+    if (detail := _detail(body)) is None:
+        return Unreachable(f"it answers {status}, and is no cluster that can be followed")
+    return NotFound(detail) if status == 404 else Unavailable(detail)
+
+
+def _detail(body: bytes) -> str | None:
+    try:
+        return str(orjson.loads(body[:10_000])["detail"])
+    except (ValueError, KeyError, TypeError):
+        return None

@@ -1,0 +1,49 @@
+"""Following: what reaches the database, and that answers are as documented."""
+
+from __future__ import annotations
+
+import logging
+
+import httpx
+import pytest
+
+from app.audit import AUDIT_LOG
+from app.following import FOLLOWERS_PATH, QUESTION_TYPE
+from app.gateway.schemas.follow import Follow
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status"),
+    [
+        ("GET", "", 200),
+        ("DELETE", "", 202),
+        ("POST", "/switch", 202),
+        ("POST", "/promote", 202),
+        ("POST", "/stop", 202),
+    ],
+)
+async def test_each_step_answers_with_the_state(
+    client: httpx.AsyncClient, method: str, path: str, status: int
+) -> None:
+    answer = await client.request(method, f"/v1/follow{path}")
+    assert answer.status_code == status
+    Follow.model_validate(answer.json())
+
+
+async def test_a_source_must_be_named(client: httpx.AsyncClient) -> None:
+    assert (await client.post("/v1/follow", json={"source": "https://a"})).status_code == 202
+    assert (await client.post("/v1/follow", json={})).status_code == 422
+
+
+async def test_a_follower_asks_in_few_bytes_and_does_not_fill_the_audit_log(
+    client: httpx.AsyncClient, caplog: pytest.LogCaptureFixture
+) -> None:
+    headers = {"content-type": QUESTION_TYPE}
+    with caplog.at_level(logging.INFO, AUDIT_LOG):
+        for _ in range(3):
+            answer = await client.post(FOLLOWERS_PATH, content=b"?", headers=headers)
+            assert answer.content == b"an answer"
+    assert [record.name for record in caplog.records].count(AUDIT_LOG) == 1
+    large = await client.post(FOLLOWERS_PATH, content=bytes(2_000), headers=headers)
+    assert large.status_code == 413
+    assert (await client.post(FOLLOWERS_PATH, json={})).status_code == 415

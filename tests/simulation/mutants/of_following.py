@@ -1,0 +1,166 @@
+"""Rules of following and switching, each broken on purpose, in schedules of their own."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.graph.derived import Pair
+from cluster_core.node.following import driver, partitions, source
+from cluster_core.node.following.link import Asked
+from cluster_core.node.following.partitions import FollowingPartitions
+from cluster_core.node.following.source import Source
+from cluster_core.node.following.tie import Tie
+from cluster_core.node.following.windows import Loads
+from cluster_core.replication.mode import Mode
+from cluster_core.storage import keys
+from tests.simulation.harness.pair import in_pair
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules import following
+
+__all__ = ["MUTANTS"]
+
+
+def keeps_half_a_window(patch: pytest.MonkeyPatch) -> None:
+    """A partition opens with what it has."""
+    patch.setattr(partitions, "_decode_undo", lambda undo: {})
+
+
+def closes_while_following(patch: pytest.MonkeyPatch) -> None:
+    """The leaders of a follower close by their own clocks."""
+    patch.setattr(Mode, "closes", lambda self, timestamp: self.name != "restoring")
+
+
+def follows_without_requests(patch: pytest.MonkeyPatch) -> None:
+    """Windows bring only rows."""
+    patch.setattr(Loads, "add_request", lambda *_: None)
+
+
+def promotes_without_a_gap(patch: pytest.MonkeyPatch) -> None:
+    """Who has seen more of the source than the follower has goes on."""
+    promoted = Mode.promoted
+    patch.setattr(Mode, "promoted", lambda self, gap: promoted(self, (gap[1], gap[1])))
+
+
+def builds_at_its_own_time(patch: pytest.MonkeyPatch) -> None:
+    """A follower's index gets its first entries at the present, as in an open cluster."""
+    entries = FollowingPartitions._entries
+
+    def now(self: FollowingPartitions, asked: Any) -> tuple[list[Pair], bytes | None]:
+        pairs, position = entries(self, asked)
+        at = self._clock.latest
+        return [(keys.versioned(key[:-8], at), value) for key, value in pairs], position
+
+    patch.setattr(FollowingPartitions, "_entries", now)
+
+
+def lets_the_giver_win(patch: pytest.MonkeyPatch) -> None:
+    """Of a unique key that is handed on, what comes last is stored."""
+    patch.setattr(partitions, "_is_owed", lambda *_: True)
+
+
+def answers_for_any_cluster(patch: pytest.MonkeyPatch) -> None:
+    """Whoever is at the address is taken for the source."""
+    patch.setattr(Source, "_require_meant", lambda *_: None)
+
+
+def switches_before_it_has_all(patch: pytest.MonkeyPatch) -> None:
+    """The follower takes over as soon as the source is fenced."""
+    entered = driver._entered
+    patch.setattr(driver, "_entered", lambda *seen: replace(entered(*seen), fenced_at=1))
+
+
+def opens_below_its_source(patch: pytest.MonkeyPatch) -> None:
+    """The follower writes at times from which the old source does not ask for anything."""
+    taken_over = driver._taken_over
+    patch.setattr(driver, "_taken_over", lambda goes_on, *seen: taken_over(0, *seen))
+
+
+def hands_over_what_was_taken_back(patch: pytest.MonkeyPatch) -> None:
+    """The source does not look whether it is still fenced."""
+    handed_over = Source._handed_over
+
+    def anyway(self: Source, asked: Asked, tie: Tie, *seen: Any) -> Tie:
+        tie = replace(tie, state="fenced") if tie.state == "open" else tie
+        return handed_over(self, asked, tie, *seen)
+
+    patch.setattr(Source, "_handed_over", anyway)
+
+
+def follows_who_was_promoted(patch: pytest.MonkeyPatch) -> None:
+    """A source that has handed over goes on, though the other one opened without hearing of it."""
+    given_way = source._given_way
+    patch.setattr(
+        source, "_given_way", lambda asked, *seen: given_way(replace(asked, switch=0), *seen)
+    )
+
+
+MUTANTS = [
+    Mutant(
+        broken=broken,
+        area="Following",
+        rule=rule,
+        scenario=Everywhere(in_pair(schedule)),
+        within=3,
+        quick=False,
+    )
+    for broken, rule, schedule in (
+        (
+            keeps_half_a_window,
+            "a partition that stops following undoes the window that was not confirmed",
+            following.promote_in_half_a_window,
+        ),
+        (
+            closes_while_following,
+            "a follower closes only the ends of whole windows",
+            following.promote_in_half_a_window,
+        ),
+        (
+            follows_without_requests,
+            "what is remembered of requests follows with their writes",
+            following.switch_while_behind,
+        ),
+        (
+            promotes_without_a_gap,
+            "who has seen a time that a promotion passed over is told",
+            following.promote_in_half_a_window,
+        ),
+        (
+            builds_at_its_own_time,
+            "a follower builds an index at the end of its last window",
+            following.build_indexes_behind,
+        ),
+        (
+            lets_the_giver_win,
+            "of a unique key that one transaction hands on, the taker counts",
+            following.build_indexes_behind,
+        ),
+        (
+            answers_for_any_cluster,
+            "a cluster answers, and is fenced, only under its own id",
+            following.lead_elsewhere,
+        ),
+        (
+            switches_before_it_has_all,
+            "a source is asked to hand over when the follower has all up to its fence",
+            following.switch_while_behind,
+        ),
+        (
+            opens_below_its_source,
+            "after a switch the follower opens above all that its source has closed",
+            following.switch_while_behind,
+        ),
+        (
+            hands_over_what_was_taken_back,
+            "a switch is taken back or handed over, never both",
+            following.take_a_switch_back,
+        ),
+        (
+            follows_who_was_promoted,
+            "a source follows back only one that has heard of the handing over",
+            following.promote_during_a_switch,
+        ),
+    )
+]
