@@ -387,6 +387,7 @@ class ClusterNode:
             closed=self.closed,
             engine=engine,
             clock=clock,
+            page_rows=config.backup.page_rows,
             other=other_cluster,
             backups=self.backups,
             restores=self.restores,

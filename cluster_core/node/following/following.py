@@ -15,6 +15,7 @@ from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotF
 from cluster_core.hlc import AHEAD_MS_MAX, HybridClock, format_timestamp, wall_of
 from cluster_core.membership.forming import Founding
 from cluster_core.node.backups.backups import Backups
+from cluster_core.node.following.changes import Changes
 from cluster_core.node.following.copying import Copying
 from cluster_core.node.following.driver import Driver
 from cluster_core.node.following.link import Link, encode
@@ -64,6 +65,7 @@ class Following:
         closed: ClosedTimestamps,
         engine: Engine,
         clock: HybridClock,
+        page_rows: int,
         other: OtherCluster,
         backups: Backups,
         restores: Restores,
@@ -81,7 +83,9 @@ class Following:
         self.source = Source(
             meta,
             self.ties,
-            router,
+            Changes(
+                router.host, closed, engine, backups, partition_count=count, page_rows=page_rows
+            ),
             closed,
             clock,
             cluster_id=founding.cluster_id,

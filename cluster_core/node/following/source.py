@@ -13,17 +13,18 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from cluster_core.archive.manifests import Span
 from cluster_core.deadlines import within
 from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.graph.indexes import IndexState
 from cluster_core.hlc import HybridClock
 from cluster_core.node.backups.backups import Backups
 from cluster_core.node.backups.pins import OF_FOLLOWERS
+from cluster_core.node.following.changes import Changes
 from cluster_core.node.following.link import (
     ASK_TIMEOUT_S,
     Answer,
     Asked,
-    Place,
     decode_asked,
     encode,
 )
@@ -33,13 +34,9 @@ from cluster_core.node.meta.group import MetaGroup
 from cluster_core.node.meta.index_table import IndexTable
 from cluster_core.replication.closed import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
-from cluster_core.replication.router import Router
-from cluster_core.types import NodeId, Timestamp, group_of
+from cluster_core.types import NodeId
 
 __all__ = ["Source", "pin_of"]
-
-ANSWER_BYTES: Final = 256 << 10
-"""Pages are added to an answer until it has so many."""
 
 _decode_tie: Final = msgspec.msgpack.Decoder(Tie).decode
 
@@ -56,7 +53,7 @@ class Source:
         self,
         meta: MetaGroup,
         ties: Ties,
-        router: Router,
+        changes: Changes,
         closed: ClosedTimestamps,
         clock: HybridClock,
         *,
@@ -69,7 +66,7 @@ class Source:
     ) -> None:
         self._meta = meta
         self._ties = ties
-        self._router = router
+        self._changes = changes
         self._closed = closed
         self._clock = clock
         self._cluster_id = cluster_id
@@ -152,7 +149,10 @@ class Source:
         self._require_followable(asked)
         closed = self._closed.among(range(1, self._count + 1))
         upto = asked.upto or max(asked.after, min(closed, asked.after + asked.span))
-        pages, place = await self._pages(asked, upto, closed, deadline)
+        if upto > asked.after:
+            span = Span(self._cluster_id, asked.after, upto)
+            pages, place = await self._changes.pages(span, asked.place, deadline)
+            answer = replace(answer, pages=pages, place=place)
         if asked.renews and asked.after <= closed:
             await self._backups.pins.advance(pin_of(asked.follower), asked.after, deadline)
         indexes = [
@@ -161,37 +161,7 @@ class Source:
             if one.state is IndexState.READY and one.since <= asked.after
         ]
         api_keys = list(await self._api_keys.list(deadline))
-        return replace(
-            answer, upto=upto, pages=pages, place=place, indexes=indexes, api_keys=api_keys
-        )
-
-    async def _pages(
-        self, asked: Asked, upto: Timestamp, closed: Timestamp, deadline: float
-    ) -> tuple[list[bytes], Place | None]:
-        pages: list[bytes] = []
-        (partition, cursor), size = asked.place, 0
-        while partition < self._count and upto != asked.after:
-            if size >= ANSWER_BYTES:
-                return pages, (partition, cursor)
-            rest = None
-            if upto > closed or self._may_have_changed(partition, asked.after):
-                page = await self._backups.page(
-                    partition, asked.after, upto, cursor, deadline, by_time=True
-                )
-                rest, size = page.cursor, size + len(page.packed)
-                pages += [] if page.is_empty else [page.packed]
-            partition, cursor = (partition + 1, b"") if rest is None else (partition, rest)
-        return pages, None
-
-    def _may_have_changed(self, partition: int, after: Timestamp) -> bool:
-        """Timestamps ascend along a log, and one that is closed here is applied here."""
-        replica = self._router.host.replicas.get(group_of(partition))
-        return (
-            replica is None
-            or replica.applied_timestamp > after
-            or replica.applied < self._closed.newest(replica.group).last_index
-            or not self._closed.of(replica.group).timestamp
-        )
+        return replace(answer, upto=upto, indexes=indexes, api_keys=api_keys)
 
     # At the leader of the meta group.
 
