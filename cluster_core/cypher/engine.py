@@ -25,6 +25,7 @@ from cluster_core.cypher.statements import Access, Program, Table
 from cluster_core.cypher.store import Census, Store
 from cluster_core.cypher.syntax.clauses import Query
 from cluster_core.cypher.syntax.parser import parse
+from cluster_core.cypher.turns import Turns
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 
@@ -86,14 +87,16 @@ class _QueryProgram:
     def is_current(self) -> bool:
         return all(PROCEDURES.get(it.name) is it for it in self._findings.procedures)
 
-    async def run(self, store: Store, parameters: Mapping[str, Datum], world: World) -> Table:
+    async def run(
+        self, store: Store, parameters: Mapping[str, Datum], world: World, turns: Turns
+    ) -> Table:
         columns = list(self._query.columns)
         if self._mode == "explain":
             plan = await self._plan(store)
             return Table(columns=columns, rows=[], plan=explained(plan.pipeline, columns))
         self._require(parameters)
         plan = await self._plan(store)
-        run = Run(store, parameters, world, self.limits)
+        run = Run(store, parameters, world, turns, self.limits)
         run.profile = {} if self._mode == "profile" else None
         answer = Answer(run, list(self._query.columns.values()), may_be_cut=self.access == "read")
         async with aclosing(flow(plan.pipeline, run, [[None] * plan.width])) as batches:

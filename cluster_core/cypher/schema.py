@@ -10,6 +10,7 @@ from cluster_core.cypher.procedures import name_of
 from cluster_core.cypher.statements import Access, PlanStep, Table
 from cluster_core.cypher.store import Index, Store
 from cluster_core.cypher.syntax.clauses import CreateIndex, DropIndex
+from cluster_core.cypher.turns import Turns
 from cluster_core.cypher.values import Datum
 
 __all__ = ["SchemaProgram"]
@@ -24,7 +25,9 @@ class SchemaProgram:
         self._noun = "constraint" if command.unique else "index"
         self.access: Access = "read" if mode == "explain" else "schema"
 
-    async def run(self, store: Store, parameters: Mapping[str, Datum], world: World) -> Table:
+    async def run(
+        self, store: Store, parameters: Mapping[str, Datum], world: World, turns: Turns
+    ) -> Table:
         command = self._command
         if self._mode != "explain":
             if isinstance(command, CreateIndex):

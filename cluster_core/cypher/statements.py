@@ -9,6 +9,7 @@ import msgspec
 
 from cluster_core.cypher.functions.signatures import World
 from cluster_core.cypher.store import Store
+from cluster_core.cypher.turns import Turns
 from cluster_core.cypher.values import Datum
 from cluster_core.query.results import ServedConsistency
 from cluster_core.types import Timestamp
@@ -53,7 +54,9 @@ class Program(Protocol):
         """Whether it has ``CALL { … } IN TRANSACTIONS``, and so commits by itself."""
         ...
 
-    async def run(self, store: Store, parameters: Mapping[str, Datum], world: World) -> Table:
+    async def run(
+        self, store: Store, parameters: Mapping[str, Datum], world: World, turns: Turns
+    ) -> Table:
         """Raises CypherError, TooLarge, and what the store raises; is cancelled when its time is
         over."""
         ...

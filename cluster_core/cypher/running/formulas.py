@@ -62,6 +62,8 @@ class Plain(Formula):
         closure, work, makes = self.closure, 1 + self.size // 4, self.makes
         values: list[Datum] = []
         unread: dict[int, Element] = {}
+        if run.turns.is_used_up:
+            await run.pause()
         for row in rows:
             try:
                 value = closure(row, run)

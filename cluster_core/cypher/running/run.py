@@ -7,7 +7,6 @@ are on their way.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
@@ -18,6 +17,7 @@ from cluster_core.cypher.comparing import equivalence_key
 from cluster_core.cypher.functions import World
 from cluster_core.cypher.sizes import ITEM_BYTES, weight
 from cluster_core.cypher.store import Store
+from cluster_core.cypher.turns import Turns
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.errors import TooLarge
 
@@ -58,11 +58,17 @@ class _Seen:
 
 class Run:
     def __init__(
-        self, store: Store, parameters: Mapping[str, Datum], world: World, limits: LimitConfig
+        self,
+        store: Store,
+        parameters: Mapping[str, Datum],
+        world: World,
+        turns: Turns,
+        limits: LimitConfig,
     ) -> None:
         self.store = store
         self.parameters = parameters
         self.world = world
+        self.turns = turns
         self.limits = limits
         self.work = 0
         """Since the last pause."""
@@ -77,7 +83,8 @@ class Run:
 
     async def pause(self) -> None:
         self.work = 0
-        await asyncio.sleep(0)
+        self.turns.count(PAUSE_AFTER)
+        await self.turns.next()
 
     async def spend(self, work: int) -> None:
         self.work += work
@@ -103,6 +110,7 @@ class Run:
         if self.work > UNPAUSED_MAX:
             sentence = "one expression handles too much at a time: split it with WITH, or UNWIND"
             raise TooLarge(sentence, limit=UNPAUSED_MAX)
+        self.turns.count(work)
 
     def key_of(self, values: Iterable[Datum]) -> tuple[Hashable, ...]:
         """Equal for rows that ``DISTINCT`` takes for the same."""
