@@ -6,12 +6,13 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing
+from contextlib import aclosing, closing
 from functools import partial
 from typing import Final, TypeVar
 
 from cluster_core.config import LimitConfig
 from cluster_core.cypher.checking.queries import check_statement
+from cluster_core.cypher.commons import Commons
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.cypher.explaining import explained
 from cluster_core.cypher.functions import World
@@ -25,7 +26,6 @@ from cluster_core.cypher.statements import Access, Program, Table
 from cluster_core.cypher.store import Census, Store
 from cluster_core.cypher.syntax.clauses import Query
 from cluster_core.cypher.syntax.parser import parse
-from cluster_core.cypher.turns import Turns
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 
@@ -88,7 +88,7 @@ class _QueryProgram:
         return all(PROCEDURES.get(it.name) is it for it in self._findings.procedures)
 
     async def run(
-        self, store: Store, parameters: Mapping[str, Datum], world: World, turns: Turns
+        self, store: Store, parameters: Mapping[str, Datum], world: World, commons: Commons
     ) -> Table:
         columns = list(self._query.columns)
         if self._mode == "explain":
@@ -96,7 +96,10 @@ class _QueryProgram:
             return Table(columns=columns, rows=[], plan=explained(plan.pipeline, columns))
         self._require(parameters)
         plan = await self._plan(store)
-        run = Run(store, parameters, world, turns, self.limits)
+        with closing(Run(store, parameters, world, commons, self.limits)) as run:
+            return await self._execute(plan, run, columns)
+
+    async def _execute(self, plan: Plan, run: Run, columns: list[str]) -> Table:
         run.profile = {} if self._mode == "profile" else None
         answer = Answer(run, list(self._query.columns.values()), may_be_cut=self.access == "read")
         async with aclosing(flow(plan.pipeline, run, [[None] * plan.width])) as batches:

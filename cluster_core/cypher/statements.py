@@ -7,9 +7,9 @@ from typing import Literal, Protocol
 
 import msgspec
 
+from cluster_core.cypher.commons import Commons
 from cluster_core.cypher.functions.signatures import World
 from cluster_core.cypher.store import Store
-from cluster_core.cypher.turns import Turns
 from cluster_core.cypher.values import Datum
 from cluster_core.query.results import ServedConsistency
 from cluster_core.types import Timestamp
@@ -55,7 +55,7 @@ class Program(Protocol):
         ...
 
     async def run(
-        self, store: Store, parameters: Mapping[str, Datum], world: World, turns: Turns
+        self, store: Store, parameters: Mapping[str, Datum], world: World, commons: Commons
     ) -> Table:
         """Raises CypherError, TooLarge, and what the store raises; is cancelled when its time is
         over."""

@@ -13,11 +13,11 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from cluster_core.config import LimitConfig
+from cluster_core.cypher.commons import CLAIM_BYTES, Commons
 from cluster_core.cypher.comparing import equivalence_key
 from cluster_core.cypher.functions import World
 from cluster_core.cypher.sizes import ITEM_BYTES, weight
 from cluster_core.cypher.store import Store
-from cluster_core.cypher.turns import Turns
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.errors import TooLarge
 
@@ -62,18 +62,20 @@ class Run:
         store: Store,
         parameters: Mapping[str, Datum],
         world: World,
-        turns: Turns,
+        commons: Commons,
         limits: LimitConfig,
     ) -> None:
         self.store = store
         self.parameters = parameters
         self.world = world
-        self.turns = turns
+        self.turns = commons.turns
         self.limits = limits
         self.work = 0
         """Since the last pause."""
         self.kept_bytes = 0
         self.passing_bytes = 0
+        self._commons = commons
+        self._claimed_bytes = 0
         self._held_unread: set[int] = set()
         """The ``id`` of elements that are kept, and grow when they are read."""
         self.profile: dict[object, Spent] | None = None
@@ -134,15 +136,22 @@ class Run:
         return seen.members
 
     def take(self, *, kept: int = 0, passing: int = 0) -> None:
-        """Count bytes of memory. Raises TooLarge."""
+        """Count bytes of memory. Raises TooLarge, or Overloaded where others hold too much."""
         self.kept_bytes += kept
         self.passing_bytes += passing
-        if self.kept_bytes + self.passing_bytes > self.limits.cypher_memory_bytes_max:
+        held = self.kept_bytes + self.passing_bytes
+        if held > self.limits.cypher_memory_bytes_max:
             raise TooLarge.beyond(
                 "cypher_memory_bytes_max",
                 self.limits.cypher_memory_bytes_max,
                 "the statement holds too much in memory: filter before it sorts, groups or writes",
             )
+        if (more := held - self._claimed_bytes) > CLAIM_BYTES:
+            self._commons.claim(more, self.limits)
+            self._claimed_bytes = held
+
+    def close(self) -> None:
+        self._commons.release(self._claimed_bytes)
 
     async def load(self, values: Iterable[Datum]) -> None:
         """Read those of ``values`` that are unread elements."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from cluster_core.config import LimitConfig
-from cluster_core.cypher.turns import Turns
+from cluster_core.cypher.commons import Commons
 from cluster_core.deadlines import in_ms
 from cluster_core.graph.unique import unique_indexes
 from cluster_core.hlc import HybridClock
@@ -37,7 +37,7 @@ class Rooms:
     clock: HybridClock
     random: Random
     limits: LimitConfig
-    turns: Turns = field(default_factory=Turns)
+    commons: Commons = field(default_factory=Commons)
 
     def sight(
         self,

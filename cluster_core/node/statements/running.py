@@ -96,7 +96,7 @@ async def run_once(rooms: Rooms, statement: Statement, store: SnapshotStore) -> 
     begin_s = rooms.reads.steady_s()
     world = World(statement.now_ms, rooms.random, store.digest_of)
     try:
-        table = await statement.program.run(store, statement.parameters, world, rooms.turns)
+        table = await statement.program.run(store, statement.parameters, world, rooms.commons)
         effects = await store.finish()
         rows = await store.presented(table.rows)
     except CypherError as error:

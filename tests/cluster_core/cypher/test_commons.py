@@ -1,4 +1,4 @@
-"""However many statements run, the event loop goes round between their heavy pieces."""
+"""However many statements run, they leave the node its event loop and its memory."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ import asyncio
 
 import pytest
 
-from cluster_core.config import ClusterConfig
+from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.cypher.commons import TURN_WORK, Turns
 from cluster_core.cypher.running.run import Run
-from cluster_core.cypher.turns import TURN_WORK, Turns
+from cluster_core.errors import Overloaded
 from tests.cluster_core.single_node import single_node
 
 HEAVY = "RETURN range(1, 40000) = range(1, 40000)"
@@ -47,3 +48,16 @@ async def test_who_has_waited_longest_goes_first() -> None:
 
     await asyncio.gather(*map(work, "abc"))
     assert order == [*"abcabc"]
+
+
+async def test_all_together_hold_no_more_than_a_few_of_the_largest() -> None:
+    sorting = "UNWIND range(1, 12000) AS x WITH x ORDER BY -x RETURN count(x)"
+    limits = LimitConfig(cypher_memory_bytes_max=4 << 20)
+    async with single_node(ClusterConfig(partition_count=2, limits=limits)) as node:
+        asking = (node.execute_cypher(sorting, timeout_ms=60_000) for _ in range(24))
+        outcomes = await asyncio.gather(*asking, return_exceptions=True)
+        refused = [one for one in outcomes if isinstance(one, BaseException)]
+        assert 0 < len(refused) < len(outcomes)
+        assert all(isinstance(one, Overloaded) for one in refused)
+        for _ in range(8):  # nothing stays claimed
+            assert (await node.execute_cypher(sorting, timeout_ms=60_000)).rows == [[12000]]
