@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.cypher.commons import Commons
 from cluster_core.cypher.functions.signatures import World
 from cluster_core.cypher.statements import Access, CypherResult, Table
 from cluster_core.cypher.store import Search, Store
@@ -26,7 +27,9 @@ class _Function:
     access: Access
     in_transactions: bool
 
-    async def run(self, store: Store, parameters: Mapping[str, Datum], world: World) -> Table:
+    async def run(
+        self, store: Store, parameters: Mapping[str, Datum], world: World, commons: Commons
+    ) -> Table:
         return Table(columns=["it"], rows=[[await self.work(store)]])
 
 
