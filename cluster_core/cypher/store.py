@@ -122,7 +122,8 @@ class Store(Protocol):
     ) -> list[list[Node]]:
         """For each of ``wanted``, the nodes with ``labels`` whose properties ``names`` equal its
         values: by unique keys, else by one scan for many. A statement that writes remembers what
-        the snapshot answered: ``MERGE`` asks for all its rows first, then for each in its turn."""
+        the snapshot answered: ``MERGE`` asks for all its rows first, then for each in its turn.
+        The lists may be shared, and are not to be changed."""
         ...
 
     async def by_digest(self, of: Of, digests: Sequence[Digest]) -> list[Element | None]:

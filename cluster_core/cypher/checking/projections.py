@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from cluster_core.cypher.checking import checked
 from cluster_core.cypher.checking.expressions import check, check_condition, is_aggregate, slots_of
 from cluster_core.cypher.checking.kinds import kind, require
@@ -19,6 +21,9 @@ from cluster_core.cypher.syntax.expressions import (
 from cluster_core.cypher.values import Kind
 
 __all__ = ["check_amount", "check_projection"]
+
+MENTIONS_MAX: Final = 50_000
+"""Of variables in a statement. A text has no more words; but each ``*`` mentions them all."""
 
 
 def check_projection(clause: Projection, scope: Scope) -> tuple[checked.Projection, Scope]:
@@ -170,6 +175,9 @@ def _items(clause: Projection, scope: Scope) -> list[Item]:
         names = scope.own if scope.own or not clause.final else scope.visible()
         if not names and clause.final and not items:
             raise syntax_error("NoVariablesInScope", "RETURN * finds no variable", clause.start)
+        if len(scope.findings.uses) + len(names) > MENTIONS_MAX:
+            sentence = f"with all that `*` stands for, at most {MENTIONS_MAX} variables are named"
+            raise syntax_error("TooManyVariables", f"{sentence}: name those you need", clause.start)
         named = {item.name for item in items}
         items[:0] = [Item(Variable(name), name, True) for name in sorted(names.keys() - named)]
     seen: set[str] = set()

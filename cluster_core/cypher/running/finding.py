@@ -11,6 +11,7 @@ from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.running.formulas import Formula
 from cluster_core.cypher.running.pipeline import Batches, Stage
 from cluster_core.cypher.running.run import BATCH, READ_WORK, Row, Rows, Run
+from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Of, Search
 from cluster_core.cypher.values import Datum, Element, kind_of
 from cluster_core.errors import InvalidRequest
@@ -23,6 +24,10 @@ from cluster_core.types import Digest
 _ALIKE: Final = frozenset((bool, int, float, str))
 """The types that the store compares exactly as Cypher does."""
 _SORTED_ALIKE: Final = ({int, float}, {str}, {Date}, {DateTime}, {LocalDateTime})
+_PUSHED_BYTES_MAX: Final = 2 << 20
+"""Of the values in one search: every node is sent them. What is more is looked at here."""
+_SOUGHT_BYTES: Final = 512 << 10
+"""So much is sought at a time: rows may share one large value, but each makes a key of it."""
 
 
 class Pushed(NamedTuple):
@@ -44,7 +49,7 @@ class Sought:
         """What finds at least all that any of ``rows`` wants, None if that is nothing; and whether
         it finds no more than that."""
         comparisons: list[Where] = []
-        literals = 0
+        literals = pushed_bytes = 0
         await run.spend(10 * READ_WORK)  # every partition is asked
         for name, operator, formula, per_row in self.conditions:
             if per_row and len(rows) > 1:
@@ -53,9 +58,13 @@ class Sought:
             if value is None:
                 return None, True
             size = len(value) if type(value) is list else 1
-            if literals + size < LITERALS_MAX and _fits(operator, value):
+            if literals + size >= LITERALS_MAX:
+                continue
+            size_bytes = run.handle(value)
+            if pushed_bytes + size_bytes <= _PUSHED_BYTES_MAX and _fits(operator, value):
                 comparisons.append(Comparison(name, operator, value))
                 literals += size
+                pushed_bytes += size_bytes
         where = comparisons[0] if len(comparisons) == 1 else AllOf(tuple(comparisons))
         exact = len(comparisons) == len(self.conditions) and all(map(_is_exact, comparisons))
         return Search(self.of, self.labels, where if comparisons else None), exact
@@ -179,20 +188,27 @@ class Seek(Stage):
     async def feed(self, rows: Rows) -> Batches:
         run = self.run
         columns = [await value.column(run, rows) for value in self.values]
-        wanted, asking = [], []
+        limits = run.limits
+        most = limits.entity_bytes_max + ITEM_BYTES * (limits.entity_items_max + len(self.names))
+        asking: list[tuple[Row, tuple[Datum, ...]]] = []
+        asked_bytes = 0
         for row, values in zip(rows, zip(*columns, strict=True), strict=True):
-            if all(value is not None and _can_be_stored(run, value) for value in values):
-                wanted.append(values)
-                asking.append(row)
-            await run.spend(2)
-        found = await run.store.seek(self.labels, self.names, wanted) if wanted else []
-        for batch in paired(self.slot, zip(asking, found, strict=True)):
+            size = sum(map(run.handle, values))
+            if size <= most and all(it is not None and problem_of(it) is None for it in values):
+                asking.append((row, values))
+                asked_bytes += size
+            await run.spend(1 + min(size, most) // ITEM_BYTES)
+            if asked_bytes >= _SOUGHT_BYTES:
+                for batch in await self._found(asking):
+                    yield batch
+                asking, asked_bytes = [], 0
+        for batch in await self._found(asking):
             yield batch
 
-
-def _can_be_stored(run: Run, value: Datum) -> bool:
-    run.handle(value)
-    return problem_of(value) is None
+    async def _found(self, asking: list[tuple[Row, tuple[Datum, ...]]]) -> Iterator[Rows]:
+        wanted = [values for _, values in asking]
+        found = await self.run.store.seek(self.labels, self.names, wanted) if wanted else []
+        return paired(self.slot, zip((row for row, _ in asking), found, strict=True))
 
 
 @dataclass

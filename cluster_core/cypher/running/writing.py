@@ -20,7 +20,7 @@ from cluster_core.cypher.running.pipeline import (
     flow,
     foresee,
 )
-from cluster_core.cypher.running.run import Row, Rows, Run, elements_in
+from cluster_core.cypher.running.run import Row, Rows, Run, elements_in, size_of
 from cluster_core.cypher.syntax.clauses import Change, SetLabels, SetProperty
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
 from cluster_core.graph.values import Value
@@ -104,6 +104,7 @@ async def _set(setting: Setting, run: Run, row: Row) -> None:
         raise type_error(f"this cannot be set on {kind_of(subject)}")
     value = None if setting.value is None else await setting.value.value(run, row)
     await run.load((subject, value))
+    run.work += size_of(subject) // 128  # all that it has is checked again
     if isinstance(change, SetLabels):
         assert isinstance(subject, Node)
         added, removed = (change.labels, ()) if change.present else ((), change.labels)

@@ -60,22 +60,28 @@ def _state_of(element: Element) -> _State:
 
 class _ValueIndex:
     """Changed nodes by the values of some properties: ``MERGE`` asks once for each of its rows. It
-    follows the log of changes, and may list a node under values that it no longer has."""
+    follows the log of changes."""
 
     def __init__(self, names: tuple[str, ...]) -> None:
         self._names = names
         self._followed = 0
         self._nodes: dict[bytes, dict[Node, None]] = {}
+        self._keys: dict[Node, bytes] = {}
 
     def find(self, key: bytes, log: list[Node]) -> list[Node]:
-        for node in log[self._followed :]:
+        for node in dict.fromkeys(log[self._followed :]):
+            self._leave(node)
             if all(name in (node.properties or ()) for name in self._names):
-                self._nodes.setdefault(self._key_of(node), {})[node] = None
+                self._keys[node] = values_key(node.properties or {}, self._names)
+                self._nodes.setdefault(self._keys[node], {})[node] = None
         self._followed = len(log)
-        return [node for node in self._nodes.get(key, ()) if self._key_of(node) == key]
+        return list(self._nodes.get(key, ()))
 
-    def _key_of(self, node: Node) -> bytes:
-        return values_key(node.properties or {}, self._names)
+    def _leave(self, node: Node) -> None:
+        if (key := self._keys.pop(node, None)) is not None:
+            del self._nodes[key][node]
+            if not self._nodes[key]:
+                del self._nodes[key]
 
 
 class Changes:

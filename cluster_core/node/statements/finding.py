@@ -10,13 +10,14 @@ from typing import Final, cast
 from cluster_core.config import LimitConfig
 from cluster_core.cypher.store import Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
+from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.graph.records import VERTEX
 from cluster_core.graph.values import Value, problem_of, problem_of_text
 from cluster_core.node.statements.census import Sampler
 from cluster_core.node.statements.changes import Changes, values_key
-from cluster_core.node.statements.elements import Elements, identity_of, is_new
+from cluster_core.node.statements.elements import Elements, identity_of, is_new, weight_of
 from cluster_core.node.statements.sight import PAGE_MAX, Sight
 from cluster_core.query.gather import Hop, in_chunks, together
 from cluster_core.query.ordering import compile_order
@@ -183,15 +184,18 @@ class Finding:
             self._elements.weigh(len(missing) + sum(map(len, missing)) // _KEY_BYTES)
         if missing:
             known |= await self._seek(labels, names, missing)
-        return [
-            [] if key is None else self._as_left(labels, names, key, known[key]) for key in keys
-        ]
+        left = {
+            key: [] if key is None else self._as_left(labels, names, key, known[key])
+            for key in dict.fromkeys(keys)  # a thousand rows may want the same million
+        }
+        return [left[key] for key in keys]
 
     async def _seek(
         self, labels: tuple[str, ...], names: tuple[str, ...], wanted: _Wanted
     ) -> dict[bytes, list[Node]]:
         """In the snapshot. What one round finds may be what another is for."""
         found: dict[bytes, list[Node]] = {key: [] for key in wanted}
+        held = 0
         indexes = await self._sight.indexes_on(labels)
         unique = _unique_among(indexes, names)
         size = SOUGHT_MAX if unique else await self._values_per_scan(indexes, names, len(wanted))
@@ -201,6 +205,12 @@ class Finding:
                     key = values_key(vertex.properties, names)
                     if key in some and all(label in vertex.labels for label in labels):
                         found[key].append(cast("Node", self._elements.of(vertex)))
+                        held += 1 + weight_of(vertex.properties)
+                if held > (most := self._limits.query_held_max):
+                    detail = (
+                        f"a join by values may find {most} nodes at a time, or fewer large ones"
+                    )
+                    raise TooLarge.beyond("query_held_max", most, detail)
         return found
 
     async def _values_per_scan(
@@ -237,7 +247,7 @@ class Finding:
     ) -> list[Node]:
         touched = self._changes.touched
         if not touched:
-            return list(stored)
+            return stored
         own = [
             node
             for node in self._changes.nodes_with(names, key)

@@ -1,0 +1,82 @@
+"""Many rows may share one large value at no cost. What is done with it for each of them has one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.cypher.sizes import weight
+from cluster_core.errors import TooLarge
+from cluster_core.node.statements import changes
+from cluster_core.node.statements.finding import Finding
+from tests.cluster_core.cypher.town import rows_of, value_of
+from tests.cluster_core.single_node import single_node
+
+JOIN = "UNWIND range(1, 20) AS i MATCH (n:A {k: $k, i: i}) RETURN count(*)"
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[KotobaCluster]:
+    limits = LimitConfig(query_held_max=2_000)
+    async with single_node(ClusterConfig(partition_count=2, limits=limits)) as node:
+        yield node
+
+
+def spy(owner: object, name: str) -> Any:
+    return patch.object(owner, name, autospec=True, side_effect=getattr(owner, name))
+
+
+async def test_large_values_are_sought_a_few_at_a_time(node: KotobaCluster) -> None:
+    text = "x" * 200_000
+    await rows_of(node, "UNWIND [1, 7, 20] AS i CREATE (:A {k: $k, i: i})", k=text)
+    with spy(Finding, "seek") as seek:
+        assert await value_of(node, JOIN, k=text) == 3
+    assert max(weight(list(map(list, call.args[3]))) for call in seek.mock_calls) < 1 << 20
+
+
+async def test_what_fits_no_node_is_not_sent_to_the_store(node: KotobaCluster) -> None:
+    text = "x" * (3 << 20)
+    with spy(Finding, "seek") as seek, spy(Finding, "scan") as scan:
+        assert await value_of(node, JOIN, k=text) == 0
+        assert await rows_of(node, "MATCH (n:A {k: $k}) RETURN n", k=text) == []
+    assert (seek.call_count, scan.call_args.args[1].where) == (0, None)
+
+
+async def test_what_many_rows_find_is_put_together_once(node: KotobaCluster) -> None:
+    statement = """UNWIND range(1, 20) AS i CREATE (:A {k: 1})
+        WITH i / i AS k MATCH (n:A {k: k}) RETURN count(*)"""
+    with spy(changes.Changes, "nodes_with") as asked:
+        assert await value_of(node, statement) == 400
+    assert asked.call_count == 1
+
+
+async def test_what_a_join_finds_is_bounded(node: KotobaCluster) -> None:
+    for _ in range(3):
+        await rows_of(node, "CREATE (:A {k: 1, i: 1, list: range(1, 1000)})")
+    with pytest.raises(TooLarge, match="query_held_max"):
+        await rows_of(node, JOIN, k=1)
+
+
+async def test_a_node_that_was_changed_often_is_looked_at_once(node: KotobaCluster) -> None:
+    statement = """CREATE (:B) MERGE (n:A {k: 0}) FOREACH (i IN range(1, 50) | SET n.k = i)
+        WITH n UNWIND [0, 49, 50] AS k MATCH (m:A {k: k}) RETURN collect(k)"""
+    with spy(changes, "values_key") as keyed:
+        assert await value_of(node, statement) == [50]
+    assert keyed.call_count == 1
+
+
+async def test_changes_to_a_large_node_let_others_run(node: KotobaCluster) -> None:
+    statement = "CREATE (n {list: range(1, 2000)}) WITH n UNWIND range(1, 100) AS i SET n.i = i"
+    with spy(changes.Changes, "set_properties") as changed:
+        running, seen = asyncio.create_task(rows_of(node, statement)), set()
+        while not running.done():
+            seen.add(changed.call_count)
+            await asyncio.sleep(0)
+        await running
+    assert len(seen) > 10
