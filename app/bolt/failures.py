@@ -142,4 +142,6 @@ def _code_of(error: KotobaError, *, commits: bool) -> _Code:
         return _MAYBE_COMMITTED
     if isinstance(error, CypherError):
         return _OF_STATEMENTS[error.type]
+    if error.extra.get("name") == "timeout_ms":  # a transaction that was open for too long
+        return _OF_CLASSES[OutcomeUnknown]
     return next(_OF_CLASSES[kind] for kind in type(error).__mro__ if kind in _OF_CLASSES)

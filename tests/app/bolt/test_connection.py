@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any
 
 import pytest
@@ -41,6 +42,7 @@ OK, IGNORED = "SUCCESS", "IGNORED"
 INVALID = "ClientError.Request.Invalid"
 UNAUTHORIZED = "ClientError.Security.Unauthorized"
 BUSY = "TransientError.Request.NoThreadsAvailable"
+TIMED_OUT = "ClientError.Transaction.TransactionTimedOut"
 IN_DOUBT = "DatabaseError.Transaction.TransactionCommitFailed"
 
 
@@ -169,7 +171,8 @@ async def test_a_key_has_the_same_limits_as_over_http() -> None:
         (errors.Overloaded, BUSY, None),
         (errors.ReadOnly, "ClientError.General.ForbiddenOnReadOnlyDatabase", None),
         (errors.AlreadyExists, "ClientError.Schema.ConstraintValidationFailed", None),
-        (errors.OutcomeUnknown, IN_DOUBT, "ClientError.Transaction.TransactionTimedOut"),
+        (errors.OutcomeUnknown, IN_DOUBT, TIMED_OUT),
+        (partial(errors.TooLarge, name="timeout_ms"), TIMED_OUT, None),
         (errors.Unreachable, IN_DOUBT, "TransientError.General.DatabaseUnavailable"),
         (ZeroDivisionError, IN_DOUBT, "DatabaseError.General.UnknownError"),
     ],
