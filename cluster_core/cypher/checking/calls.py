@@ -10,6 +10,7 @@ from cluster_core.cypher.errors import COMPILE_TIME, CypherError, syntax_error
 from cluster_core.cypher.procedures import PROCEDURES, Procedure
 from cluster_core.cypher.syntax.clauses import CallProcedure
 from cluster_core.cypher.syntax.expressions import Expression, Parameter, Variable
+from cluster_core.cypher.syntax.foreign import advice_on
 
 __all__ = ["check_call"]
 
@@ -39,7 +40,8 @@ def check_call(
 
 def _procedure(call: CallProcedure) -> Procedure:
     if call.name not in PROCEDURES:
-        sentence = f"there is no procedure {call.name}(){suggestion(call.name, list(PROCEDURES))}"
+        hint = advice_on(call.name) or suggestion(call.name, list(PROCEDURES))
+        sentence = f"there is no procedure {call.name}(){hint}"
         raise CypherError(
             "ProcedureError", "ProcedureNotFound", sentence, phase=COMPILE_TIME, offset=call.start
         )

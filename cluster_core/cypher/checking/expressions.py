@@ -11,6 +11,7 @@ from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Signature
 from cluster_core.cypher.syntax import expressions as tree
 from cluster_core.cypher.syntax.expressions import Call, Expression, Slot, Variable
+from cluster_core.cypher.syntax.foreign import advice_on
 from cluster_core.cypher.syntax.reader import NESTING_MAX, too_deep
 from cluster_core.cypher.values import Kind
 
@@ -72,7 +73,7 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
         return _aggregate(call, scope, lift)
     function = FUNCTIONS.get(call.name)
     if function is None:
-        hint = suggestion(call.name, [*FUNCTIONS, *AGGREGATES])
+        hint = advice_on(call.name) or suggestion(call.name, [*FUNCTIONS, *AGGREGATES])
         raise syntax_error(
             "UnknownFunction", f"there is no function {call.name}(){hint}", call.start
         )

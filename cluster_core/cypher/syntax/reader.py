@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.cypher.syntax.expressions import Placed, Variable
+from cluster_core.cypher.syntax.foreign import advice_at
 from cluster_core.cypher.syntax.lexer import END, Token, tokens_of
 
 __all__ = ["NESTING_MAX", "Reader", "too_deep"]
@@ -111,7 +112,8 @@ class Reader:
     def unexpected(self, wanted: str) -> CypherError:
         token = self.token
         found = "the end" if token.key == END else f"`{self.text[token.start : token.end][:40]}`"
-        return self.refusal(f"expected {wanted}, but found {found}")
+        advice = advice_at(self.keys, self.position)
+        return self.refusal(f"expected {wanted}, but found {found}{advice}")
 
     def refusal(self, sentence: str, reason: str = "UnexpectedSyntax") -> CypherError:
         return syntax_error(reason, sentence, self.token.start)

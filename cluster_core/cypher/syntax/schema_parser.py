@@ -10,6 +10,11 @@ from cluster_core.cypher.syntax.pattern_parser import PatternParser
 __all__ = ["schema_command", "shown"]
 
 _OTHER_INDEXES: Final = ("TEXT", "POINT", "FULLTEXT", "VECTOR", "LOOKUP")
+_ONLY_KINDS: Final = (
+    ("RANGE", "INDEXES"),
+    ("UNIQUE", "CONSTRAINTS"),
+    ("UNIQUENESS", "CONSTRAINTS"),
+)
 _SHOWN: Final = {
     "INDEX": "indexes",
     "INDEXES": "indexes",
@@ -40,7 +45,8 @@ def schema_command(parser: PatternParser) -> CreateIndex | DropIndex | None:
 
 def shown(parser: PatternParser) -> str:
     """What follows ``SHOW``."""
-    parser.accept("ALL")
+    if parser.key == "ALL" or any(parser.sees(*kind) for kind in _ONLY_KINDS):
+        parser.take()
     if parser.key not in _SHOWN:
         raise parser.unexpected("INDEXES, CONSTRAINTS, PROCEDURES or FUNCTIONS")
     return _SHOWN[parser.take().key]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.config import LimitConfig
+from cluster_core.cypher.checking import projections
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError
 
@@ -65,10 +66,46 @@ async def test_a_slip_of_the_finger_gets_a_suggestion(statement: str, meant: str
 
 
 @pytest.mark.parametrize(
+    ("statement", "advice"),
+    [
+        ("CREATE CONSTRAINT ON (n:A) ASSERT n.a IS UNIQUE", "REQUIRE n.key IS UNIQUE"),
+        ("CREATE INDEX ON :A(a)", "CREATE INDEX FOR"),
+        ("DROP INDEX ON :A(a)", "by their names"),
+        ("CREATE INDEX FOR (n:A) ON (n.a) OPTIONS {}", "no options"),
+        ("CREATE DATABASE movies", "one graph"),
+        ("SHOW USERS", "API keys"),
+        (":schema", "shells"),
+        ("BEGIN", "by a driver"),
+        ("MATCH (n:$($label)) RETURN n", "IN labels(n)"),
+        ("RETURN 1 IS :: INTEGER", "no test for a type"),
+        ("MATCH (n) ORDER BY n.a RETURN n", "WITH *"),
+        ("CALL { CREATE () } IN 2 CONCURRENT TRANSACTIONS", "one after the other"),
+        ("CALL apoc.periodic.iterate('a', 'b', {})", "IN TRANSACTIONS"),
+        ("RETURN apoc.coll.sum([1])", "no APOC"),
+        ("CALL db.indexes()", "SHOW INDEXES"),
+        ("RETURN point({x: 1, y: 2})", "no points"),
+    ],
+)
+async def test_who_comes_from_neo4j_is_told_what_to_do(statement: str, advice: str) -> None:
+    with pytest.raises(CypherError) as caught:
+        await prepare(statement, LimitConfig())
+    assert advice in caught.value.detail
+
+
+async def test_stars_cannot_multiply_the_work(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(projections, "MENTIONS_MAX", 100)
+    many = "WITH " + ", ".join(f"1 AS a{i}" for i in range(10))
+    await prepare(f"{many}{' WITH *' * 10} RETURN 1", LimitConfig())
+    with pytest.raises(CypherError, match="at most 100 variables"):
+        await prepare(f"{many}{' WITH *' * 11} RETURN 1", LimitConfig())
+
+
+@pytest.mark.parametrize(
     ("statement", "access"),
     [
         ("MATCH (n) RETURN n", "read"),
         ("SHOW INDEXES", "read"),
+        ("SHOW UNIQUE CONSTRAINTS", "read"),
         ("EXPLAIN CREATE ()", "read"),
         ("PROFILE CREATE ()", "write"),
         ("RETURN 1 AS a UNION CALL { FOREACH (x IN [] | DELETE x) } RETURN 1 AS a", "write"),
