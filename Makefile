@@ -17,14 +17,16 @@ SECONDS ?= 60
 
 # With COMPILED=1 these targets run over a compiled copy of the sources, which is renewed first.
 COPY := $(CURDIR)/.venv/compiled
-OVER_EITHER := demo test test-operations sim sim-ci fuzz tck soak bench bench-graph
+OVER_EITHER := demo test test-operations test-install sim sim-ci fuzz tck soak bench bench-graph
 
-.PHONY: help compiled demo test test-compiled test-operations lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
+.PHONY: help compiled demo test test-compiled test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
 
 help:
 	@echo "make demo    three nodes, a real graph, a killed leader: see it work (under 3 minutes)"
 	@echo "make test    the whole test suite (under 10 minutes)"
 	@echo "make test-operations   what takes longer: real nodes that come and go, a browser, mutants"
+	@echo "make test-install      what the documents say to install with pip; as root, in namespaces"
+	@echo "make test-containers   what they say to do with Docker, where an engine answers"
 	@echo "make test-compiled   make test and make sim-ci over the compiled build; COMPILED=1 for other targets"
 	@echo "make lint    formatting, types, layers"
 	@echo "make sim     whole clusters under virtual time, through all faults: SEEDS=1000 FIRST=0"
@@ -88,6 +90,12 @@ test-compiled:
 
 test-operations: $(READY) $(CLIENTS_READY)
 	$(BIN)/python -m pytest -n 2 --dist worksteal -m operations
+
+test-install: $(READY)
+	$(BIN)/python -m pytest -n 0 tests/installed/test_pip.py
+
+test-containers: $(READY)
+	$(BIN)/python -m pytest -n 0 tests/installed/test_containers.py
 
 lint: $(READY) $(CLIENTS_READY)
 	$(BIN)/ruff format --check .

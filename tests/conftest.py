@@ -20,6 +20,9 @@ settings.load_profile("untimed")
 
 pytest_plugins = ["tests.builds"]
 
+# They fetch from registries, and take minutes: only who names them gets them.
+collect_ignore = ["installed"]
+
 
 def pytest_configure() -> None:
     """Two workers that draw the same port at the same time would be in each other's way."""

@@ -29,8 +29,8 @@ README: Final = ROOT / "README.md"
 SHOWN_PORTS: Final = (8080, 8081, 8082)
 NODE: Final = "kotoba-cluster --node-id"
 NOT_TYPED: Final = ("make ", ". .venv", ".venv/", "kotoba-cluster dev", "docker ")
-"""What sets up, takes minutes, or runs until Ctrl-C: tests of its own look at it. None
-looks at containers."""
+"""What sets up, takes minutes, or runs until Ctrl-C: tests of its own look at it, most of
+them in ``tests/installed``."""
 READY_S: Final = COMMAND_S
 
 

@@ -1,0 +1,205 @@
+"""What docs/containers.md and the README say to do with Docker works: ``make test-containers``.
+
+The commands run in a copy of the repository, as a project of another name, so no container or
+volume of whoever runs them is touched. The image ``kotoba-db-cluster`` is built anew, and the ports
+are those of the documents: they have to be free.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import httpx
+import neo4j
+import pytest
+
+from app.dev_cluster import are_free
+from tests.documents import (
+    COMMAND_S,
+    ROOT,
+    Shell,
+    blocks_of,
+    commands_of,
+    comparable,
+    copy_of_the_project,
+    typed_in,
+)
+from tests.test_readme import NODE, README, check, wait_until_ready
+from tests.waiting import eventually
+
+BUILD_S: Final = 1800.0
+pytestmark = [pytest.mark.process, pytest.mark.timeout(2 * BUILD_S)]
+
+DOCUMENT: Final = ROOT / "docs/containers.md"
+PROJECT: Final = f"kotoba-test-{os.getpid()}"
+LABEL: Final = f"com.docker.compose.project={PROJECT}"
+SECURE: Final = "docker compose -f compose.yaml -f compose.secure.yaml"
+PROMETHEUS: Final = "http://127.0.0.1:9090/api/v1"
+GRAFANA: Final = "http://127.0.0.1:3000/api"
+OUTSIDE: Final = "kotoba --url http://127.0.0.1:8081"
+INSIDE: Final = "docker compose exec node2 kotoba"
+WEIGHTS: Final = "MATCH (a:Stone)-[:ON]->(b) RETURN a.weight, b.weight"
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A copy of the repository, of which the image is: ``up`` would take an older one."""
+    for question in (("docker", "version"), ("docker", "compose", "version")):
+        asked = subprocess.run(["env", *question], capture_output=True, text=True, check=False)
+        if asked.returncode != 0:
+            pytest.skip(f"needs Docker with Compose: {asked.stderr.strip()}")
+    assert are_free(8080, 5), "something listens at one of the ports 8080 to 8084"
+    folder = copy_of_the_project(tmp_path_factory.mktemp("containers") / "copy")
+    subprocess.run(["docker", "compose", "build", "node1"], cwd=folder, check=True)
+    return folder
+
+
+@pytest.fixture
+def shell(project: Path) -> Iterator[Shell]:
+    with Shell(project, {}) as opened:
+        opened.do(f"export COMPOSE_PROJECT_NAME={PROJECT}; shopt -s expand_aliases")
+        yield opened
+        opened.run(f"docker ps -aq --filter label={LABEL} | xargs -r docker rm --force")
+        opened.do(f"{SECURE} --profile '*' down --volumes")
+
+
+def do(shell: Shell, section: str) -> list[str]:
+    """What the commands of a section of the document print."""
+    commands = typed_in(DOCUMENT, under=section)
+    assert commands
+    return [shell.do(command, BUILD_S) for command in commands]
+
+
+def get(url: str) -> Any:
+    """None while it does not answer."""
+    try:
+        return httpx.get(url, trust_env=False, timeout=COMMAND_S).raise_for_status().json()
+    except httpx.HTTPError:
+        return None
+
+
+def wait_until_watched(nodes: int) -> None:
+    def are_ready() -> bool:
+        answer = get(f"{PROMETHEUS}/query?query=kotoba_ready==1")
+        return answer is not None and len(answer["data"]["result"]) == nodes
+
+    eventually(are_ready, COMMAND_S, f"Prometheus sees {nodes} nodes")
+
+
+def cypher(url: str, statement: str) -> list[list[Any]]:
+    with neo4j.GraphDatabase.driver(url) as driver:
+        return [record.values() for record in driver.execute_query(statement).records]
+
+
+def test_the_readme_has_its_session_with_containers(shell: Shell) -> None:
+    (block,) = blocks_of(README, "console", under="In containers")
+    up, status = commands_of(block)
+    shell.do(up.text, BUILD_S)
+    eventually(lambda: comparable(shell.do(status.text)) == comparable(status.shown), COMMAND_S)
+
+    blocks = blocks_of(README, "console", under="A session")
+    for command in [one for block in blocks for one in commands_of(block)][3:-1]:
+        if command.text == "kill -9 %1":
+            shell.do("docker compose kill node1")
+        elif command.text.startswith(NODE):
+            shell.do("docker compose start node1")
+            wait_until_ready([8080])
+        elif command.text.endswith(" status"):  # with other addresses than the session shows
+            health = command.shown.partition("  ")[0]
+            shell.do_until(f"{command.text} | grep '^{health}'")
+        elif command.text.startswith(OUTSIDE):
+            output = shell.do(command.text.replace(OUTSIDE, INSIDE))
+            assert comparable(output) == comparable(command.shown)
+        else:
+            check(command, shell)
+
+
+def test_three_grow_to_five_are_watched_upgraded_and_stopped(shell: Shell, project: Path) -> None:
+    up, status, *_ = typed_in(DOCUMENT)
+    shell.do(up, BUILD_S)
+    assert shell.do_until(status).startswith("healthy")
+    cypher("neo4j://127.0.0.1:7687", "CREATE (:Stone {weight: 3})-[:ON]->(:Stone {weight: 5})")
+
+    do(shell, "Grow to five")
+    shell.do_until("kotoba members", "5 nodes, all well")
+    shell.do_until("kotoba rebalance", "every replica is where it belongs")
+    for port in range(7687, 7692):
+        assert cypher(f"bolt://127.0.0.1:{port}", WEIGHTS) == [[3, 5]]
+
+    do(shell, "Watch it")
+    wait_until_watched(5)
+    assert get(f"{PROMETHEUS}/rules")["data"]["groups"]
+
+    before = images_of_the_three(shell)
+    with (project / "Dockerfile").open("a") as changed:
+        changed.write("LABEL version=next\n")
+    do(shell, "Stop, upgrade, begin anew")
+    assert not before & images_of_the_three(shell)
+    assert cypher("neo4j://127.0.0.1:7687", WEIGHTS) == [[3, 5]]
+
+    shell.do("docker compose --profile '*' stop")
+    assert set(inspect(shell, "node1 node2 node3 node4 node5", ".State.ExitCode")) == {"0"}
+    shell.do("docker compose --profile '*' down")
+    shell.do("docker compose --profile five up --detach --wait", BUILD_S)
+    assert cypher("neo4j://127.0.0.1:7687", WEIGHTS) == [[3, 5]]
+
+
+def inspect(shell: Shell, services: str, field: str) -> list[str]:
+    containers = f"$(docker compose --profile '*' ps --all --quiet {services})"
+    return shell.do(f"docker inspect --format '{{{{{field}}}}}' {containers}").split()
+
+
+def images_of_the_three(shell: Shell) -> set[str]:
+    return set(inspect(shell, "node1 node2 node3", ".Image"))
+
+
+def test_grafana_has_the_dashboard_for_whoever_comes(shell: Shell) -> None:
+    do(shell, "Watch it")
+    drawn = json.loads((ROOT / "monitoring/grafana/dashboards/kotoba.json").read_text())
+    found = eventually(lambda: get(f"{GRAFANA}/search"), COMMAND_S, "Grafana has a dashboard")
+    assert drawn["title"] in [one["title"] for one in found]
+
+
+def test_with_keys_and_tls_all_need_a_key_and_prometheus_has_one(shell: Shell) -> None:
+    _, _, inside, *_, outside = do(shell, "Keys and TLS")
+    for status in (inside, outside):
+        assert "node3" in status
+        assert "insecure" not in status
+    assert "key" in shell.run("kotoba --url https://127.0.0.1:8080 --tls-ca ca.crt status")
+    shell.do("secure --profile five --profile monitoring up --detach --wait", BUILD_S)
+    wait_until_watched(5)
+
+
+def test_the_image_runs_without_compose(shell: Shell, tmp_path: Path) -> None:
+    """The three machines are addresses of this one."""
+    if os.geteuid() != 0:
+        pytest.skip("only root gives files to the user of the image")
+    make_key, certs, *_ = typed_in(README, under="Secure in two minutes")
+    build, chown, run = typed_in(DOCUMENT, under="On several machines")
+    for command in (make_key, certs, f"cp admin.key certs/* {tmp_path}", build, chown):
+        shell.do(here(command, tmp_path), BUILD_S)
+    for number in (1, 2, 3):
+        own = run.replace("node1", f"node{number}").replace(f"10.0.0.{number}:", "10.0.0.1:")
+        own = own.replace("ADDRESS=10.0.0.1", f"ADDRESS=10.0.0.{number}")
+        volume = f"--label {LABEL} --volume {PROJECT}_node{number}:"
+        shell.do(here(own.replace("--volume kotoba:", volume), tmp_path))
+    healthy = f"docker ps --quiet --filter label={LABEL} --filter health=healthy"
+    shell.do_until(f"{healthy} | wc -l", "3")
+    client = "kotoba --url https://127.0.0.3:8080 --tls-ca certs/ca.crt --key-file admin.key"
+    shell.do_until(f"{client} members", "3 nodes, all well")
+
+
+def here(command: str, tls: Path) -> str:
+    return command.replace("10.0.0.", "127.0.0.").replace("/etc/kotoba", str(tls))
+
+
+def test_the_compiled_build_is_an_image_too(shell: Shell) -> None:
+    *_, build = typed_in(ROOT / "docs/production.md", under="The compiled build")
+    shell.do(build, BUILD_S)
+    image = shell.do(build.replace("docker build", "docker build --quiet"), BUILD_S).split()[-1]
+    assert shell.do(f"docker run --rm {image} --version").endswith("(compiled)\n")
