@@ -18,11 +18,11 @@ from hashlib import sha256
 from typing import Annotated, Final, Literal
 
 import msgspec
-from cbor2 import CBORTag, dumps
+from cbor2 import CBORDecodeError, CBORTag, dumps
 from libipld import decode_dag_cbor
 from msgspec import Meta
 
-from cluster_core.archive.rows import Ends, Row, is_label
+from cluster_core.archive.rows import Ends, Row, is_label, require_tame
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.blocks import LINK_TAG, NONCE_BYTES, digest_of
 from cluster_core.graph.car import BadBlock, archive, archived_blocks
@@ -160,6 +160,15 @@ _Hash = Annotated[bytes, Meta(min_length=32, max_length=32)]
 _Time = Annotated[int, Meta(ge=1, lt=1 << 62)]
 _Listed = tuple[_Cid, _Cid | None, _Time, _Time, tuple[str, _Cid, _Cid] | None, _Hash | None]
 
+_UNREADABLE: Final = (
+    BadBlock,
+    CBORDecodeError,
+    RecursionError,
+    ValueError,
+    msgspec.MsgspecError,
+    zstd.ZstdError,
+)
+
 
 class _Root(msgspec.Struct, frozen=True):
     kind: Literal["kotoba-page"]
@@ -173,7 +182,7 @@ def decode_page(packed: bytes, name: Digest | None = None) -> Page:
     is in one, :func:`~cluster_core.archive.rows.content_of` tells. Raises BackupDamaged."""
     try:
         return _decoded(_unpacked(packed), name)
-    except (BadBlock, ValueError, RecursionError, zstd.ZstdError, msgspec.MsgspecError) as error:
+    except _UNREADABLE as error:
         which = "a page" if name is None else f"page {cid_text(name)}"
         raise BackupDamaged(f"{which} is damaged: {str(error)[:200]}") from None
 
@@ -197,6 +206,7 @@ def _decoded(unpacked: bytes, name: Digest | None) -> Page:
         raise ValueError("its header names another root")
     if len(encoded) > ROOT_BYTES_MAX:
         raise ValueError(f"its root has more than {ROOT_BYTES_MAX} bytes")
+    require_tame(encoded)  # libipld makes room for all that each list in a list says it has
     root = msgspec.convert(decode_dag_cbor(encoded), _Root, builtin_types=(bytes,))
     rows = [_row(listed, blocks) for listed in root.rows]
     if next(blocks, None) is not None:

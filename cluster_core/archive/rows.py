@@ -51,6 +51,7 @@ __all__ = [
     "home_of",
     "is_label",
     "record_of",
+    "require_tame",
     "row_of",
     "sum_of",
 ]
@@ -138,7 +139,7 @@ def content_of(row: Row) -> Content:
     try:
         content = _plain(row.block) if row.version == row.entity else None
         if content is None:
-            loads(row.block, semantic_decoders=_REFUSED_TAGS, max_depth=8, allow_indefinite=False)
+            require_tame(row.block)
             content = _checked(row, decode_block(row.block))
     except Exception:  # whatever a decoder makes of bytes that were made to harm it
         content = None
@@ -169,6 +170,11 @@ def _plain(block: bytes) -> Content | None:
     except Exception:  # as in content_of
         return None
     return content if written == block and all(map(is_label, content.labels)) else None
+
+
+def require_tame(encoded: bytes) -> None:
+    """Raises CBORDecodeError for what other decoders may take long for, or much memory."""
+    loads(encoded, semantic_decoders=_REFUSED_TAGS, max_depth=8, allow_indefinite=False)
 
 
 def _refuse(*_: object) -> NoReturn:

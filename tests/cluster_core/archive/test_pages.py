@@ -68,6 +68,13 @@ def test_a_bomb_is_not_unpacked() -> None:
         decode_page(zstd.compress(bytes(17 << 20)))
 
 
+def test_no_room_is_made_for_lists_in_lists_that_only_say_they_are_long() -> None:
+    """Some hundred bytes of a page; making room for all took gigabytes, and seconds."""
+    root = b"\x9a\x00\x0f\x00\x00" * 900 + bytes(1_000_000)
+    with pytest.raises(BackupDamaged, match="nesting depth"):
+        decode_page(zstd.compress(archive([(digest_of(root), root)])))
+
+
 @pytest.mark.parametrize(
     "root",
     [
