@@ -117,6 +117,5 @@ async def _pages(shelf: Shelf, manifest: Manifest) -> AsyncGenerator[Page, None]
         while asked:
             yield await asked.popleft()
     finally:
-        for one in asked:
-            one.cancel()
+        # Not cancelled: obstore's threads would go on, and abort a process that ends meanwhile.
         await asyncio.gather(*asked, return_exceptions=True)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
@@ -11,7 +13,8 @@ from cluster_core.archive.rows import Row
 from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.verifying import verify
 from cluster_core.errors import BackupDamaged
-from tests.cluster_core.archive.examples import deleted, edge, shelve, updated, vertex
+from cluster_core.graph.cid import cid_text
+from tests.cluster_core.archive.examples import deleted, edge, listed, shelve, updated, vertex
 
 ADA, BOB = vertex("Ada", 1), vertex("Bob", 2)
 
@@ -36,3 +39,19 @@ async def test_a_page_that_no_manifest_names_is_missed() -> None:
     full = await shelve(shelf, None, 10, [ADA, BOB])
     with pytest.raises(BackupDamaged, match="do not add up"):
         await verify(shelf, Chain((replace(full, pages=full.pages[1:]),), 10))
+
+
+async def test_no_read_is_left_under_way_when_a_page_is_damaged() -> None:
+    """With a real target, ``kotoba verify`` then ended by SIGABRT instead of with 1."""
+    answered: list[str] = []
+
+    class Damaged(MemoryTarget):
+        async def get(self, name: str, bytes_max: int) -> bytes:
+            await asyncio.sleep(0 if cid_text(full.pages[0]) in name else 0.01)
+            answered.append(name)
+            return b"no page"
+
+    full = replace(listed(None, 10), pages=(b"1" * 32, b"2" * 32))
+    with pytest.raises(BackupDamaged, match="is damaged"):
+        await verify(Shelf(Damaged()), Chain((full,), 10))
+    assert len(answered) == 2
