@@ -85,12 +85,19 @@ class Shelf:
         """Of the clusters whose ids begin so, or of all. Other files are passed over."""
         return await self._read(await self._folders(cluster))
 
-    async def chain(self, cluster: str | None = None, as_of: Timestamp | None = None) -> Chain:
+    async def chain(
+        self, cluster: str | None = None, as_of: Timestamp | None = None, base: Timestamp = 0
+    ) -> Chain:
         """As :meth:`Catalogue.chain`. A month of increments may be a hundred thousand backups: so
-        at first only those are read that lie between the two full ones around the moment."""
-        folders = await self._folders(cluster)
+        at first only those are read that lie between the two full ones around the moment.
+        With a ``base`` it begins with no later full backup than that of this time."""
+        moment = TIMESTAMP_MAX if as_of is None else as_of
+        folders = [
+            folder
+            for folder in await self._folders(cluster)
+            if not (base and folder.endswith("-full") and base < time_of(folder) <= moment)
+        ]
         if len({folder.partition("/")[0] for folder in folders}) == 1:
-            moment = TIMESTAMP_MAX if as_of is None else as_of
             fulls = [time_of(folder) for folder in folders if folder.endswith("-full")]
             begin = max((time for time in fulls if time <= moment), default=0)
             end = min((time for time in fulls if time > moment), default=TIMESTAMP_MAX)

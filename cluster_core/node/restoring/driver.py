@@ -230,14 +230,15 @@ class Driver:
         if chain != job.chain:
             total = sum_bytes(sum(sums_of(backups)))
             anew = replace(job, chain=chain, total=total, done=0, count=len(pages), tally=Tally())
-            job = await self._note(job, anew)
+            job = await self._note(job, replace(anew, base=backups[0].span.upto))
         job = await self._work_off(job, partial(self._fetch, job, pages))
         await self._note(job, replace(job, state="checking", done=0, count=self._partitions.count))
 
     async def _backups_of(self, job: Job) -> tuple[Manifest, ...]:
         turn, until, backups = self._listed
         if turn != job.turn or asyncio.get_running_loop().time() > until:
-            backups = (await chain_in(self._targets, job.target, job.cluster, job.as_of)).backups
+            shelf = Shelf(self._targets.open(job.target))
+            backups = (await shelf.chain(job.cluster, job.as_of, job.base)).backups
             self._listed = (job.turn, within(LISTED_S), backups)
         return backups
 

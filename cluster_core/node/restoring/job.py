@@ -123,6 +123,9 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
     problem: str = ""
     source: str = ""
     """Of a first copy (``following/copying.py``): the address of the cluster that is followed."""
+    base: Timestamp = 0
+    """The time of the full backup that it has begun with. A later one is never taken instead: that
+    lacks the deletions of what was loaded already."""
 
     @property
     def is_over(self) -> bool:

@@ -49,6 +49,9 @@ __all__ = ["INITIAL_PATTERN", "Restores", "begun", "given_up", "newest_job"]
 
 INITIAL_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}$"
 
+JOB_BYTES_MAX: Final = 1 << 20
+"""It is in an entry of the meta group's log every second. A thousand API keys take a sixth."""
+
 _NEVER: Final = "this cluster was never restored"
 
 
@@ -136,6 +139,10 @@ class Restores:
             keeps_keys=is_alike and not forget_keys,
             wait_until=0 if are_found or forget_keys else expire,
         )
+        if len(encode_job(job)) > JOB_BYTES_MAX:
+            raise BackupDamaged(
+                "backup.json names more indexes or API keys than a cluster can have"
+            )
         return await self._begin(job, deadline())
 
     def _require_fit(self, chain: Chain) -> None:

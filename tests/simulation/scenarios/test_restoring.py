@@ -13,7 +13,7 @@ from cluster_core.archive.manifests import ArchivedKey
 from cluster_core.archive.rows import Row
 from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
-from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly
+from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, NotFound, ReadOnly
 from cluster_core.graph.blocks import first_node_block
 from cluster_core.graph.operations import CreateEdge
 from cluster_core.hlc import first_of_ms
@@ -143,6 +143,37 @@ def test_a_target_that_is_gone_is_told_of_and_waited_for() -> None:
         world.target.trouble = None
         await come_to(world, "done")
         await require_graph(world.nodes[0], past.graph(past.times[-1]))
+
+    play(0, scenario, nodes=1)
+
+
+def test_a_full_backup_that_is_finished_meanwhile_does_not_bring_back_what_was_deleted() -> None:
+    """A schedule ends an increment, and goes on to a full backup of the same moment."""
+
+    async def scenario(world: World) -> None:
+        past = await backed_up(world)
+        node, content, end = world.nodes[0], world.target.content, past.times[-1]
+        hidden = {name: content.pop(name) for name in [*content] if "increment/bafy" in name}
+        await begin(node)
+        await come_to(world, "damaged")
+        await past.back_up(Shelf(world.target), [end])
+        await node.crash()
+        content.update(hidden)
+        world.start_all()
+        assert (await come_to(world, "done", "differs")).state == "done"
+        await require_graph(node, past.graph(end))
+
+    play(0, scenario, nodes=1)
+
+
+def test_a_manifest_does_not_fill_the_log_of_the_meta_group() -> None:
+    async def scenario(world: World) -> None:
+        await settle(world)
+        node = world.nodes[0]
+        keys = [ArchivedKey("k" * 64, "admin", "0" * 64, "2020-01-01T00:00:00Z")] * 9_000
+        await shelve(Shelf(world.target), None, first_of_ms(node.clock.wall_ms()), [], *keys)
+        with pytest.raises(BackupDamaged, match="more indexes or API keys"):
+            await begin(node, with_keys=True)
 
     play(0, scenario, nodes=1)
 
