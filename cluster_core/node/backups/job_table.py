@@ -205,13 +205,16 @@ class JobTable:
         *,
         has_progressed: bool,
     ) -> Pin | None:
-        """Only progress renews it. One that has ended under a backup comes back when that is whole,
-        and no sooner: a disk may be full."""
+        """Only progress renews it, and not that of a try after a failure: each may come as far, for
+        ever. One that has ended under a backup comes back when that is whole, and no sooner: a disk
+        may be full."""
         if job is None or job.needs is None:
             return None
         if before is None or before.needs is None or job.chain != before.chain:
             return Pin(job.needs, self._lease(job, now))
-        return old and Pin(job.needs, self._lease(job, now) if has_progressed else old.ends)
+        is_stuck = job.chain and job.last_ended and job.last_ended.state == "failed"
+        renews = has_progressed and not is_stuck
+        return old and Pin(job.needs, self._lease(job, now) if renews else old.ends)
 
     def _lease(self, job: Job, now: Timestamp) -> Timestamp:
         """Without a schedule somebody may have one of his own: it shows in the last increment."""

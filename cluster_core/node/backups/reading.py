@@ -225,6 +225,11 @@ class PageReading:
             replica.require_readable()
             if self._closed.of(group).timestamp >= step.span.upto:
                 return replica
+            if loop.time() >= deadline and replica.mode.name == "following":
+                raise Unavailable(
+                    "this cluster follows another, and has not come as far as the backup's time: "
+                    "it goes on when that is so, or after kotoba follow promote"
+                )
             if loop.time() >= deadline:
                 raise Unavailable(
                     f"partition {step.partition} has not settled all up to the backup's time: it "

@@ -44,6 +44,8 @@ class Copying:
         self._pages = pages
         self._clock = clock
         self._count = count
+        self._tried = Copy()
+        """From where it has asked last: only progress renews the pin at the source."""
 
     async def step(self, tie: Tie) -> None:
         """One more, at the leader of the meta group."""
@@ -71,9 +73,10 @@ class Copying:
     async def _copy_some(self, tie: Tie, job: Job) -> Copy:
         cursors = list(tie.copy.cursors)
         places = [place for place in enumerate(cursors) if place[1] is not None][:AT_ONCE]
+        is_further, self._tried = tie.copy != self._tried, tie.copy
 
         async def copy(partition: int, cursor: bytes | None) -> tuple[int, int]:
-            place, renews = (partition, cursor or b""), self._link.is_renewal_due()
+            place, renews = (partition, cursor or b""), is_further and self._link.is_renewal_due()
             answer = await self._link.ask(tie, "copy", upto=job.as_of, place=place, renews=renews)
             if len(answer.pages) != 1:
                 raise BackupDamaged("the source has not sent the page that was asked for")

@@ -19,6 +19,7 @@ from cluster_core.errors import (
     HistoryCollected,
     InvalidRequest,
     NotFound,
+    TargetFailed,
     TooLarge,
     Unavailable,
 )
@@ -97,6 +98,23 @@ async def a_target_is_full(world: World) -> None:
     assert len(await archive.compare()) == 2
     await asyncio.sleep(1)
     assert [seen[0] for seen in events.seen] == ["BackupFinished", "BackupFailed", "BackupFinished"]
+
+
+async def each_try_comes_half_way(world: World) -> None:
+    """That is no progress: the pin ends, though every backup of the schedule writes pages."""
+    archive = await Archive(world).open()
+    first = await archive.back_up(every_s=2)
+
+    async def files(folder: str) -> list[str]:
+        raise TargetFailed("it may not be listed")
+
+    archive.target.files = files  # type: ignore[method-assign]
+    archive.target.delay_s = 0.2
+    for _ in range(12):
+        await archive.change()
+        await asyncio.sleep(world.config.backup.lease_ms / 1000 / 6)
+    pins = await world.nodes[0].ask(lambda cluster: cluster.pins())
+    assert first.upto not in [pin.timestamp for pin in pins]
 
 
 async def _events(cluster: KotobaCluster) -> Events:
@@ -214,6 +232,7 @@ async def all_is_bounded(world: World) -> None:
     [
         (two_at_once, 3),
         (a_target_is_full, 3),
+        pytest.param(each_try_comes_half_way, 1, marks=pytest.mark.operations),
         (what_changed_after_a_time, 3),
         (a_pin_keeps_the_past, 3),
         (pages_are_those_of_backups, 5),

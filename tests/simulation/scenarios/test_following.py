@@ -13,6 +13,8 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unavailable
 from cluster_core.graph.operations import BatchOperation, UpdateNode
+from cluster_core.node.following import link
+from cluster_core.node.restoring.pages import Pages
 from cluster_core.query.plan import Get
 from tests.simulation.harness.pair import Pair, in_pair
 from tests.simulation.harness.world import SIM_CONFIG, World, play
@@ -85,6 +87,45 @@ def test_a_follower_says_what_it_serves_and_waits_for_a_session() -> None:
         assert await read(follower, vertex) == [2]
 
     play(0, in_pair(scenario), config=FORGETFUL)
+
+
+def test_a_backup_of_a_follower_says_that_it_waits_for_the_source() -> None:
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        follower = pair.second.nodes[0]
+        await create(pair.first.nodes[0])
+        await _follow(pair)
+        pair.cut()
+        await follower.ask(lambda cluster: cluster.back_up(pair.second.target.url))
+        await asyncio.sleep(10)
+        (job,) = await follower.ask(KotobaCluster.backup_jobs)
+        assert "follows another" in (job.backups[0].detail or "")
+        await follower.ask(KotobaCluster.promote)
+        await asyncio.sleep(5)
+        (job,) = await follower.ask(KotobaCluster.backup_jobs)
+        assert (job.backups[0].state, job.backups[0].rows) == ("done", 1)
+
+    play(0, in_pair(scenario), nodes=1)
+
+
+def test_a_first_copy_that_does_not_get_on_pins_nothing_for_ever(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def load(*_: object, **__: object) -> None:
+        raise Unavailable("the disks are full")
+
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        await settle(pair.second)
+        await insist(pair.second, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
+        await asyncio.sleep(8)
+        assert "disks are full" in tie_of(pair.second).problem
+        assert not await pair.first.nodes[0].ask(KotobaCluster.pins)
+
+    monkeypatch.setattr(Pages, "load", load)
+    monkeypatch.setattr(link, "RENEW_EVERY_S", 1.0)
+    config = replace(SIM_CONFIG, backup=replace(SIM_CONFIG.backup, lease_ms=4_000))
+    play(0, in_pair(scenario), nodes=1, config=config)
 
 
 def test_keys_and_the_answers_of_batches_follow() -> None:
