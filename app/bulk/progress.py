@@ -60,7 +60,8 @@ class Meter:
             self._progress.update(self._task.id, completed=self._position)
         elif time.monotonic() - self._said >= _LINE_EVERY_S:
             self._said = time.monotonic()
-            print(f"{self._name}: {self.text(self._position)}", file=sys.stderr, flush=True)
+            if text := self.text(self._position):
+                print(f"{self._name}: {text}", file=sys.stderr, flush=True)
 
     def waiting(self, why: str) -> None:
         """The cluster takes nothing; said now and then."""

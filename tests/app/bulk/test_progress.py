@@ -41,3 +41,15 @@ def test_a_chunk_that_comes_late_does_not_put_off_the_end(
     now[0] += 9.0
     meter.advance(100.0, 9)
     assert capsys.readouterr().err == "edges.csv: 18 rows, 1 rows/s, 0:02 left\n"
+
+
+def test_nothing_is_said_of_what_has_not_begun(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    now = [0.0]
+    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    meter = Meter(None)
+    meter.begin("backup", 64.0)
+    now[0] += 9.0
+    meter.advance(0.0, 0)
+    assert capsys.readouterr().err == ""
