@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from cluster_core.config import LimitConfig
@@ -21,6 +22,7 @@ from cluster_core.types import EntityId
 __all__ = ["Changes", "differences", "values_key"]
 
 _PLAIN: Final = (str, int, bool, float, bytes)
+_KEY_BYTES_PER_TURN: Final = 32 << 10
 
 
 def differences(before: Mapping[str, Value], after: Mapping[str, Value]) -> dict[str, Value]:
@@ -68,14 +70,21 @@ class _ValueIndex:
         self._nodes: dict[bytes, dict[Node, None]] = {}
         self._keys: dict[Node, bytes] = {}
 
-    def find(self, key: bytes, log: list[Node]) -> list[Node]:
+    async def follow(self, log: list[Node]) -> None:
+        unpaused_bytes = 0
         for node in dict.fromkeys(log[self._followed :]):
             self._leave(node)
             if all(name in (node.properties or ()) for name in self._names):
-                self._keys[node] = values_key(node.properties or {}, self._names)
-                self._nodes.setdefault(self._keys[node], {})[node] = None
+                key = self._keys[node] = values_key(node.properties or {}, self._names)
+                self._nodes.setdefault(key, {})[node] = None
+                unpaused_bytes += len(key)
+            if unpaused_bytes > _KEY_BYTES_PER_TURN:
+                unpaused_bytes = 0
+                await asyncio.sleep(0)
         self._followed = len(log)
-        return list(self._nodes.get(key, ()))
+
+    def find(self, key: bytes) -> Iterable[Node]:
+        return self._nodes.get(key, ())
 
     def _leave(self, node: Node) -> None:
         if (key := self._keys.pop(node, None)) is not None:
@@ -184,13 +193,15 @@ class Changes:
 
     # What reads have to know.
 
-    def nodes_with(self, names: tuple[str, ...], key: bytes) -> list[Node]:
-        """Of the nodes that were touched, those whose :func:`values_key` this is."""
+    async def nodes_by(self, names: tuple[str, ...]) -> Callable[[bytes], Iterable[Node]]:
+        """What finds the nodes that were touched by their :func:`values_key`, until the next
+        change."""
         if not self._by_value:
             self._log = [one for one in self.touched.values() if isinstance(one, Node)]
         if names not in self._by_value:
             self._by_value[names] = _ValueIndex(names)
-        return self._by_value[names].find(key, self._log)
+        await self._by_value[names].follow(self._log)
+        return self._by_value[names].find
 
     def new_between(self, source: Node, target: Node) -> Sequence[Relationship]:
         return self._from.get(source.id, {}).get(target.id, ())

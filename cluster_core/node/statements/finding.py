@@ -184,10 +184,13 @@ class Finding:
             self._elements.weigh(len(missing) + sum(map(len, missing)) // _KEY_BYTES)
         if missing:
             known |= await self._seek(labels, names, missing)
-        left = {
-            key: [] if key is None else self._as_left(labels, names, key, known[key])
-            for key in dict.fromkeys(keys)  # a thousand rows may want the same million
-        }
+        # Each key once: a thousand rows may want the same million.
+        left = {key: [] if key is None else known[key] for key in keys}
+        if self._changes.touched:
+            own = await self._changes.nodes_by(names)
+            left |= {
+                key: self._as_left(labels, left[key], own(key)) for key in left if key is not None
+            }
         return [left[key] for key in keys]
 
     async def _seek(
@@ -243,17 +246,13 @@ class Finding:
             yield cast("list[Vertex]", page)
 
     def _as_left(
-        self, labels: tuple[str, ...], names: tuple[str, ...], key: bytes, stored: list[Node]
+        self, labels: tuple[str, ...], stored: list[Node], own: Iterable[Node]
     ) -> list[Node]:
-        touched = self._changes.touched
-        if not touched:
-            return stored
-        own = [
+        return [node for node in stored if node.id not in self._changes.touched] + [
             node
-            for node in self._changes.nodes_with(names, key)
+            for node in own
             if not node.deleted and all(label in (node.labels or ()) for label in labels)
         ]
-        return [node for node in stored if node.id not in touched] + own
 
     # Relationships.
 

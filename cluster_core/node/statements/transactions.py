@@ -147,7 +147,8 @@ class OpenTransaction:
         if self._is_read_only and statement.program.access != "read":
             raise InvalidRequest("this transaction was begun as one that only reads")
         if statement.program.in_transactions:
-            raise InvalidRequest("CALL { … } IN TRANSACTIONS cannot be inside of a transaction")
+            detail = "CALL { … } IN TRANSACTIONS cannot be inside of a transaction"
+            raise InvalidRequest(f"{detail}: send it by itself, with session.run")
 
     # Replaying.
 

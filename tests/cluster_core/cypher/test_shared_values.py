@@ -51,7 +51,7 @@ async def test_what_fits_no_node_is_not_sent_to_the_store(node: KotobaCluster) -
 async def test_what_many_rows_find_is_put_together_once(node: KotobaCluster) -> None:
     statement = """UNWIND range(1, 20) AS i CREATE (:A {k: 1})
         WITH i / i AS k MATCH (n:A {k: k}) RETURN count(*)"""
-    with spy(changes.Changes, "nodes_with") as asked:
+    with spy(Finding, "_as_left") as asked:
         assert await value_of(node, statement) == 400
     assert asked.call_count == 1
 
@@ -71,12 +71,28 @@ async def test_a_node_that_was_changed_often_is_looked_at_once(node: KotobaClust
     assert keyed.call_count == 1
 
 
-async def test_changes_to_a_large_node_let_others_run(node: KotobaCluster) -> None:
-    statement = "CREATE (n {list: range(1, 2000)}) WITH n UNWIND range(1, 100) AS i SET n.i = i"
-    with spy(changes.Changes, "set_properties") as changed:
-        running, seen = asyncio.create_task(rows_of(node, statement)), set()
+@pytest.mark.parametrize(
+    ("statement", "owner", "name"),
+    [
+        (
+            "CREATE (n {list: range(1, 2000)}) WITH n UNWIND range(1, 100) AS i SET n.i = i",
+            changes.Changes,
+            "set_properties",
+        ),
+        (
+            "UNWIND range(1, 20) AS i CREATE (:A {k: $k}) WITH max(i) AS i MERGE (:A {k: i})",
+            changes,
+            "values_key",
+        ),
+    ],
+)
+async def test_work_on_large_nodes_lets_others_run(
+    node: KotobaCluster, statement: str, owner: object, name: str
+) -> None:
+    with spy(owner, name) as work:
+        running, seen = asyncio.create_task(rows_of(node, statement, k="x" * 40_000)), set()
         while not running.done():
-            seen.add(changed.call_count)
+            seen.add(work.call_count)
             await asyncio.sleep(0)
         await running
     assert len(seen) > 10
