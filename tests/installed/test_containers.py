@@ -91,8 +91,8 @@ def wait_until_watched(nodes: int) -> None:
     eventually(are_ready, COMMAND_S, f"Prometheus sees {nodes} nodes")
 
 
-def cypher(url: str, statement: str) -> list[list[Any]]:
-    with neo4j.GraphDatabase.driver(url) as driver:
+def cypher(url: str, statement: str, **options: Any) -> list[list[Any]]:
+    with neo4j.GraphDatabase.driver(url, **options) as driver:
         return [record.values() for record in driver.execute_query(statement).records]
 
 
@@ -165,12 +165,20 @@ def test_grafana_has_the_dashboard_for_whoever_comes(shell: Shell) -> None:
     assert drawn["title"] in [one["title"] for one in found]
 
 
-def test_with_keys_and_tls_all_need_a_key_and_prometheus_has_one(shell: Shell) -> None:
+def test_with_keys_and_tls_all_need_a_key_and_prometheus_has_one(
+    shell: Shell, project: Path
+) -> None:
     _, _, inside, *_, outside = do(shell, "Keys and TLS")
     for status in (inside, outside):
         assert "node3" in status
         assert "insecure" not in status
     assert "key" in shell.run("kotoba --url https://127.0.0.1:8080 --tls-ca ca.crt status")
+    trusted = neo4j.TrustCustomCAs(str(project / "ca.crt"))
+    tls = {"encrypted": True, "trusted_certificates": trusted}
+    shop = ("shop", (project / "shop.key").read_text().strip())
+    assert cypher("neo4j://127.0.0.1:7687", "RETURN 1", auth=shop, **tls) == [[1]]
+    with pytest.raises(neo4j.exceptions.AuthError):
+        cypher("bolt://127.0.0.1:7687", "RETURN 1", **tls)
     shell.do("secure --profile five --profile monitoring up --detach --wait", BUILD_S)
     wait_until_watched(5)
 
