@@ -17,10 +17,6 @@ expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not in
 pytestmark = pytest.mark.process
 
 MARKUP: Final = "<script>alert(1)</script>"
-NO_ANSWERS: Final = """() => {
-  window.fetch = (_, { signal }) =>
-    new Promise((_, fail) => signal.addEventListener("abort", () => fail(signal.reason)));
-}"""
 FRIENDS: Final = {"Ada": ("Grace", "Alan"), "Grace": ("Linus",), "Alan": ("Edsger",)}
 
 
@@ -279,7 +275,11 @@ def test_the_small_buttons_do_what_they_say(page: Any) -> None:
     page.get_by_role("button", name="Forget them").click()
     expect(page.get_by_text("Queries that you run stand here.")).to_be_attached()
 
-    page.evaluate(NO_ANSWERS)
-    page.get_by_role("button", name="Run", exact=True).click()
+    unanswered: list[Any] = []
+    page.route("**/v1/query", lambda route: unanswered.append(route))  # noqa: PLW0108 (it looks at the signature)
+    with page.expect_request("**/v1/query"):
+        page.get_by_role("button", name="Run", exact=True).click()
     page.get_by_role("button", name="Stop", exact=True).click()
     expect(page.get_by_role("button", name="Run", exact=True)).to_be_visible()
+    for route in unanswered:
+        route.abort()

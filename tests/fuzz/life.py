@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
@@ -13,6 +14,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.deadlines import within
+from cluster_core.errors import KotobaError
 from cluster_core.graph.merging import MergeNode
 from cluster_core.graph.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
 from cluster_core.node.events import feed
@@ -21,9 +23,12 @@ from cluster_core.txn.settlement import Settlement
 from cluster_core.types import META_GROUP, Digest, NodeName, group_of, partition_of
 from tests.held import hold_back
 from tests.simulation.clients.hubs import HUB_LIMITS
+from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
+from tests.simulation.schedules import restoring
 from tests.simulation.schedules.divergence import GROUP, a_changed_byte, damage
 from tests.simulation.schedules.feed import follow
+from tests.simulation.schedules.following import caught_up, come_to
 from tests.simulation.schedules.members import join
 from tests.simulation.schedules.steps import (
     ask,
@@ -40,7 +45,7 @@ from tests.simulation.schedules.steps import (
 )
 from tests.simulation.schedules.unique_keys import until_index_is
 
-__all__ = ["LIFE", "live"]
+__all__ = ["LIFE", "be_restored_and_followed", "live"]
 
 LIFE: Final = replace(
     SIM_CONFIG,
@@ -56,6 +61,7 @@ async def live(world: World) -> None:
         await _use_the_graph(node, vertices)
         await _administer(node)
     await _use_unique_keys(world)
+    await _back_up(world)
     await _follow_piece_by_piece(world)
     await _move_replicas(world)
     await _lose_a_coordinator(world, vertices)
@@ -65,6 +71,54 @@ async def live(world: World) -> None:
     await _mend(world, vertices)
     await world.nodes[1].stop()
     await settle(world, 1)
+
+
+async def be_restored_and_followed(world: World) -> World:
+    """Another life, of a cluster that begins empty. Returns the one that it follows in the end."""
+    await restoring.backed_up(world)
+    for node in world.nodes:
+        with suppress(KotobaError):  # the first one begins, and it is too early to insist
+            await restoring.begin(node)
+            await node.ask(KotobaCluster.restoring)
+            await node.ask(lambda cluster: cluster.insist_on_restore("differs"))
+    await restoring.come_to(world, "done")
+    pair = Pair(world)
+    pair.second.start_all()
+    await settle(pair.second)
+    other = _not_leading(pair.second)
+    source = pair.to_first.addresses[world.nodes.index(_not_leading(world))]
+    await other.ask(lambda cluster: cluster.follow(source))
+    await other.ask(KotobaCluster.following)
+    await caught_up(world, pair.second)
+    await world.nodes[0].ask(lambda cluster: cluster.declare_index("Thing", "n"))
+    for node in world.nodes:
+        await create(node, n=0)
+    await asyncio.sleep(3)
+    await caught_up(world, pair.second)
+    await other.ask(KotobaCluster.switch)
+    await come_to(pair.second, "open")
+    return pair.second
+
+
+def _not_leading(world: World) -> SimNode:
+    """It has to ask the leader of the meta group."""
+    leader, _ = leading(world, META_GROUP)
+    return next(node for node in world.nodes if node is not leader)
+
+
+async def _back_up(world: World) -> None:
+    for node in world.nodes:
+        await node.ask(partial(_pin_and_back_up, target=world.target.url))
+
+
+async def _pin_and_back_up(cluster: KotobaCluster, *, target: str) -> None:
+    await cluster.put_pin("held")
+    await cluster.pins()
+    await cluster.remove_pin("held")
+    job = await cluster.back_up(target)
+    await asyncio.sleep(1)
+    await cluster.backup_jobs()
+    await cluster.stop_backup_job(job.id)
 
 
 async def _lose_sight_of_the_leader(world: World) -> None:
@@ -79,8 +133,7 @@ async def _lose_sight_of_the_leader(world: World) -> None:
 
 
 async def _change_the_members(world: World) -> None:
-    leader, _ = leading(world, META_GROUP)
-    newcomer = await join(world, next(node for node in world.nodes if node is not leader))
+    newcomer = await join(world, _not_leading(world))
     for node in world.nodes:
         await node.ask(partial(_call_members, name=newcomer.name))
 

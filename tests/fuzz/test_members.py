@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -23,7 +24,7 @@ from cluster_core.replication.snapshots.messages import SNAPSHOT
 from cluster_core.types import NodeId
 from cluster_core.wire import UNREADABLE
 from cluster_core.wire.messages import Message
-from tests.fuzz.life import LIFE, live
+from tests.fuzz.life import LIFE, be_restored_and_followed, live
 from tests.fuzz.mutation import mutated_message
 from tests.fuzz.runs import fuzz
 from tests.simulation.harness.world import SimNode, World, play
@@ -38,6 +39,8 @@ ORIGINS: Final[tuple[dict[str, str] | None, ...]] = (
     {"traceparent": "00-", "baggage": ",;="},
 )
 """On whose behalf something is asked."""
+SHUTTING: Final = ("restore.", "follow.")
+"""By these a member may shut the cluster to writes, so after them a node only has to answer."""
 
 
 class Corpus:
@@ -73,56 +76,85 @@ async def _is_well(node: SimNode) -> None:
         await asyncio.sleep(0.1)
 
 
+async def _answers(node: SimNode) -> None:
+    await asyncio.sleep(0.1)
+    await node.ask(KotobaCluster.get_status)
+
+
+def _methods_of(world: World) -> set[str]:
+    mesh = world.nodes[0].cluster.node.mesh
+    return {*mesh._handlers, *mesh._prompt}
+
+
+async def _hear_mutants(
+    world: World, corpus: Corpus, methods: set[str], is_well: Callable[[SimNode], Awaitable[None]]
+) -> None:
+    """Of the requests ``methods``, of answers, and of calls."""
+    unheard = methods - {method for _, method in corpus.frames}
+    assert not unheard, f"let the life make the nodes ask for {sorted(unheard)}"
+    # Who belongs to the cluster is decided for any member that asks.
+    kinds = sorted(
+        (kind, method)
+        for kind, method in corpus.frames
+        if kind != RAFT and method in {"", *methods} and not method.startswith("members.")
+    )
+
+    def mutant(chance: random.Random, number: int) -> bytes:
+        kind, method = chance.choice(kinds)
+        body = chance.choice(corpus.frames[kind, method])
+        if kind == REQUEST and chance.random() < 0.9:
+            body = [method, mutated_message(chance, body[1]), chance.choice(ORIGINS)]
+            return msgspec.msgpack.encode((kind, number, 0, body))
+        return mutated_message(chance, msgspec.msgpack.encode((kind, number, 0, body)))
+
+    async def run(chance: random.Random) -> None:
+        node, peer = chance.sample(world.nodes, 2)
+
+        async def hear(cluster: KotobaCluster) -> None:
+            mesh = cluster.node.mesh
+            number, answer = mesh.expect(peer.name, deadline=within(1))
+            frames = [mutant(chance, number) for _ in range(MUTANTS)]
+            mesh.on_frames(peer.name, frames)
+            mesh.on_frames(peer.name, [msgspec.msgpack.encode((REPLY, number, 0, b""))])
+            with suppress(KotobaError):
+                await answer
+            call = chance.choice(sorted(corpus.calls))
+            body = mutated_message(chance, chance.choice(corpus.calls[call]))
+            with suppress(KotobaError):
+                await cluster.life.on_call(call, body)
+
+        await node.ask(hear)
+        await is_well(node)
+        assert not world.loop.failures, world.loop.failures
+
+    with pytest.MonkeyPatch.context() as patch:
+        # Who belongs to the cluster, and where, is believed of a member: here it is read only.
+        patch.setattr(Acquaintances, "_take", lambda self, told: None)
+        await fuzz(run)
+
+
 def test_members() -> None:
     async def scenario(world: World) -> None:
         with pytest.MonkeyPatch.context() as patch:
             corpus = Corpus(patch)
             await live(world)
-        mesh = world.nodes[0].cluster.node.mesh
-        unheard = {*mesh._handlers, *mesh._prompt} - {method for _, method in corpus.frames}
-        assert not unheard, "let `live` make the nodes ask for them"
         assert SNAPSHOT in corpus.calls
-        # Who belongs to the cluster is decided for any member that asks.
-        kinds = sorted(
-            (kind, method)
-            for kind, method in corpus.frames
-            if kind != RAFT and not method.startswith("members.")
-        )
-
-        def mutant(chance: random.Random, number: int) -> bytes:
-            kind, method = chance.choice(kinds)
-            body = chance.choice(corpus.frames[kind, method])
-            if kind == REQUEST and chance.random() < 0.9:
-                body = [method, mutated_message(chance, body[1]), chance.choice(ORIGINS)]
-                return msgspec.msgpack.encode((kind, number, 0, body))
-            return mutated_message(chance, msgspec.msgpack.encode((kind, number, 0, body)))
-
-        async def run(chance: random.Random) -> None:
-            node, peer = chance.sample(world.nodes, 2)
-
-            async def hear(cluster: KotobaCluster) -> None:
-                mesh = cluster.node.mesh
-                number, answer = mesh.expect(peer.name, deadline=within(1))
-                frames = [mutant(chance, number) for _ in range(MUTANTS)]
-                mesh.on_frames(peer.name, frames)
-                mesh.on_frames(peer.name, [msgspec.msgpack.encode((REPLY, number, 0, b""))])
-                with suppress(KotobaError):
-                    await answer
-                call = chance.choice(sorted(corpus.calls))
-                body = mutated_message(chance, chance.choice(corpus.calls[call]))
-                with suppress(KotobaError):
-                    await cluster.life.on_call(call, body)
-
-            await node.ask(hear)
-            await _is_well(node)
-            assert not world.loop.failures, world.loop.failures
-
-        with pytest.MonkeyPatch.context() as patch:
-            # Who belongs to the cluster, and where, is believed of a member: here it is read only.
-            patch.setattr(Acquaintances, "_take", lambda self, told: None)
-            await fuzz(run)
+        methods = {one for one in _methods_of(world) if not one.startswith(SHUTTING)}
+        await _hear_mutants(world, corpus, methods, _is_well)
 
     play(1, scenario, nodes=4, config=LIFE)
+
+
+def test_members_that_restore_and_follow() -> None:
+    async def scenario(world: World) -> None:
+        with pytest.MonkeyPatch.context() as patch:
+            corpus = Corpus(patch)
+            follower = await be_restored_and_followed(world)
+        methods = {one for one in _methods_of(world) if one.startswith(SHUTTING)}
+        for each in follower, world:
+            await _hear_mutants(each, corpus, methods, _answers)
+
+    play(1, scenario)
 
 
 def test_streams_of_raft_messages() -> None:

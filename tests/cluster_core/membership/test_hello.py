@@ -73,7 +73,7 @@ def test_both_say_which_of_two_is_too_old(theirs: tuple[int, int], sentence: str
 
 def test_the_hello_of_a_later_version_can_be_read() -> None:
     later = msgspec.msgpack.encode(
-        ((3, 9, "?"), "cluster 7", "b", "store of b", "b:1", None, 7, 3, "a", {"more": 1})
+        ((3, 9, "?"), "cluster 7", "b", "store of b", "b:1", None, 7, 3, "a", None, {"more": 1})
     )
     assert judge(msgspec.msgpack.decode(later, type=Hello), OURS, "store of b") == 4
 
