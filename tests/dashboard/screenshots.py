@@ -26,9 +26,7 @@ IMAGES: Final = ROOT / "docs/images"
 PORT: Final = 8080
 MODULE: Final = "http.client"
 QUERY: Final = (
-    '{"kind": "traverse", "start": [{"label": "Module", "key": {"name": "http.client"}}], '
-    '"direction": "both", "edge_labels": ["IMPORTS"], "max_depth": 2, '
-    '"return": "graph", "limit": 32}'
+    f"MATCH path = (:Module {{name: '{MODULE}'}})-[:IMPORTS*1..2]-() RETURN path LIMIT 32"
 )
 WRITTEN_S: Final = 120.0
 PAUSE_S: Final = 0.02
