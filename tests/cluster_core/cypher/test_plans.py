@@ -87,6 +87,14 @@ async def test_it_reads_a_small_part(node: KotobaCluster, statement: str) -> Non
     assert (await node.execute_cypher(statement)).scanned < whole / 3
 
 
+async def test_it_reads_a_hundredth_of_what_the_written_order_would(node: KotobaCluster) -> None:
+    rest = "(p)-[:T*0..2]->()-[:IN]->(:Club {id: 1}) RETURN p.id"
+    chosen = await node.execute_cypher(f"MATCH (p:Person) MATCH {rest}")
+    written = await node.execute_cypher(f"MATCH (p:Person) WITH p MATCH {rest}")
+    assert chosen.rows == written.rows == [[-1]]
+    assert 100 * chosen.scanned < written.scanned
+
+
 @pytest.mark.parametrize(
     "order", ["rank, p.id DESC", "rank DESC, p.id", "mixed, p.id", "mixed DESC, p.id"]
 )
