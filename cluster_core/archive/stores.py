@@ -1,7 +1,9 @@
 """Real targets, by obstore: buckets of S3 and its likes, of Google and of Azure; and folders.
 
 Credentials, regions and endpoints are those of the environment (``AWS_*``, ``GOOGLE_*``,
-``AZURE_*``). The work is done by threads of the library, beside the event loop.
+``AZURE_*``). The work is done by threads, beside the event loop: ours, which call the library's
+blocking functions. Its coroutines are woken by threads of its own, and one of them that still wants
+the interpreter when that ends aborts the process.
 """
 
 from __future__ import annotations
@@ -9,15 +11,15 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import timedelta
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 from uuid import uuid4
 
-import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 from obstore.store import LocalStore, ObjectStore, from_url
 
@@ -27,6 +29,10 @@ __all__ = ["Bucket", "Folder"]
 
 RETRY_S: Final = 10
 """The library tries again for so long; then whoever asked hears of it, and tells the operator."""
+
+_THREADS: Final = ThreadPoolExecutor(8, "target")
+
+_T = TypeVar("_T")
 
 _REASONS: Final = re.compile(
     r"<Code>(\w+)</Code>|status code: (\d+ [A-Za-z ]+)|message: \"([^\"\n]+)\""
@@ -64,42 +70,55 @@ class Bucket:
             detail = f"{self.url} cannot be {verb}: {_reason(error)}"
             raise TargetFailed(detail, private=str(error).partition("\n")[0]) from None
 
+    async def _do(self, verb: str, work: Callable[[], _T]) -> _T:
+        with self._failing(verb):
+            return await asyncio.get_running_loop().run_in_executor(_THREADS, work)
+
     async def get(self, name: str, bytes_max: int) -> bytes | None:
-        with self._failing("read"):
-            store = self._store
-            try:
-                found = await obstore.get_async(store, name)
-            except FileNotFoundError:
-                return None
-            if found.meta["size"] > bytes_max:
-                raise BackupDamaged(f"{name} has more than {bytes_max} bytes")
-            return bytes(await found.bytes_async())
+        return await self._do("read", partial(self._get, name, bytes_max))
 
     async def put(self, name: str, content: bytes) -> None:
-        with self._failing("written"):
-            await obstore.put_async(self._store, name, content, use_multipart=False)
+        await self._do("written", partial(self._place, name, content, overwrite=True))
 
     async def create(self, name: str, content: bytes) -> bool:
-        with self._failing("written"):
-            try:
-                await obstore.put_async(self._store, name, content, mode="create")
-            except (AlreadyExistsError, PreconditionError):
-                return False
-            return True
+        return await self._do("written", partial(self._place, name, content, overwrite=False))
 
     async def folders(self, folder: str) -> list[str]:
-        with self._failing("listed"):
-            found = await obstore.list_with_delimiter_async(self._store, folder or None)
-            return sorted(path.rpartition("/")[2] for path in found["common_prefixes"])
+        found = await self._do("listed", lambda: self._store.list_with_delimiter(folder or None))
+        return sorted(path.rpartition("/")[2] for path in found["common_prefixes"])
 
     async def files(self, folder: str) -> list[str]:
-        with self._failing("listed"):
-            found = await obstore.list_with_delimiter_async(self._store, folder)
-            return sorted(one["path"].rpartition("/")[2] for one in found["objects"])
+        found = await self._do("listed", lambda: self._store.list_with_delimiter(folder))
+        return sorted(one["path"].rpartition("/")[2] for one in found["objects"])
 
     async def delete(self, name: str) -> None:
-        with self._failing("written"), suppress(FileNotFoundError):
-            await obstore.delete_async(self._store, name)
+        await self._do("written", partial(self._delete, name))
+
+    # In a thread.
+
+    def _get(self, name: str, bytes_max: int) -> bytes | None:
+        store = self._store
+        try:
+            found = store.get(name)
+        except FileNotFoundError:
+            return None
+        if found.meta["size"] > bytes_max:
+            raise BackupDamaged(f"{name} has more than {bytes_max} bytes")
+        return bytes(found.bytes())
+
+    def _place(self, name: str, content: bytes, *, overwrite: bool) -> bool:
+        try:
+            mode: Final = "overwrite" if overwrite else "create"
+            self._store.put(name, content, mode=mode, use_multipart=False)
+        except (AlreadyExistsError, PreconditionError):
+            if overwrite:
+                raise
+            return False
+        return True
+
+    def _delete(self, name: str) -> None:
+        with suppress(FileNotFoundError):
+            self._store.delete(name)
 
 
 class Folder(Bucket):
@@ -111,27 +130,19 @@ class Folder(Bucket):
             raise FileNotFoundError("there is no such folder")
         return LocalStore(self.url, automatic_cleanup=True)
 
-    async def put(self, name: str, content: bytes) -> None:
-        await self._place(name, content, overwrite=True)
-
-    async def create(self, name: str, content: bytes) -> bool:
-        return await self._place(name, content, overwrite=False)
-
-    async def _place(self, name: str, content: bytes, *, overwrite: bool) -> bool:
-        draft = f"{name}.{uuid4().hex}.part"
-        with self._failing("written"):
-            store = await asyncio.to_thread(self._open)
-            try:
-                await obstore.put_async(store, draft, content, use_multipart=False)
-                await asyncio.to_thread(_seal, Path(self.url, draft))
-                await obstore.rename_async(store, draft, name, overwrite=overwrite)
-            except (BaseError, OSError) as error:
-                await self.delete(draft)
-                if isinstance(error, AlreadyExistsError):
-                    return False
-                raise
-            await asyncio.to_thread(_sync, *(self.url / above for above in Path(name).parents))
-            return True
+    def _place(self, name: str, content: bytes, *, overwrite: bool) -> bool:
+        store, draft = self._open(), f"{name}.{uuid4().hex}.part"
+        try:
+            store.put(draft, content, use_multipart=False)
+            _seal(Path(self.url, draft))
+            store.rename(draft, name, overwrite=overwrite)
+        except (BaseError, OSError) as error:
+            self._delete(draft)
+            if isinstance(error, AlreadyExistsError):
+                return False
+            raise
+        _sync(*(self.url / above for above in Path(name).parents))
+        return True
 
 
 def _seal(file: Path) -> None:

@@ -117,5 +117,5 @@ async def _pages(shelf: Shelf, manifest: Manifest) -> AsyncGenerator[Page, None]
         while asked:
             yield await asked.popleft()
     finally:
-        # Not cancelled: obstore's threads would go on, and abort a process that ends meanwhile.
+        # Not cancelled: their threads would go on all the same.
         await asyncio.gather(*asked, return_exceptions=True)
