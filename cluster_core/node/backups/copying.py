@@ -32,10 +32,13 @@ from cluster_core.node.backups.reading import PageReading, Piece, Step
 from cluster_core.replication.router import Router
 from cluster_core.types import NodeId, group_of, name_of
 
-__all__ = ["AGAIN_S", "STEP_S_MAX", "Copying", "Patience"]
+__all__ = ["AGAIN_S", "STEP_S", "STEP_S_MAX", "Copying", "Patience"]
 
+STEP_S: Final = 15.0
+"""For a step, at first: so long a lost frame holds up its partition. That a node is gone is known
+much sooner."""
 STEP_S_MAX: Final = 120.0
-"""A page at the smallest share, to a slow target. That a node is gone is known much sooner."""
+"""A page at the smallest share, to a slow target. The time doubles whenever it did not suffice."""
 
 AGAIN_S: Final = 0.5
 
@@ -81,6 +84,7 @@ class Copying:
         self._router = router
         self._step = Step("write", span, job.target, job.share)
         self._patience_s = patience_s
+        self._step_s = STEP_S
         self._asked: Counter[NodeId] = Counter()
         self._shunned: dict[NodeId, float] = {}
 
@@ -142,9 +146,13 @@ class Copying:
 
     async def _ask(self, node: NodeId, step: Step) -> Piece:
         self._asked[node] += 2 if step.wanted == "write" else 1
+        step_s = self._step_s
+        deadline = within(step_s)
         try:
-            return await self._reading.ask(node, step, within(STEP_S_MAX))
+            return await self._reading.ask(node, step, deadline)
         except KotobaError:
+            if within(0) >= deadline:
+                self._step_s = max(self._step_s, min(2 * step_s, STEP_S_MAX))
             self._shunned[node] = within(SHUNNED_S)
             raise
 

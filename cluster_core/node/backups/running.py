@@ -25,7 +25,7 @@ from cluster_core.deadlines import in_ms, within
 from cluster_core.errors import BackupDamaged, HistoryLost, KotobaError, OutcomeUnknown, RetryError
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.hlc import HybridClock, rfc3339
-from cluster_core.node.backups.copying import AGAIN_S, STEP_S_MAX, Copying, Patience
+from cluster_core.node.backups.copying import AGAIN_S, STEP_S, Copying, Patience
 from cluster_core.node.backups.job_table import Copied, JobTable
 from cluster_core.node.backups.jobs import Backup, Job
 from cluster_core.node.backups.pins import Pins, collected
@@ -156,7 +156,7 @@ class Running:
         reading, look = self._means.reading, Step("look", span, job.target, job.share)
         for node in reading.nodes():
             with suppress(RetryError, OutcomeUnknown):  # it looks before its first page
-                await reading.ask(node, look, within(STEP_S_MAX))
+                await reading.ask(node, look, within(STEP_S))
 
     async def _copy(self, job: Job, span: Span) -> list[Copied]:
         means = self._means

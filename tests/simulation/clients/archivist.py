@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from cluster_core.deadlines import within
 from cluster_core.errors import AlreadyExists
 from cluster_core.hlc import parse_timestamp
+from cluster_core.node.backups.copying import STEP_S_MAX
 from cluster_core.status import BackupJobStatus
 from tests.simulation.checks.backups import Versions, compare_backups
 from tests.simulation.clients.workload import Client, NotExecuted, Unsure
@@ -41,8 +43,9 @@ class Archivist(Client):
         await compare_backups(self.world.target, versions)
 
     async def _last_one(self) -> BackupJobStatus:
-        number = None
-        for _ in range(300):
+        """A step whose frame was lost at the end of the faults may take its time."""
+        number, deadline = None, within(STEP_S_MAX + 30)
+        while within(0) < deadline:
             with suppress(Unsure, NotExecuted, AlreadyExists):
                 if number is None:
                     number = (await self._ask_for_one(full=True, every_s=3_600)).backups[0].number
@@ -51,4 +54,5 @@ class Archivist(Client):
                     assert not job.has_failed, job.backups[0].detail
                     return job
             await asyncio.sleep(0.1)
-        raise AssertionError("no backup comes to an end, though nothing is wrong any more")
+        jobs, _note = await self._attempt(lambda cluster, _: cluster.backup_jobs())
+        raise AssertionError(f"no backup comes to an end, though nothing is wrong any more: {jobs}")
