@@ -131,8 +131,8 @@ _ALL: Final[tuple[_Case, ...]] = (
     *_NEAR,
     _INCOMING,
     (f"{_X} {_Y} MATCH (x)-[r:T]->(y) RETURN count(r)", lambda on: CreateEdge("T", on.x, on.y)),
-    (
-        "MATCH (p:Person {email: $x}) RETURN count(p)",
+    (  # y, for the key may live in the home, and then there would be no participant
+        f"{_Y} OPTIONAL MATCH (p:Person {{email: $x}}) RETURN count(p)",
         lambda on: CreateNode(("Person",), {"email": cid_text(on.x)}),
     ),
 )
