@@ -31,6 +31,7 @@ const SENTENCES: Readonly<Record<ClusterEventType, (event: ClusterEvent) => stri
     `The copy of partition ${partition} at ${node_id} is good again`,
   CertificateRefused: ({ node_id }) => `The new certificate of ${node_id} is no good`,
   RestoreChanged: ({ detail }) => `Restore: ${(detail ?? "").replace("_", " ")}`,
+  FollowChanged: ({ detail }) => `Following: ${(detail ?? "").replace("_", " ")}`,
   BackupFinished: () => "A backup is whole",
   BackupFailed: () => "A backup failed",
 };
