@@ -78,7 +78,7 @@ BEYOND_SCHEMAS: Final = (
 """Parts of the reasons for which requests are refused that no schema can call invalid."""
 
 
-@schemathesis.serializer("application/x-ndjson", "application/zstd")
+@schemathesis.serializer("application/x-ndjson", "application/zstd", "application/msgpack")
 def lines(_context: schemathesis.SerializationContext, value: Any) -> Any:
     return value if isinstance(value, bytes) else str(value).encode()
 
@@ -109,6 +109,8 @@ def filter_failure(
         return False
     if "cypher" in problem:  # not every string is a statement
         return False
+    if case.path.startswith("/v1/follow") and problem["detail"].startswith("this cluster is open"):
+        return False  # what is asked of a follower
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
     return not whys or not all(any(known in why for known in BEYOND_SCHEMAS) for why in whys)
 
