@@ -47,6 +47,7 @@ def get(cluster: LocalCluster, url: str) -> httpx.Response:
     return httpx.get(url, verify=cluster.tls, timeout=WITHIN_S)
 
 
+@pytest.mark.operations
 def test_a_machine_is_one_service_and_starts_again_who_dies(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -161,6 +161,7 @@ def test_the_client_reports_bad_input_in_one_line_and_exit_code_2(
     assert captured.err.count("\n") == 1
 
 
+@pytest.mark.operations
 def test_nobody_at_the_url_is_one_line_and_exit_code_1(
     capsys: pytest.CaptureFixture[str], unused_tcp_port: int
 ) -> None:

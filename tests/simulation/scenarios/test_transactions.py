@@ -289,5 +289,6 @@ def test_the_bank_without_faults() -> None:
 
 
 @pytest.mark.parametrize("seed", range(200, 204))
+@pytest.mark.operations
 def test_the_bank_through_faults(seed: int) -> None:
     run(seed, seconds=8, clients=0, tellers=5)
