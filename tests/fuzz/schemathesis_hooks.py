@@ -77,6 +77,9 @@ BEYOND_SCHEMAS: Final = (
 )
 """Parts of the reasons for which requests are refused that no schema can call invalid."""
 
+OF_FOLLOWING: Final = ("this cluster is open: ", "this is not what a cluster asks that follows")
+"""It follows nobody; and of a follower's question the schema says only that it is bytes."""
+
 
 @schemathesis.serializer("application/x-ndjson", "application/zstd", "application/msgpack")
 def lines(_context: schemathesis.SerializationContext, value: Any) -> Any:
@@ -109,8 +112,8 @@ def filter_failure(
         return False
     if "cypher" in problem:  # not every string is a statement
         return False
-    if case.path.startswith("/v1/follow") and problem["detail"].startswith("this cluster is open"):
-        return False  # what is asked of a follower
+    if case.path.startswith("/v1/follow") and problem["detail"].startswith(OF_FOLLOWING):
+        return False
     whys = [mistake["why"] for mistake in problem.get("errors", ())]
     return not whys or not all(any(known in why for known in BEYOND_SCHEMAS) for why in whys)
 
