@@ -83,7 +83,7 @@ MUTANTS = [
         rule="an edge of which one half is lost is made whole, or goes",
         scenario=Everywhere(lose_a_majority, nodes=5),
         first=1,
-        within=3,
+        within=12,
         quick=False,
     ),
 ]

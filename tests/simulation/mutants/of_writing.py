@@ -22,13 +22,15 @@ from cluster_core.types import group_of
 from cluster_core.wire.messages import Entry
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
-from tests.simulation.schedules.requests import write_again_after_others, write_at_a_stranded_leader
+from tests.simulation.schedules.requests import (
+    refuse_at_a_stranded_leader,
+    write_again_after_others,
+    write_at_a_stranded_leader,
+)
 
 __all__ = ["MUTANTS"]
 
 AREA = "Writing"
-STRANDED = Whole(Plan(seconds=6, only=("strand",), pace=0.5))
-"""Leaders are cut off until others are elected, and come back with all they had in flight."""
 
 
 def keeps_its_overlay(patch: pytest.MonkeyPatch) -> None:
@@ -147,8 +149,8 @@ MUTANTS = [
         broken=answers_what_writes_nothing_at_once,
         area=AREA,
         rule="an answer that writes nothing is given like a strong read",
-        scenario=STRANDED,
-        quick=False,
+        scenario=Everywhere(refuse_at_a_stranded_leader),
+        within=3,
     ),
     Mutant(
         broken=takes_unknown_for_not_executed,

@@ -72,6 +72,7 @@ __all__ = [
     "forget_old_batches",
     "forget_old_keys",
     "live_again",
+    "refuse_at_a_stranded_leader",
     "refuse_though_a_try_is_held_up",
     "write_a_batch_again",
     "write_again_after_others",
@@ -110,6 +111,22 @@ async def write_at_a_stranded_leader(world: World) -> None:
     set_links(world, old, *others, cut=False)
     await writing
     assert await read(others[0], vertex) == [1], "what was acknowledged is not there"
+
+
+async def refuse_at_a_stranded_leader(world: World) -> None:
+    """It is cut off, and an update meets a deletion there that is never committed."""
+    group, vertex = next(iter((await at_home(world)).items()))
+    old, _ = leading(world, group)
+    others = [node for node in world.nodes if node is not old]
+    set_links(world, old, *others, cut=True)
+    asked = [
+        execute(old, operation, timeout_ms=300)
+        for operation in (DeleteNode(vertex), UpdateNode(vertex, {"n": 1}))
+    ]
+    _, answer = await asyncio.gather(*asked, return_exceptions=True)
+    await world.until(lambda: any(group in led_by(node) for node in others), 10, "a new leader")
+    assert await are_there(others[0], vertex)
+    assert not isinstance(answer, NotFound), "what is there was said to be gone"
 
 
 async def create_again_with_its_nonce(world: World) -> None:
