@@ -161,7 +161,11 @@ class _Server(uvicorn.Server):
             except OSError:  # the client is gone already, or another took the last descriptor
                 await asyncio.sleep(ACCEPT_AGAIN_S)
                 continue
-            await self.connections.room()
+            try:
+                await self.connections.room()
+            except asyncio.CancelledError:
+                accepted.close()
+                raise
             guest = reception(self.connections, self.server_state)
             self.connections.arrives(guest, accepted)
             connecting = loop.create_task(self._connect(accepted, guest))
@@ -203,12 +207,24 @@ class _Server(uvicorn.Server):
 async def _next_at(listener: socket.socket) -> socket.socket:
     """At once where somebody waits. uvloop alone lets in one for each turn of the loop: of a
     hundred who come to a busy node together, the last would wait for a hundred long turns."""
+    while True:
+        try:
+            accepted, _ = listener.accept()
+        except BlockingIOError:
+            await _somebody_waits(listener)
+        else:
+            accepted.setblocking(False)
+            return accepted
+
+
+async def _somebody_waits(listener: socket.socket) -> None:
+    """Not ``sock_accept``: cancelled in the turn in which somebody came, it loses him."""
+    loop, waits = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(listener, waits.set)
     try:
-        accepted, _ = listener.accept()
-    except BlockingIOError:
-        accepted, _ = await asyncio.get_running_loop().sock_accept(listener)
-    accepted.setblocking(False)
-    return accepted
+        await waits.wait()
+    finally:
+        loop.remove_reader(listener)
 
 
 async def _bind(address: str) -> list[socket.socket]:

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import socket
+from collections.abc import Callable, Coroutine
 from contextlib import ExitStack
+from typing import Any
 
+import pytest
 import uvloop
 
 from app.dev_cluster import HOST, free_ports
@@ -30,3 +34,29 @@ def test_who_come_together_do_not_wait_a_turn_each() -> None:
         return turns
 
     assert uvloop.run(turns_for(100)) < 10
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("places", [1, 10], ids=["without room", "with room"])
+def test_who_comes_while_the_server_closes_is_not_forgotten(
+    run: Callable[[Coroutine[Any, Any, None]], None], places: int
+) -> None:
+    """A socket that nobody closes is a warning, and that fails a test."""
+
+    async def close_after(turns: int) -> None:
+        (port,), server = free_ports(1), EmbeddedServer(nothing, places=places)
+        await server.listen(f"{HOST}:{port}")
+        await asyncio.sleep(0)
+        with ExitStack() as connected:
+            for _ in range(4):
+                connected.enter_context(socket.create_connection((HOST, port)))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            await server.close()
+
+    async def at_every_turn() -> None:
+        for turns in range(5):
+            await close_after(turns)
+
+    run(at_every_turn())
+    gc.collect()
