@@ -37,7 +37,7 @@ from cluster_core.graph.cid import parse_any_cid
 from cluster_core.graph.temporal import TEMPORAL_TYPES, from_text
 from cluster_core.graph.values import INT_MAX, INT_MIN
 
-__all__ = ["BadColumn", "BadValue", "Column", "Role", "parse_column", "value_of"]
+__all__ = ["BadColumn", "BadValue", "Column", "Role", "parse_column", "reader_of", "value_of"]
 
 Role = Literal["property", "id", "label", "start", "end", "type", "ignore"]
 
@@ -60,6 +60,8 @@ _ALIASES: Final = {
     "char": "string",
 }
 _INT: Final = re.compile(r"[+-]?[0-9]{1,19}")
+_SAFE_DIGITS: Final = 18
+"""Any so many are an int."""
 _FIELD: Final = re.compile(r"(?P<kind>[A-Za-z_]+)(?:\((?P<space>[^()]*)\))?(?P<list>\[\])?")
 
 
@@ -119,6 +121,8 @@ def _unknown(text: str, rest: str) -> BadColumn:
 
 
 def _int(text: str) -> int:
+    if len(text) <= _SAFE_DIGITS and text.isdecimal() and text.isascii():
+        return int(text)
     if _INT.fullmatch(text) and INT_MIN <= (number := int(text)) <= INT_MAX:
         return number
     raise BadValue(f"{text[:80]!r} is no 64-bit int")
@@ -191,6 +195,14 @@ def value_of(column: Column, field: Any, list_delimiter: str) -> Any:
     if not isinstance(items, list):
         raise BadValue(f"{field!r} is no list")
     return [_scalar(column.kind, item) for item in items]
+
+
+def reader_of(column: Column, list_delimiter: str) -> Callable[[str], Any]:
+    """:func:`value_of` for the texts of one column that are not empty, with the choices made."""
+    if column.is_list or column.kind is None:
+        return lambda text: value_of(column, text, list_delimiter)
+    convert = _CONVERSIONS[column.kind]
+    return (lambda text: convert(text.strip())) if column.kind in _TRIMMED else str
 
 
 def _scalar(kind: str | None, field: Any) -> Any:

@@ -17,16 +17,16 @@ from app.bulk.ledger import Ledger, Place, RowError
 from app.bulk.loader import Arrived
 from app.bulk.progress import Meter
 from app.bulk.restoring import last_restore, require_done, watch
-from app.bulk.sources import EdgeRow, Key, NodeRow, Row
+from app.bulk.sources import BadRow, EdgeRow, Key, NodeRow, Row
 from app.client.api import Api
 from cluster_core.archive import rows as archived
-from cluster_core.archive.pages import PAGE_ROWS_MAX, PageDraft, encode_page
+from cluster_core.archive.pages import PAGE_ROWS_MAX, encode_page, paged
 from cluster_core.config import LimitConfig
 from cluster_core.errors import RequestError
-from cluster_core.graph.blocks import NONCE_BYTES, digest_of, first_edge_block, first_node_block
+from cluster_core.graph.blocks import NONCE_BYTES, first_edge_block, first_node_block
 from cluster_core.graph.operations import CreateEdge, CreateNode, check_operation, check_size
 from cluster_core.graph.unique import UniqueIndexes, unique_keys
-from cluster_core.graph.values import properties_from_json
+from cluster_core.graph.values import Value, are_simple, properties_from_json
 from cluster_core.hlc import parse_timestamp
 
 __all__ = ["CHUNK_ROWS", "FirstLoad"]
@@ -37,6 +37,10 @@ CHUNK_ROWS: Final = PAGE_ROWS_MAX
 _LIMITS: Final = LimitConfig()
 _LINE_BYTES: Final = 6
 """The end of a nonce."""
+
+_Shape = tuple[object, ...]
+"""The labels of a row, and the names of its properties."""
+_SHAPES_MAX: Final = 256
 
 
 class FirstLoad:
@@ -49,6 +53,8 @@ class FirstLoad:
         self._creations = Creations(ledger)
         self._as_of = 0
         self._unique: UniqueIndexes = {}
+        self._shapes: set[_Shape] = set()
+        """Those that have passed: a file has few, and simple values need no other check."""
 
     @property
     def _path(self) -> str:
@@ -81,50 +87,54 @@ class FirstLoad:
 
     async def carry(self, file: int, key: str | None, rows: Sequence[Row]) -> Arrived:
         """All rows are judged before the first pause: so in the order of the chunks."""
+        pages, arrived = self._pages_of(file, key, rows)
+        for page in pages:
+            path = f"{self._path}/pages"
+            await self._api.request("PUT", path, body=page, content_type="application/zstd")
+        return arrived
+
+    def _pages_of(
+        self, file: int, key: str | None, rows: Sequence[Row]
+    ) -> tuple[list[bytes], Arrived]:
         stem = sha256(f"{key}".encode()).digest()[: NONCE_BYTES - _LINE_BYTES]
+        names = [name for row in rows if type(row) is EdgeRow for name in (row.source, row.target)]
+        ends = iter(self._ledger.digests(names))
         nodes: list[tuple[Key, bytes]] = []
         errors: list[RowError] = []
-        drafts = [PageDraft()]
+        made: list[archived.Row] = []
         for row in rows:
-            block = self._block(file, row, stem + row.line.to_bytes(_LINE_BYTES, "big"))
-            if isinstance(block, RowError):
+            nonce = stem + row.line.to_bytes(_LINE_BYTES, "big")
+            try:
+                if isinstance(row, EdgeRow):
+                    block = self._edge(row, next(ends), next(ends), nonce)
+                else:
+                    block = self._node(file, row, nonce)
+            except RequestError as error:
+                block = RowError(row.line, error.code, error.detail)
+            if not isinstance(block, bytes):
                 errors.append(block)
                 continue
-            digest = digest_of(block)
-            if isinstance(row, NodeRow) and row.key is not None:
+            digest = sha256(block).digest()
+            if type(row) is NodeRow and row.key is not None:
                 nodes.append((row.key, digest))
-            if drafts[-1].is_full:
-                drafts.append(PageDraft())
-            drafts[-1].add(archived.Row(digest, digest, self._as_of, self._as_of, block))
-        for draft in drafts:
-            if draft.page.rows:
-                await self._api.request(
-                    "PUT",
-                    f"{self._path}/pages",
-                    body=encode_page(draft.page)[1],
-                    content_type="application/zstd",
-                )
-        total = archived.added(*(archived.sum_of(draft.page.rows) for draft in drafts))
-        return Arrived(nodes, errors, created=len(rows) - len(errors), total=total)
+            made.append(archived.Row(digest, digest, self._as_of, self._as_of, block))
+        pages = [encode_page(page)[1] for page in paged(made)]
+        return pages, Arrived(nodes, errors, created=len(made), total=archived.sum_of(made))
 
-    def _block(self, file: int, row: Row, nonce: bytes) -> bytes | RowError:
-        """Checked as the operation would be that creates it."""
-        try:
-            if isinstance(row, EdgeRow):
-                return self._edge(row, nonce)
-            refused = self._creations.claim(file, row)
-            if refused is not None:
-                return refused
-            assert isinstance(row, NodeRow)
-            return self._node(file, row, nonce)
-        except RequestError as error:
-            return RowError(row.line, error.code, error.detail)
-
-    def _node(self, file: int, row: NodeRow, nonce: bytes) -> bytes | RowError:
+    def _node(self, file: int, row: NodeRow | BadRow, nonce: bytes) -> bytes | RowError:
+        """Checked as the operation would be that creates it; so is an edge."""
+        refused = self._creations.claim(file, row)
+        if refused is not None:
+            return refused
+        assert isinstance(row, NodeRow)
         if not all(type(label) is str for label in row.labels):
             return RowError(row.line, "invalid_request", "labels: must be strings")
-        properties = properties_from_json(row.properties)
-        check_operation(CreateNode(tuple(row.labels), properties), _LIMITS)
+        properties = row.properties
+        shape = (tuple(row.labels), *properties)
+        if shape not in self._shapes or not are_simple(properties):
+            properties = self._checked(
+                shape, CreateNode(tuple(row.labels), properties_from_json(properties))
+            )
         block = first_node_block(row.labels, properties, nonce)
         check_size(block, _LIMITS)
         if self._unique:
@@ -134,17 +144,27 @@ class FirstLoad:
                 return _twin(file, row.line, first)
         return block
 
-    def _edge(self, row: EdgeRow, nonce: bytes) -> bytes | RowError:
-        source, target = self._ledger.digest(row.source), self._ledger.digest(row.target)
+    def _edge(
+        self, row: EdgeRow, source: bytes | None, target: bytes | None, nonce: bytes
+    ) -> bytes | RowError:
         if source is None or target is None:
             return unknown(row.line, row.source if source is None else row.target)
-        if type(row.label) is not str:
+        label, properties = row.label, row.properties
+        if type(label) is not str:
             return RowError(row.line, "invalid_request", "label: must be a string")
-        properties = properties_from_json(row.properties)
-        check_operation(CreateEdge(row.label, source, target, properties), _LIMITS)
-        block = first_edge_block(row.label, source, target, properties, nonce)
+        shape = (label, *properties)
+        if shape not in self._shapes or not are_simple(properties):
+            creation = CreateEdge(label, source, target, properties_from_json(properties))
+            properties = self._checked(shape, creation)
+        block = first_edge_block(label, source, target, properties, nonce)
         check_size(block, _LIMITS)
         return block
+
+    def _checked(self, shape: _Shape, creation: CreateNode | CreateEdge) -> dict[str, Value]:
+        check_operation(creation, _LIMITS)
+        if len(self._shapes) < _SHAPES_MAX and are_simple(creation.properties):
+            self._shapes.add(shape)
+        return creation.properties
 
 
 def _unique_among(indexes: list[dict[str, Any]]) -> UniqueIndexes:

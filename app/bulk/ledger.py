@@ -43,6 +43,8 @@ CREATE TABLE IF NOT EXISTS sums (
 _TABLES: Final = ("facts", "files", "chunks", "errors", "nodes", "merges", "merged_rows", "sums")
 _FORMAT: Final = "2"
 """Grows also when a chunk that is sent again would make other CIDs than before."""
+_VARIABLES_MAX: Final = 999
+"""Of a statement, in any build of sqlite."""
 _CACHE_KIB: Final = 65_536
 """What sqlite may keep of the file in memory."""
 
@@ -363,6 +365,19 @@ class Ledger:
         """The node that ``key`` names, once it is written."""
         found = self._db.execute("SELECT digest FROM nodes WHERE key = ?", (_text(key),)).fetchone()
         return None if found is None else found[0]
+
+    def digests(self, keys: Sequence[Key]) -> list[bytes | None]:
+        """:meth:`digest` of each, in half the time."""
+        texts = list(map("\0".join, keys))
+        wanted = sorted(texts)
+        found: dict[str, bytes | None] = {}
+        for at in range(0, len(wanted), _VARIABLES_MAX):
+            some = wanted[at : at + _VARIABLES_MAX]
+            marks = ",".join("?" * len(some))
+            found.update(
+                self._db.execute(f"SELECT key, digest FROM nodes WHERE key IN ({marks})", some)
+            )
+        return list(map(found.get, texts))
 
     def error_count(self) -> int:
         count: int = self._db.execute("SELECT count(*) FROM errors").fetchone()[0]

@@ -18,7 +18,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 import orjson
 
-from app.bulk.columns import BadColumn, BadValue, Column, Role, parse_column, value_of
+from app.bulk.columns import BadColumn, BadValue, Column, Role, parse_column, reader_of, value_of
 from app.client.json_input import BadJson, read_json
 
 __all__ = [
@@ -325,17 +325,55 @@ def _check_columns(source: Source, columns: Sequence[Column]) -> None:
 
 
 class _RowBuilder:
-    """Makes rows of fields that stand in the order of ``columns``."""
+    """Makes rows of texts that stand in the order of ``columns``."""
 
     def __init__(self, source: Source, columns: Sequence[Column]) -> None:
         self._source = source
         self._columns = columns
+        self._readers = [
+            (column.name, place, reader_of(column, source.list_delimiter))
+            for place, column in enumerate(columns)
+            if column.name is not None and column.role != "ignore"
+        ]
+        self._labels = [place for place, column in enumerate(columns) if column.role == "label"]
+        self._names = {column.role: (column.space, place) for place, column in enumerate(columns)}
 
-    def row(self, line: int, fields: Sequence[Any]) -> Row:
+    def row(self, line: int, fields: Sequence[str]) -> Row:
         columns = self._columns
         if len(fields) != len(columns):
             return BadRow(line, f"has {len(fields)} fields, the header has {len(columns)}")
-        return _assemble(self._source, line, zip(columns, fields, strict=True))
+        try:
+            usual = self._usual(line, fields)
+        except BadValue:
+            usual = None
+        return usual or _assemble(self._source, line, zip(columns, fields, strict=True))
+
+    def _usual(self, line: int, fields: Sequence[str]) -> Row | None:
+        """What :func:`_assemble` makes of a row that lacks no name, in a third of the time."""
+        source, names = self._source, self._names
+        properties: dict[str, Any] = {}
+        for name, place, read in self._readers:
+            if text := fields[place]:
+                properties[name] = read(text)
+            elif source.empty_is_null:
+                properties[name] = None
+        if source.kind == "nodes":
+            labels = list(source.labels)
+            for place in self._labels:
+                labels += fields[place].split(source.list_delimiter) if fields[place] else ()
+            if "id" not in names:
+                return NodeRow(line, None, labels, properties)
+            space, place = names["id"]
+            return (
+                NodeRow(line, (space, fields[place]), labels, properties) if fields[place] else None
+            )
+        (start_space, start), (end_space, end) = names["start"], names["end"]
+        label = fields[names["type"][1]] if "type" in names else source.labels[0]
+        if not (label and fields[start] and fields[end]):
+            return None
+        return EdgeRow(
+            line, (start_space, fields[start]), (end_space, fields[end]), label, properties
+        )
 
 
 class _DocumentRows:

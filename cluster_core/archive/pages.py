@@ -12,9 +12,11 @@ The blocks of the versions follow, in the order of the rows. So the name vouches
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator
 from hashlib import sha256
+from struct import Struct
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -45,6 +47,7 @@ __all__ = [
     "RequestKey",
     "decode_page",
     "encode_page",
+    "paged",
 ]
 
 FORMAT: Final = 1
@@ -121,20 +124,43 @@ class PageDraft:
         self._root_bytes += _SECTION_BYTES + len(key.entry)
 
 
+def paged(rows: list[Row]) -> Iterator[Page]:
+    """As many as it takes for rows that are no deletions."""
+    if len(rows) <= PAGE_ROWS_MAX and sum([len(row.block) for row in rows]) <= PAGE_BYTES_MAX // 4:
+        yield from [Page(rows)] if rows else []
+    else:
+        yield from paged(rows[: len(rows) // 2])
+        yield from paged(rows[len(rows) // 2 :])
+
+
+# The usual row lives and replaces none, as all do in a full backup and a first load. It has one
+# length, so it is packed and unpacked as a whole: a fifth of what CBOR libraries take for it.
+
+_KIND: Final = b"\x64kind\x6bkotoba-page\x64rows"
+_END: Final = b"\x66format" + dumps(FORMAT)
+_LINK: Final = dumps(CBORTag(LINK_TAG, b"\0" + PREFIX + bytes(32)))[:-32]
+_USUAL_HEAD: Final = b"\x86" + _LINK
+_U64: Final = b"\x1b"
+_NULLS: Final = b"\xf6\xf6"
+_USUAL_FROM: Final = 1 << 32
+"""Smaller numbers are written shorter."""
+_USUAL: Final = Struct(">10s32s9s32ssQsQ2s")
+_USUAL_FIELDS: Final = Struct(">10x32s9x32sxQxQ2x")
+_USUAL_ROOT: Final = re.compile(
+    rb"\xa4\x64keys\x80%b(?:[\x80-\x97]|\x98.|\x99..)((?:\x86(?:%b.{32}){2}"
+    rb"(?:\x1b[\x01-\x3f].{7}){2}\xf6\xf6){0,%d})%b"
+    % (_KIND, re.escape(_LINK), PAGE_ROWS_MAX, _END),
+    re.DOTALL,
+)
+
+
 # Writing.
 
 
 def encode_page(page: Page) -> tuple[Digest, bytes]:
     """Its name, and its bytes. The same page always has the same name."""
     assert len(page) <= PAGE_ROWS_MAX
-    root = dumps(
-        {
-            "keys": [[key.partition, key.name, key.entry] for key in page.keys],
-            "kind": "kotoba-page",
-            "rows": [_listed(row) for row in page.rows],
-            "format": FORMAT,
-        }
-    )
+    root = _root_of(page.keys, len(page.rows), b"".join(map(_listed, page.rows)))
     name = digest_of(root)
     blocks = [(row.version, row.block) for row in page.rows if row.version is not None]
     unpacked = archive([(name, root), *blocks], roots=[name])
@@ -143,10 +169,29 @@ def encode_page(page: Page) -> tuple[Digest, bytes]:
     return name, zstd.compress(unpacked, _LEVEL)
 
 
-def _listed(row: Row) -> list[object]:
+def _root_of(keys: list[RequestKey], count: int, rows: bytes) -> bytes:
+    listed = dumps([[key.partition, key.name, key.entry] for key in keys])
+    length = dumps([None] * count)[: -count or None]
+    return b"".join((b"\xa4\x64keys", listed, _KIND, length, rows, _END))
+
+
+def _listed(row: Row) -> bytes:
+    is_usual = row.version is not None and row.replaced is None and row.ends is None
+    if is_usual and _USUAL_FROM <= row.created <= row.written:
+        return _USUAL.pack(
+            _USUAL_HEAD,
+            row.entity,
+            _LINK,
+            row.version,
+            _U64,
+            row.written,
+            _U64,
+            row.created,
+            _NULLS,
+        )
     version = None if row.version is None else _link(row.version)
     ends = row.ends and [row.ends.label, _link(row.ends.source), _link(row.ends.target)]
-    return [_link(row.entity), version, row.written, row.created, ends, row.replaced]
+    return dumps([_link(row.entity), version, row.written, row.created, ends, row.replaced])
 
 
 def _link(digest: Digest) -> CBORTag:
@@ -206,11 +251,29 @@ def _decoded(unpacked: bytes, name: Digest | None) -> Page:
         raise ValueError("its header names another root")
     if len(encoded) > ROOT_BYTES_MAX:
         raise ValueError(f"its root has more than {ROOT_BYTES_MAX} bytes")
+    page = _usual_page(encoded, blocks) or _any_page(encoded, blocks)
+    if next(blocks, None) is not None:
+        raise ValueError("it has blocks that no row names")
+    return page
+
+
+def _usual_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Page | None:
+    found = _USUAL_ROOT.fullmatch(encoded)
+    if found is None or _root_of([], len(found[1]) // _USUAL.size, found[1]) != encoded:
+        return None
+    listed = _USUAL_FIELDS.iter_unpack(found[1])
+    return Page(
+        [
+            _living(entity, version, written, created, None, blocks)
+            for entity, version, written, created in listed
+        ]
+    )
+
+
+def _any_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Page:
     require_tame(encoded)  # libipld makes room for all that each list in a list says it has
     root = msgspec.convert(decode_dag_cbor(encoded), _Root, builtin_types=(bytes,))
     rows = [_row(listed, blocks) for listed in root.rows]
-    if next(blocks, None) is not None:
-        raise ValueError("it has blocks that no row names")
     if any(decode_remembered(key.entry).transaction for key in root.keys):
         raise ValueError("it has an answer that is not decided")
     return Page(rows, root.keys)
@@ -224,11 +287,23 @@ def _row(listed: _Listed, blocks: Iterator[tuple[Digest, bytes]]) -> Row:
         if replaced is None or created >= written or (ends and not is_label(ends.label)):
             raise ValueError(f"the deletion of {cid_text(entity)} cannot be")
         return Row(entity, None, written, created, b"", ends, replaced)
-    version = _digest(version_cid)
+    if edge is not None:
+        raise ValueError(f"version {cid_text(_digest(version_cid))} cannot be")
+    return _living(entity, _digest(version_cid), written, created, replaced, blocks)
+
+
+def _living(
+    entity: Digest,
+    version: Digest,
+    written: Timestamp,
+    created: Timestamp,
+    replaced: bytes | None,
+    blocks: Iterator[tuple[Digest, bytes]],
+) -> Row:
     digest, block = next(blocks, (b"", b""))
     if digest != version or sha256(block).digest() != version:
         raise ValueError(f"the block of {cid_text(version)} has another hash")
-    if edge is not None or created > written or (version == entity and created != written):
+    if created > written or (version == entity and created != written):
         raise ValueError(f"version {cid_text(version)} cannot be")
     return Row(entity, version, written, created, block, None, replaced)
 

@@ -8,12 +8,15 @@ See https://ipld.io/specs/transport/car/carv1/.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
 from hashlib import sha256
+from itertools import starmap
 from typing import BinaryIO, Final
 
 from cluster_core.graph.blocks import digest_of, encode_content, link_of
-from cluster_core.graph.cid import PREFIX, cid_bytes, cid_text
+from cluster_core.graph.cid import PREFIX, cid_text
 from cluster_core.types import Digest
 
 __all__ = ["BadBlock", "CarWriter", "archive", "archived_blocks"]
@@ -26,7 +29,7 @@ class BadBlock(Exception):
 def archive(blocks: Sequence[tuple[Digest, bytes]], roots: Sequence[Digest] = ()) -> bytes:
     """An archive of blocks. Without ``roots`` they need not link each other: each is one."""
     header = _header(roots or [digest for digest, _ in blocks])
-    return b"".join([header, *(_section(digest, block) for digest, block in blocks)])
+    return b"".join([header, *starmap(_section, blocks)])
 
 
 def archived_blocks(content: bytes) -> Iterator[tuple[Digest, bytes]]:
@@ -34,11 +37,14 @@ def archived_blocks(content: bytes) -> Iterator[tuple[Digest, bytes]]:
     size, at = _read_varint(content, 0)
     at += size
     while at < len(content):
-        size, at = _read_varint(content, at)
-        end, block_at = at + size, at + _CID_BYTES
-        if not (content.startswith(PREFIX, at) and block_at <= end <= len(content)):
-            raise BadBlock("this is no archive of blocks of this database")
-        yield content[at + len(PREFIX) : block_at], content[block_at:end]
+        head = _SECTION_HEAD(content, at)
+        if head is None:
+            raise BadBlock(_NOT_OURS)
+        block_at = head.end()
+        end = block_at - _CID_BYTES + _size_in(head[1])
+        if not block_at <= end <= len(content):
+            raise BadBlock(_NOT_OURS)
+        yield head[2], content[block_at:end]
         at = end
 
 
@@ -81,6 +87,10 @@ class CarWriter:
 _NO_ROOT: Final = bytes(32)
 _CID_BYTES: Final = len(PREFIX) + len(_NO_ROOT)
 _VARINT_BITS_MAX: Final = 63
+_SECTION_HEAD: Final = re.compile(
+    rb"([\x80-\xff]{0,8}[\0-\x7f])%b(.{32})" % re.escape(PREFIX), re.DOTALL
+).match
+_NOT_OURS: Final = "this is no archive of blocks of this database"
 
 
 def _header(roots: Iterable[Digest]) -> bytes:
@@ -89,7 +99,18 @@ def _header(roots: Iterable[Digest]) -> bytes:
 
 
 def _section(digest: Digest, block: bytes) -> bytes:
-    return _varint(_CID_BYTES + len(block)) + cid_bytes(digest) + block
+    return _section_head(len(block)) + digest + block
+
+
+@lru_cache(maxsize=1024)
+def _section_head(block_bytes: int) -> bytes:
+    """Remembered, as the next: blocks have few sizes, and this was half of a section's time."""
+    return _varint(_CID_BYTES + block_bytes) + PREFIX
+
+
+@lru_cache(maxsize=1024)
+def _size_in(varint: bytes) -> int:
+    return _read_varint(varint, 0)[0]
 
 
 def _varint(number: int) -> bytes:

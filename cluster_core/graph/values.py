@@ -33,6 +33,7 @@ __all__ = [
     "Problem",
     "Scalar",
     "Value",
+    "are_simple",
     "check_value",
     "encode_message",
     "invalid",
@@ -131,6 +132,21 @@ def problem_of(value: object) -> str | None:
         if why is not None:
             return f"item {index}: {why}"
     return None
+
+
+def are_simple(properties: dict[str, Any]) -> bool:
+    """Whether all are texts, numbers or booleans, and values: the same in JSON and here."""
+    for value in properties.values():
+        kind = type(value)
+        if kind is int:
+            if not INT_MIN <= value <= INT_MAX:
+                return False
+        elif kind is str:
+            if not value.isascii() and problem_of_text(value) is not None:
+                return False
+        elif kind is not bool and not (kind is float and isfinite(value)):
+            return False
+    return True
 
 
 def _is_plain(items: list[Any]) -> bool:
