@@ -8,13 +8,14 @@ names the hash of the one that it replaces, so a sum is carried forward by the n
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import lru_cache
 from hashlib import sha256
 from struct import Struct
 from typing import Any, Final, NamedTuple, NoReturn
 
 import msgspec
 from cbor2 import loads
-from libipld import decode_dag_cbor
+from libipld import decode_dag_cbor, encode_dag_cbor
 
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.blocks import (
@@ -37,8 +38,9 @@ from cluster_core.graph.records import (
     record_entity,
     record_labels,
     record_version,
+    split_edge,
 )
-from cluster_core.graph.values import Link, Value, problem_of
+from cluster_core.graph.values import Link, Value, are_simple, problem_of
 from cluster_core.types import Digest, EntityId, Timestamp, partition_of
 
 __all__ = [
@@ -54,6 +56,7 @@ __all__ = [
     "require_tame",
     "row_of",
     "sum_of",
+    "usual_edge",
 ]
 
 _MODULUS: Final = 1 << 256
@@ -152,14 +155,13 @@ _PLAIN_BYTES_MAX: Final = 1 << 10
 
 
 def _plain(block: bytes) -> Content | None:
-    """Of a small first block with nothing but texts, integers and booleans: most are, and to write
+    """Of a small first block with nothing but texts, numbers and booleans: most are, and to write
     one again takes less than half as long as to look at each part. None says nothing."""
     try:
         found = decode_dag_cbor(block) if len(block) <= _PLAIN_BYTES_MAX else {}
         properties, nonce = found["properties"], found["nonce"]
-        for value in properties.values():
-            if type(value) not in (str, int, bool) or problem_of(value) is not None:
-                return None
+        if not are_simple(properties):
+            return None
         if "labels" in found:
             content = Content(VERTEX, tuple(found["labels"]), properties, None)
             written = first_node_block(content.labels, properties, nonce)
@@ -170,6 +172,31 @@ def _plain(block: bytes) -> Content | None:
     except Exception:  # as in content_of
         return None
     return content if written == block and all(map(is_label, content.labels)) else None
+
+
+def usual_edge(row: Row) -> tuple[bytes, str, Digest, Digest] | None:
+    """Record, label, source and target of a row that is the first version of an edge, and passes
+    :func:`_plain`: most rows of a large graph, in a third of the time. None says nothing."""
+    is_small = row.version == row.entity and len(row.block) <= _PLAIN_BYTES_MAX
+    parts = split_edge(row.block) if is_small else None
+    if parts is None:
+        return None
+    record, label, source, target, encoded = parts
+    try:
+        properties = decode_dag_cbor(encoded)
+        if are_simple(properties) and encode_dag_cbor(properties) == encoded:
+            return record, _label_in(label), source, target
+    except Exception:  # as in content_of
+        return None
+    return None
+
+
+@lru_cache(maxsize=256)
+def _label_in(encoded: bytes) -> str:
+    label: str = decode_dag_cbor(encoded)
+    if not is_label(label) or encode_dag_cbor(label) != encoded:
+        raise ValueError("no label")
+    return label
 
 
 def require_tame(encoded: bytes) -> None:

@@ -491,13 +491,12 @@ class Replica:
     def _apply_command(self, batch: Batch, command: Command) -> None:
         for transaction, commit in command.carried_out:
             self._carry_out(batch, transaction, commit)
-        self._warm.forget(self.group, command.puts[::2] + command.deletes)
-        put = batch.put
-        pairs = iter(command.puts)
-        for key, value in zip(pairs, pairs, strict=True):
-            put(DATA, key, value)
+        written, values = command.puts[::2], command.puts[1::2]
+        self._warm.forget(self.group, written + command.deletes)
+        batch.put_all(DATA, written, values)
+        for at, key in enumerate(written):
             if key[2] == _RECORD:
-                self.records[key] = value
+                self.records[key] = values[at]
         if command.puts and command.puts[0] == self._mode_key:
             self.mode = decode_mode(command.puts[1])
         for key in command.deletes:

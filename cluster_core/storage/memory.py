@@ -48,6 +48,10 @@ class MemoryBatch:
     def put(self, family: int, key: bytes, value: bytes) -> None:
         self.changes.append((family, key, value, b""))
 
+    def put_all(self, family: int, keys: list[bytes], values: list[bytes]) -> None:
+        for key, value in zip(keys, values, strict=True):
+            self.put(family, key, value)
+
     def delete(self, family: int, key: bytes) -> None:
         self.changes.append((family, key, None, b""))
 

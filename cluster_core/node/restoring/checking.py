@@ -9,17 +9,20 @@ The walk goes in steps, of which a leader remembers nothing: any other can do th
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
 from typing import Final
 from zlib import crc32
 
 import msgspec
 
 from cluster_core.archive.rows import Row, hash_of
-from cluster_core.graph.derived import Pair, edge_pairs, entries_of
+from cluster_core.graph.derived import Pair, edge_keys, entries_of
+from cluster_core.graph.indexes import PRESENT
 from cluster_core.graph.records import (
+    EDGE,
     VERTEX,
     edge_ends,
+    first_edge,
     is_first_version,
     record_created_at,
     record_entity,
@@ -34,18 +37,19 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.mesh import decoded
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys, mvcc
-from cluster_core.types import EntityId, GroupId, NodeId, Timestamp
+from cluster_core.types import Digest, EntityId, GroupId, NodeId, Timestamp
 
 __all__ = ["Checking"]
 
-STEP_ENTRIES: Final = 1_000
-"""Looked at in one turn of the loop: ten milliseconds of records."""
-STEP_BYTES: Final = 256 << 10
-"""Their properties may have to be read."""
+STEP_ENTRIES: Final = 5_000
+"""Looked at in one turn of the loop: ten milliseconds of the entries of edges."""
+STEP_BYTES: Final = 128 << 10
+"""And as long of records, whose properties may have to be read."""
 
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
 
 _Version = tuple[bytes, Timestamp, bytes]
+_Ends = tuple[str, Digest, Digest]
 
 
 class _Step(msgspec.Struct, array_like=True, frozen=True):
@@ -99,8 +103,7 @@ class Checking:
         living = [version for version in versions if version[2]]
         pairs: list[Pair] = []
         if table == keys.ENTITY:
-            tally = _of_records(living, self._partitions.count)
-            pairs += self._entries(evaluation, living, step.as_of)
+            tally, pairs = self._of_records(evaluation, living, step.as_of)
         else:
             tally = self._of_entries(step.group, living)
         await confirmed  # a leader that is deposed may lack pages
@@ -119,43 +122,50 @@ class Checking:
             size += len(version[2])
         return versions, b""
 
-    def _entries(
+    def _of_records(
         self, evaluation: Evaluation, records: list[_Version], as_of: Timestamp
-    ) -> Iterator[Pair]:
-        """All unique keys have one time, so that two vertices with the same meet."""
-        layout = evaluation.indexes, evaluation.unique_indexes, self._partitions.count
+    ) -> tuple[Tally, list[Pair]]:
+        """Their tally, and the entries by which they are found. All unique keys have one time, so
+        that two vertices with the same meet."""
+        group, count, indexes = evaluation.group, self._partitions.count, evaluation.indexes
+        total = edges = balance = 0
+        pairs: list[Pair] = []
+        ends: _Ends | None
         for user_key, written, record in records:
-            entity = keys.entity_id(user_key)
-            for key, value in entries_of(evaluation.group, entity, record, *layout):
-                yield keys.versioned(key, as_of if key[2:3] == keys.UNIQUE else written), value
+            name, usual = keys.entity_id(user_key), first_edge(record)
+            if usual and usual[0] not in indexes:  # most rows of a large graph, in half the time
+                entity, ends = record_entity(name, record), usual
+                row = Row(entity, entity, written, written)
+                pairs.append(
+                    (keys.versioned(keys.labelled(group, EDGE, usual[0], name), written), PRESENT)
+                )
+            else:
+                row, ends = _row_and_ends(name, written, record)
+                found = entries_of(group, name, record, indexes, evaluation.unique_indexes, count)
+                for key, value in found:
+                    time = as_of if key[2:3] == keys.UNIQUE else written
+                    pairs.append((keys.versioned(key, time), value))
+            total += int.from_bytes(hash_of(row), "big")
+            if ends:
+                out, back = edge_keys(name, *ends, count)
+                edges, balance = edges + 1, balance + crc32(out) + crc32(back)
+        vertices = len(records) - edges
+        return Tally(total=sum_bytes(total), vertices=vertices, edges=edges, balance=balance), pairs
 
     def _of_entries(self, group: GroupId, entries: list[_Version]) -> Tally:
-        balance = dangling = 0
-        near, is_there = b"", False
-        for user_key, _, _ in entries:
-            balance -= crc32(user_key)
-            if (vertex := keys.entity_id(user_key)) != near:
-                near, is_there = vertex, self._has_vertex(group, vertex)
-            dangling += not is_there
-        return Tally(balance=balance, dangling=dangling)
+        user_keys = [entry[0] for entry in entries]
+        ends = Counter(map(keys.entity_id, user_keys))
+        dangling = sum(count for near, count in ends.items() if not self._has_vertex(group, near))
+        return Tally(balance=-sum(map(crc32, user_keys)), dangling=dangling)
 
     def _has_vertex(self, group: GroupId, vertex: EntityId) -> bool:
         found = mvcc.newest(self._engine, keys.entity(group, vertex))
         return found is not None and bool(found[1]) and record_kind(found[1]) == VERTEX
 
 
-def _of_records(records: list[_Version], partition_count: int) -> Tally:
-    total = edges = balance = 0
-    for user_key, written, record in records:
-        name = keys.entity_id(user_key)
-        entity = record_entity(name, record)
-        version = entity if is_first_version(record) else record_version(name, record)
-        row = Row(entity, version, written, record_created_at(record, written))
-        total += int.from_bytes(hash_of(row), "big")
-        if ends := edge_ends(record):
-            edges += 1
-            label = record_labels(record)[0]
-            for key, _ in edge_pairs(name, label, ends[0], ends[1], 0, partition_count, lives=True):
-                balance += crc32(key[:-8])
-    vertices = len(records) - edges
-    return Tally(total=sum_bytes(total), vertices=vertices, edges=edges, balance=balance)
+def _row_and_ends(name: EntityId, written: Timestamp, record: bytes) -> tuple[Row, _Ends | None]:
+    """The row as far as it counts for a sum."""
+    entity, ends = record_entity(name, record), edge_ends(record)
+    version = entity if is_first_version(record) else record_version(name, record)
+    row = Row(entity, version, written, record_created_at(record, written))
+    return row, (record_labels(record)[0], ends[0], ends[1]) if ends else None

@@ -13,25 +13,27 @@ import msgspec
 
 from cluster_core.archive.manifests import Span
 from cluster_core.archive.pages import Page, RequestKey
-from cluster_core.archive.rows import Row, content_of, home_of, record_of, sum_of
+from cluster_core.archive.rows import Row, content_of, home_of, record_of, sum_of, usual_edge
 from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.targets import Targets
 from cluster_core.config import ClusterConfig
 from cluster_core.deadlines import within
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
+from cluster_core.graph.derived import Pair, edge_keys, edge_pairs, version_pairs
+from cluster_core.graph.indexes import PRESENT
 from cluster_core.hlc import first_of_ms
 from cluster_core.node.restoring.job import Job, Tally, sum_bytes
 from cluster_core.node.restoring.partitions import TIMEOUT_S, Partitions
 from cluster_core.replication.mesh import Mesh, decoded
+from cluster_core.storage.keys import ENTITY, versioned
 from cluster_core.txn.memory import Remembered, decode_remembered, encode_remembered, remembered_key
-from cluster_core.types import Digest, NodeId, Timestamp, group_of
+from cluster_core.types import ID_BYTES, Digest, NodeId, Timestamp, group_of
 
 __all__ = ["Pages", "pairs_of"]
 
-BYTES_PER_TURN: Final = 64 << 10
-"""Of blocks between two pauses: 400 usual rows take 5 ms, and so many links three times that."""
+BYTES_PER_TURN: Final = 128 << 10
+"""Of blocks between two pauses: 700 usual rows take 4 ms, and so many links 30."""
 
 
 class _Fetch(msgspec.Struct, array_like=True, frozen=True):
@@ -52,6 +54,12 @@ _decode_tally: Final = msgspec.msgpack.Decoder(Tally).decode
 
 def pairs_of(row: Row, partition_count: int) -> list[Pair]:
     """The keys that follow from ``row`` alone, in whichever partitions. Raises BackupDamaged."""
+    if usual := usual_edge(row):
+        record, label, source, target = usual
+        out, back = edge_keys(row.entity, label, source, target, partition_count)
+        time = versioned(b"", row.written)
+        key = out[:2] + ENTITY + row.entity[:ID_BYTES] + time  # it lives with its source
+        return [(key, record), (out + time, PRESENT), (back + time, PRESENT)]
     record, ends, lives = b"", row.ends, row.version is not None
     if lives:
         content = content_of(row)

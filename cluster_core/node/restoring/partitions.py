@@ -8,7 +8,9 @@ before a partition was found empty, nor after it was opened or emptied, however 
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import nullcontext
 from typing import Annotated, Final, TypeVar
 
 import msgspec
@@ -18,6 +20,7 @@ from cluster_core.errors import AlreadyExists, Conflict, InvalidRequest
 from cluster_core.graph.derived import Pair
 from cluster_core.graph.unique import index_of
 from cluster_core.hlc import HybridClock
+from cluster_core.node.restoring.gathering import Gathering
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.history import VERSIONED
 from cluster_core.replication.mesh import decoded
@@ -33,11 +36,12 @@ __all__ = ["TIMEOUT_S", "DataGroup", "Partitions", "all_of"]
 TIMEOUT_S: Final = 20.0
 """Of one request. All are busy, and nobody waits but the restore."""
 
-PIECE_BYTES: Final = 256 << 10
-"""Keys and values in one entry of a log, and one more pair: some milliseconds to apply."""
+PIECE_BYTES: Final = 64 << 10
+"""Keys and values in one request, unless it is a single pair."""
 
-PIECES_MAX: Final = 64
-"""On their way from this node: less than what the queue to a peer holds."""
+PIECES_MAX: Final = 256
+LARGE_PIECES_MAX: Final = 8
+"""On their way from this node, and among them such pairs: less than the queue to a peer holds."""
 
 _GRAPH: Final = (*VERSIONED, keys.VERSION)
 _REQUESTS: Final = (keys.DEDUPE, keys.ANSWER)
@@ -96,6 +100,8 @@ class Partitions:
         self._groups = [group_of(partition) for partition in range(partition_count)]
         self._served: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {}
         self._pieces = asyncio.Semaphore(PIECES_MAX)
+        self._large_pieces = asyncio.Semaphore(LARGE_PIECES_MAX)
+        self._gathering = Gathering(self._load)
         self.serve("restore.empty", self._serve_empty)
         self.serve("restore.enter", self._serve_enter)
         self.serve("restore.piece", self._serve_piece)
@@ -174,7 +180,8 @@ class Partitions:
         return tuple(sorted({index for twins in answers for index in twins}))
 
     async def _put(self, piece: _Piece) -> list[int]:
-        async with self._pieces:
+        is_large = len(piece.puts) == 2 and len(piece.puts[1]) > PIECE_BYTES
+        async with self._large_pieces if is_large else nullcontext(), self._pieces:
             answer = await self.ask(piece.group, "restore.piece", piece)
         twins: list[int] = decoded(answer, _decode_twins)
         return twins
@@ -182,10 +189,21 @@ class Partitions:
     async def _serve_piece(self, peer: NodeId, body: bytes) -> bytes:
         piece = _decode_piece(body)
         _require_own(piece)
-        replica, evaluation = self.restoring(piece.group, piece.turn)
+        self.restoring(piece.group, piece.turn)[0].require_room()
+        if piece.puts:
+            await self._gathering.add(piece.group, piece.turn, piece.puts)
+        return _encode(await self._contest(piece) if piece.contested else [])
+
+    async def _load(self, group: GroupId, turn: int, puts: list[bytes]) -> None:
+        replica, _ = self.restoring(group, turn)
         replica.require_room()
+        draft = self._draft(replica)
+        draft.load(puts)
+        await replica.propose(draft, within(TIMEOUT_S))
+
+    async def _contest(self, piece: _Piece) -> list[int]:
+        replica, evaluation = self.restoring(piece.group, piece.turn)
         draft, twins = self._draft(replica), set()
-        draft.load(piece.puts)
         for key, value in piece.contested:
             there = evaluation.plain(key)
             if key[2:3] == keys.UNIQUE and there not in (None, value):
@@ -193,7 +211,7 @@ class Partitions:
             elif there is None or (there != value and _is_later(value, there)):
                 draft.put(key, value)
         await (replica.propose(draft, within(TIMEOUT_S)) if draft else confirm(replica))
-        return _encode(sorted(twins))
+        return sorted(twins)
 
 
 def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
@@ -208,23 +226,26 @@ def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
 
 
 def _pieces(turn: int, pairs: Iterable[Pair]) -> Iterator[_Piece]:
-    """Sorted: a store takes keys faster that lie side by side."""
-    prefix, size = b"", 0
-    piece = None
-    for pair in sorted(pairs):
+    of_groups: defaultdict[bytes, list[bytes]] = defaultdict(list)
+    contested: defaultdict[bytes, list[bytes]] = defaultdict(list)
+    for pair in pairs:
         key = pair[0]
-        if piece is None or size >= PIECE_BYTES or not key.startswith(prefix):
-            if piece is not None:
-                yield piece
-            prefix, size = key[:2], 0
-            piece = _Piece(int.from_bytes(prefix, "big"), turn, [], [])
-        if key[2] in _CONTESTED:
-            piece.contested.append(pair)
-        else:
-            piece.puts.extend(pair)
-        size += len(key) + len(pair[1])
-    if piece is not None:
-        yield piece
+        (contested if key[2] in _CONTESTED else of_groups)[key[:2]] += pair
+    for prefix, flat in sorted(of_groups.items()):
+        for part in _parts(flat):
+            yield _Piece(int.from_bytes(prefix, "big"), turn, part, [])
+    for prefix, flat in sorted(contested.items()):
+        for part in _parts(flat):
+            together = list(zip(part[::2], part[1::2], strict=True))
+            yield _Piece(int.from_bytes(prefix, "big"), turn, [], together)
+
+
+def _parts(flat: list[bytes]) -> list[list[bytes]]:
+    """Of keys and values in turn: each within ``PIECE_BYTES``, or one pair."""
+    half = len(flat) // 4 * 2
+    if not half or sum(map(len, flat)) <= PIECE_BYTES:
+        return [flat]
+    return _parts(flat[:half]) + _parts(flat[half:])
 
 
 def _require_own(piece: _Piece) -> None:
