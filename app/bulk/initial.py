@@ -29,10 +29,12 @@ from cluster_core.graph.unique import UniqueIndexes, unique_keys
 from cluster_core.graph.values import Value, are_simple, properties_from_json
 from cluster_core.hlc import parse_timestamp
 
-__all__ = ["CHUNK_ROWS", "FirstLoad"]
+__all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "FirstLoad"]
 
 CHUNK_ROWS: Final = PAGE_ROWS_MAX
-"""A page costs an entry in the log of each partition, however many rows it has."""
+"""A page costs a request to each partition, however many rows it has."""
+PAGES_AT_ONCE: Final = 12
+"""Or a share of one: leaders gather the keys of those that are under way."""
 
 _LIMITS: Final = LimitConfig()
 _LINE_BYTES: Final = 6

@@ -28,12 +28,23 @@ from app.client import CommandFailed
 from app.client.api import TRANSIENT, Answer, Api
 from cluster_core.graph.cid import parse_cid
 
-__all__ = ["CHUNK_ROWS", "CHUNK_ROWS_MAX", "Arrived", "FileReport", "Loader", "Update", "Watcher"]
+__all__ = [
+    "CHUNK_ROWS",
+    "CHUNK_ROWS_MAX",
+    "CONNECTIONS",
+    "Arrived",
+    "FileReport",
+    "Loader",
+    "Update",
+    "Watcher",
+]
 
 CHUNK_ROWS: Final = 2_000
 """A chunk of edges costs two entries of each partition's log, however many rows it has."""
 CHUNK_ROWS_MAX: Final = 10_000
 """What a node takes in one batch, unless configured otherwise."""
+CONNECTIONS: Final = 4
+"""Chunks at a time, unless the user says otherwise."""
 _CHUNK_BYTES: Final = 4 << 20
 """Bytes of input after which a chunk ends."""
 _BATCH_BYTES: Final = 8 << 20

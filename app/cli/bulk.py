@@ -93,8 +93,11 @@ def import_(
         ),
     ] = None,
     connections: Annotated[
-        int, typer.Option(min=1, max=64, help="Requests at a time.", metavar="N")
-    ] = 4,
+        int | None,
+        typer.Option(
+            min=1, max=64, help="Requests at a time.  [4, with --initial 12]", metavar="N"
+        ),
+    ] = None,
     errors_max: Annotated[
         int,
         typer.Option(

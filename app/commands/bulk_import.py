@@ -20,9 +20,9 @@ from rich.table import Table
 
 from app.bulk.columns import BadColumn, Column, parse_column
 from app.bulk.initial import CHUNK_ROWS as PAGE_ROWS
-from app.bulk.initial import FirstLoad
+from app.bulk.initial import PAGES_AT_ONCE, FirstLoad
 from app.bulk.ledger import Ledger, LedgerFailed
-from app.bulk.loader import CHUNK_ROWS, FileReport, Loader, Update
+from app.bulk.loader import CHUNK_ROWS, CONNECTIONS, FileReport, Loader, Update
 from app.bulk.merges import Keys, Merges
 from app.bulk.progress import Meter, duration_text, metered
 from app.bulk.sources import BadSource, Format, Kind, Source, guess_format
@@ -57,7 +57,7 @@ class ImportOptions:
     """With ``update``, as ``edge_keys``: ``LABEL=PROPERTY[,PROPERTY]``."""
     edge_keys: Sequence[str] = ()
     chunk_rows: int | None = None
-    connections: int = 4
+    connections: int | None = None
     errors_max: int | None = None
     errors_file: Path | None = None
     patience_s: float = 300.0
@@ -132,7 +132,7 @@ async def _load(
                 api,
                 ledger,
                 meter,
-                connections=options.connections,
+                connections=options.connections or (PAGES_AT_ONCE if first else CONNECTIONS),
                 chunk_rows=options.chunk_rows or (PAGE_ROWS if first else CHUNK_ROWS),
                 errors_max=options.errors_max,
                 update=update,

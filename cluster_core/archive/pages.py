@@ -126,11 +126,12 @@ class PageDraft:
 
 def paged(rows: list[Row]) -> Iterator[Page]:
     """As many as it takes for rows that are no deletions."""
-    if len(rows) <= PAGE_ROWS_MAX and sum([len(row.block) for row in rows]) <= PAGE_BYTES_MAX // 4:
-        yield from [Page(rows)] if rows else []
-    else:
-        yield from paged(rows[: len(rows) // 2])
-        yield from paged(rows[len(rows) // 2 :])
+    half, size = len(rows) // 2, sum(len(row.block) for row in rows)
+    if half and (len(rows) > PAGE_ROWS_MAX or size > PAGE_BYTES_MAX // 2):
+        yield from paged(rows[:half])
+        yield from paged(rows[half:])
+    elif rows:
+        yield Page(rows)
 
 
 # The usual row lives and replaces none, as all do in a full backup and a first load. It has one

@@ -5,5 +5,6 @@
 ``driver.py``      the leader of the meta group takes it from step to step
 ``pages.py``       any node makes keys of a page
 ``partitions.py``  the leader of each partition puts them into its log, and enters modes
+``gathering.py``   it makes few and large entries of them
 ``checking.py``    it indexes what it has got, and counts it
 """

@@ -71,8 +71,8 @@ PASSING_S: Final = 10.0
 LISTED_S: Final = 60.0
 """A target may have thousands of manifests: not every try reads them again."""
 
-WORKS_PER_NODE: Final = 2
-"""Pages or partitions at a time: one is worked on while the other waits for disks."""
+WORKS_PER_NODE: Final = 3
+"""Pages or partitions at a time: one is worked on while the others wait for disks."""
 
 _PASSING: Final = (NoLeader, OutcomeUnknown, Unavailable, Conflict)
 

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Final
 
+from cluster_core.replication.waiters import unheeded
 from cluster_core.types import GroupId
 
 __all__ = ["Gathering"]
@@ -49,6 +50,7 @@ class Gathering:
         if entry is None or entry.size >= ENTRY_BYTES:
             entry = self._open[group, turn] = _Entry()
             entry.applied = asyncio.create_task(self._propose(group, turn, entry))
+            unheeded(entry.applied)  # all who wait for it may give up
         entry.pairs.update(zip(puts[::2], puts[1::2], strict=True))
         entry.size += sum(map(len, puts))
         await asyncio.shield(entry.applied)

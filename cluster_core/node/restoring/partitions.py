@@ -195,7 +195,7 @@ class Partitions:
         return _encode(await self._contest(piece) if piece.contested else [])
 
     async def _load(self, group: GroupId, turn: int, puts: list[bytes]) -> None:
-        replica, _ = self.restoring(group, turn)
+        replica, _ = self.restoring(group, turn)  # anew: they have waited
         replica.require_room()
         draft = self._draft(replica)
         draft.load(puts)

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import gzip
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -51,6 +52,26 @@ def test_edges_of_csv(tmp_path: Path) -> None:
         EdgeRow(2, ("p", "p1"), ("c", "c1"), "WORKS_AT", {"since": 2020}),
         EdgeRow(3, ("p", "p2"), ("c", "c1"), "KNOWS", {}),
     ]
+
+
+@pytest.mark.parametrize("empty_is_null", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "header"),
+    [
+        ("nodes", "id:ID(p),n:int,ns:int[],:LABEL"),
+        ("nodes", "name,kind:LABEL,x:IGNORE,b:bool"),
+        ("edges", ":START_ID(p),to:END_ID,:TYPE,f:float"),
+    ],
+)
+def test_a_usual_row_is_what_it_would_be_field_by_field(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, header: str, empty_is_null: bool
+) -> None:
+    fields = ("", " 1", "1;0", "9" * 19, "\N{ARABIC-INDIC DIGIT ONE}")
+    text = "\n".join([header, *map(",".join, product(fields, repeat=4))])
+    how: dict[str, Any] = {"kind": kind, "labels": ("L",), "empty_is_null": empty_is_null}
+    quickly = rows(tmp_path, text, **how)
+    monkeypatch.setattr("app.bulk.sources._RowBuilder._usual", lambda *_: None)
+    assert rows(tmp_path, text, **how) == quickly
 
 
 def test_a_row_that_spans_lines_is_named_by_its_first(tmp_path: Path) -> None:

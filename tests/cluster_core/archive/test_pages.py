@@ -10,11 +10,11 @@ from cbor2 import CBORTag, dumps
 from msgspec import msgpack
 
 from cluster_core.archive import pages
-from cluster_core.archive.pages import Page, PageDraft, RequestKey, decode_page, encode_page
+from cluster_core.archive.pages import Page, PageDraft, RequestKey, decode_page, encode_page, paged
 from cluster_core.archive.rows import Ends, Row, added, content_of, record_of, row_of, sum_of
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.blocks import digest_of, first_node_block
-from cluster_core.graph.car import archive
+from cluster_core.graph.blocks import digest_of, encode_content, first_node_block, link_of
+from cluster_core.graph.car import archive, archived_blocks
 from cluster_core.types import id_of
 from tests.cluster_core.archive.examples import created, deleted, edge, updated, vertex
 
@@ -36,6 +36,54 @@ def test_the_format_stays_what_it_is() -> None:
     """Backups outlive programs. What changes this needs a new FORMAT, and a reader of the old."""
     assert encode_page(PAGE)[0].hex()[:16] == "970fe2b5df1bdd16"
     assert f"{sum_of(PAGE.rows):064x}"[:16] == "5cd9774749475f9c"
+
+
+NOW = 1 << 57
+"""Rows of real times are the usual ones, which are packed and unpacked as a whole."""
+USUAL = Page(
+    [vertex("Ada", NOW), edge(ADA, BOB, NOW), Row(ADA.entity, BOB.entity, NOW + 1, NOW, BOB.block)]
+)
+
+
+@pytest.mark.parametrize("count", [0, 1, 23, 24, 255, 256])
+def test_usual_rows_are_written_as_any_library_would(count: int) -> None:
+    page = Page((USUAL.rows * count)[:count])
+    name, packed = encode_page(page)
+    rows = [
+        [link_of(row.entity), link_of(row.version or b""), row.written, row.created, None, None]
+        for row in page.rows
+    ]
+    root = {"kind": "kotoba-page", "format": 1, "keys": [], "rows": rows}
+    assert name == digest_of(encode_content(root))
+    assert decode_page(packed, name) == page
+
+
+def test_a_forged_root_is_read_alike_at_one_look_and_part_by_part(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    (_, root), *blocks = archived_blocks(zstd.decompress(encode_page(USUAL)[1]))
+    forged = [
+        root[:at] + bytes([root[at] ^ 1 << at % 8]) + root[at + 1 :] for at in range(len(root))
+    ]
+
+    def read(root: bytes) -> Page | None:
+        with suppress(BackupDamaged):
+            return decode_page(
+                zstd.compress(archive([(digest_of(root), root), *blocks], [digest_of(root)]))
+            )
+        return None
+
+    quickly = [read(one) for one in (root, *forged)]
+    monkeypatch.setattr(pages, "_usual_page", lambda *_: None)
+    assert [read(one) for one in (root, *forged)] == quickly
+    assert quickly[0] == USUAL
+
+
+def test_rows_are_cut_into_pages_that_can_be_read() -> None:
+    for rows in ([ADA] * 5_001, [vertex("a" * (1 << 20), 1)] * 17, []):
+        assert [
+            row for page in paged(rows) for row in decode_page(encode_page(page)[1]).rows
+        ] == rows
 
 
 def test_a_row_comes_back_from_its_record() -> None:

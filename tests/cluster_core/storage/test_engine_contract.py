@@ -62,6 +62,17 @@ def test_within_a_batch_the_later_change_wins(engine: Engine) -> None:
     assert list(engine.scan(DATA, b"", b"z")) == [(b"b", b"2")]
 
 
+def test_many_pairs_are_put_in_their_place_among_other_changes(engine: Engine) -> None:
+    batch = engine.batch()
+    batch.put(DATA, b"a", b"old")
+    batch.put_all(DATA, [b"a", b"b", b"c"], [b"1", b"", b"3"])
+    batch.put_all(RAFT, [b"a"], [b"log"])
+    batch.delete(DATA, b"c")
+    engine.write(batch)
+    assert list(engine.scan(DATA, b"a", b"z")) == [(b"a", b"1"), (b"b", b"")]
+    assert list(engine.scan(RAFT, b"a", b"z")) == [(b"a", b"log")]
+
+
 def test_a_range_delete_ends_before_its_end(engine: Engine) -> None:
     write(engine, (b"a", b""), (b"b", b""), (b"c", b""))
     batch = engine.batch()

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from cluster_core.node.restoring import pages, partitions
 from cluster_core.node.restoring.checking import Checking
+from cluster_core.node.restoring.gathering import Gathering
 from cluster_core.node.restoring.job import Job
 from cluster_core.node.restoring.partitions import Partitions
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
+from cluster_core.replication.waiters import unheeded
+from cluster_core.types import GroupId
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules import restoring, successors
 
@@ -34,6 +39,26 @@ def trusts_that_it_is_empty(patch: pytest.MonkeyPatch) -> None:
 def takes_pages_of_any_turn(patch: pytest.MonkeyPatch) -> None:
     """Keys are not asked of which restore they are."""
     patch.setattr(Partitions, "restoring", lambda self, group, turn: self._router.leading(group))
+
+
+def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
+    """Keys count as loaded when the leader has them in its memory."""
+    add = Gathering.add
+
+    async def hastily(self: Gathering, group: GroupId, turn: int, puts: list[bytes]) -> None:
+        unheeded(asyncio.ensure_future(add(self, group, turn, puts)))
+
+    patch.setattr(Gathering, "add", hastily)
+
+
+def trusts_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
+    """Keys are asked for their turn only when they come."""
+    load = Partitions._load
+
+    async def in_any(self: Partitions, group: GroupId, turn: int, puts: list[bytes]) -> None:
+        await load(self, group, self._router.leading(group)[1].mode.turn, puts)
+
+    patch.setattr(Partitions, "_load", in_any)
 
 
 def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
@@ -88,6 +113,16 @@ MUTANTS = [
             takes_pages_of_any_turn,
             "a partition takes keys only of the restore that its log is in",
             Everywhere(restoring.bring_a_page_late),
+        ),
+        (
+            answers_what_is_gathered,
+            "a page is answered when the logs have its keys",
+            Everywhere(restoring.crash_with_gathered_keys),
+        ),
+        (
+            trusts_what_is_gathered,
+            "keys that have waited are asked for their turn when they are proposed",
+            Everywhere(restoring.give_up_with_gathered_keys),
         ),
         (
             collects_while_restoring,

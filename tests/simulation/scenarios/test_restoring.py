@@ -52,6 +52,8 @@ def test_a_restore_goes_on_whoever_crashes_at_whichever_step(seed: int, nodes: i
     [
         restoring.write_before_it_begins,
         restoring.bring_a_page_late,
+        restoring.crash_with_gathered_keys,
+        restoring.give_up_with_gathered_keys,
         restoring.bring_half_edges,
         restoring.bring_the_future,
         restoring.look_into_the_gap,

@@ -7,14 +7,15 @@ Each plays one run from a seed, and raises an AssertionError where a promise is 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
 import pytest
 
-from cluster_core.archive.rows import Row, content_of
+from cluster_core.archive.pages import Page, encode_page
+from cluster_core.archive.rows import Row, content_of, sum_of
 from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import (
@@ -31,7 +32,8 @@ from cluster_core.hlc import first_of_ms
 from cluster_core.node.restoring.job import JOB, Job, decode_job
 from cluster_core.query.plan import FindEdges, FindNodes, Traverse
 from cluster_core.query.plan import History as Versions
-from cluster_core.types import META_GROUP, Digest, Timestamp
+from cluster_core.types import META_GROUP, Digest, Timestamp, group_of
+from tests.cluster_core.archive.examples import edge, vertex
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.director import Director
@@ -60,6 +62,8 @@ __all__ = [
     "bring_the_future",
     "come_to",
     "crash_at_each_step",
+    "crash_with_gathered_keys",
+    "give_up_with_gathered_keys",
     "job_of",
     "look_into_the_gap",
     "require_graph",
@@ -245,6 +249,70 @@ async def bring_a_page_late(world: World) -> None:
     job = await come_to(world, "done", "differs")
     assert job.state == "done", "a page of another restore is taken"
     await at_rest(world, watch, History())
+
+
+async def _begin_load(world: World, name: str) -> list[Row]:
+    """Begin a first load; the rows of a ring for it."""
+    await world.nodes[0].ask(lambda cluster: cluster.begin_load(name))
+    at = (await come_to(world, "loading")).as_of
+    ring = [vertex(f"{name} {number}", at) for number in range(24)]
+    return ring + [edge(ring[number - 1], ring[number], at) for number in range(len(ring))]
+
+
+def _hold_gathered_keys(world: World) -> tuple[SimNode, HeldUp]:
+    """The first entry of a leader stands still between gathering and proposing."""
+    node, _ = leading(world, group_of(0))
+    return node, HeldUp(node.cluster.node.restores.partitions._gathering, "_load")
+
+
+async def crash_with_gathered_keys(world: World) -> None:
+    """The client of a first load sends each page until it is answered. A leader crashes with keys
+    that it has only gathered, and then the power fails here and there."""
+    watch = Watch(world)
+    await settle(world, AT_HOME_S)
+    rows = await _begin_load(world, "first")
+    leader, held = _hold_gathered_keys(world)
+
+    async def insist(asking: Callable[[KotobaCluster], Coroutine[Any, Any, object]]) -> None:
+        while True:
+            with suppress(*_LOST):
+                await world.random.choice(world.nodes).ask(asking)
+                return
+            await asyncio.sleep(0.1)
+
+    async def send(some: list[Row]) -> None:
+        await insist(lambda cluster: cluster.load_page("first", encode_page(Page(some))[1]))
+
+    sending = asyncio.gather(*(send(rows[first::8]) for first in range(8)))
+    await held.begun()
+    await asyncio.sleep(0.5)
+    await leader.crash()
+    world.start_all()
+    await asyncio.sleep(world.random.uniform(0, 1.0))
+    await _fail_power(world)
+    await sending
+    await insist(lambda cluster: cluster.finish_load("first", sum_of(rows)))
+    job = await come_to(world, "done", "differs")
+    assert job.state == "done", "a page that was answered is lost"
+    await at_rest(world, watch, History())
+    await require_graph(leader, {row.entity: row for row in rows})
+
+
+async def give_up_with_gathered_keys(world: World) -> None:
+    """Keys wait at a leader until their load was given up, and another has begun."""
+    await settle(world, AT_HOME_S)
+    page = encode_page(Page(await _begin_load(world, "first")))[1]
+    leader, held = _hold_gathered_keys(world)
+    sending = asyncio.ensure_future(leader.ask(lambda cluster: cluster.load_page("first", page)))
+    await held.begun()
+    await leader.ask(KotobaCluster.give_up_restore)
+    await come_to(world, "given_up")
+    await _begin_load(world, "next")
+    held.release()
+    await asyncio.gather(sending, return_exceptions=True)
+    await leader.ask(lambda cluster: cluster.finish_load("next", 0))
+    job = await come_to(world, "done", "differs")
+    assert job.state == "done", "keys of another load are taken"
 
 
 async def bring_a_deletion_first(world: World) -> None:
