@@ -7,7 +7,7 @@ import stat
 from pathlib import Path
 from typing import Final
 
-__all__ = ["close_to_others", "write_privately"]
+__all__ = ["close_to_others", "give_to_owner", "write_privately"]
 
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
@@ -26,3 +26,15 @@ def close_to_others(*paths: Path) -> list[Path]:
     for path in open_ones:
         path.chmod(stat.S_IMODE(path.stat().st_mode) & ~_OTHERS)
     return open_ones
+
+
+def give_to_owner(folder: Path) -> None:
+    """What root has made in the folder of another user becomes that user's, who could not read it
+    otherwise. Links stay as they are: they may lead to what is root's by right."""
+    owner = folder.stat()
+    if os.geteuid() != 0 or owner.st_uid == 0:
+        return
+    for path in folder.iterdir():
+        found = path.lstat()
+        if found.st_uid == 0 and stat.S_ISREG(found.st_mode) and found.st_nlink == 1:
+            os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)

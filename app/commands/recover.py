@@ -21,7 +21,7 @@ from rich.text import Text
 from app.client import CommandFailed
 from app.client.node import listens_at
 from app.commands.client import console, print_json
-from app.private_files import write_privately
+from app.private_files import give_to_owner, write_privately
 from cluster_core.data_format import has_data
 from cluster_core.errors import KotobaError, StorageFailed
 from cluster_core.hlc import first_of_ms, rfc3339
@@ -109,12 +109,14 @@ async def _store(data_dir: Path) -> AsyncIterator[RocksEngine]:
     try:
         engine = RocksEngine(data_dir)
     except StorageFailed as error:
+        give_to_owner(data_dir)  # an opening that fails makes files too
         runs = "another process" in error.detail
         raise CommandFailed(f"{error}{'; stop the node first' if runs else ''}") from None
     try:
         yield engine
     finally:
         engine.close()
+        give_to_owner(data_dir)
 
 
 def _now() -> Timestamp:

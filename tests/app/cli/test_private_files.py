@@ -13,7 +13,7 @@ import pytest
 from app.cli import run
 from app.cli.client import client_app
 from app.dev_cluster import LocalCluster
-from app.private_files import close_to_others
+from app.private_files import close_to_others, give_to_owner
 from tests.app.bulk.fake_node import FakeNode
 from tests.app.bulk.test_exporter import page
 
@@ -97,3 +97,17 @@ def test_an_export_to_a_device_leaves_it_there(tmp_path: Path, node: FakeNode) -
     assert run(client_app, "kotoba", [f"--url={node.url}", "export", f"--nodes={pipe}"]) == 0
     os.close(reading)
     assert pipe.is_fifo()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
+def test_what_root_makes_is_given_to_the_owner_of_the_folder_but_no_link(tmp_path: Path) -> None:
+    folder, secret = tmp_path / "data", tmp_path / "secret"
+    folder.mkdir()
+    os.chown(folder, 4711, 4712)
+    for path in (secret, folder / "made"):
+        path.touch()
+    (folder / "soft").symlink_to(secret)
+    (folder / "hard").hardlink_to(secret)
+    give_to_owner(folder)
+    made = (folder / "made").stat()
+    assert (made.st_uid, made.st_gid, secret.stat().st_uid) == (4711, 4712, 0)
