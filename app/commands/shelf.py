@@ -59,7 +59,9 @@ def show(target: str, cluster: str | None, *, as_json: bool) -> None:
         print_json({"backups": backups, "unfinished": found.unfinished, "damaged": found.damaged})
         return
     notices = _notices(shelf, found, [one for one in found.backups if one.span not in linked])
-    made = table("cluster", "from", "until", "increments", "size", right=("increments", "size"))
+    made = table("cluster", "from", "until", "backups", "size", right=("backups", "size"))
+    for moment in made.columns[1:3]:  # they are there to be copied
+        moment.no_wrap = True
     for stretch in stretches(found.backups):
         made.add_row(*_cells(stretch))
     console().print(page(notices, made) if linked else page(notices))
@@ -85,7 +87,7 @@ def _cells(stretch: list[Manifest]) -> list[str]:
         first.cluster[:8],
         rfc3339(first.upto),
         rfc3339(last.upto),
-        str(len(stretch) - 1),
+        str(len(stretch)),
         total,
     ]
 
