@@ -25,7 +25,7 @@ help:
 	@echo "make demo    three nodes, a real graph, a killed leader: see it work (under 3 minutes)"
 	@echo "make test    the whole test suite (under 10 minutes)"
 	@echo "make test-operations   what takes longer: real nodes that come and go, a browser, mutants"
-	@echo "make test-install      what the documents say to install with pip; as root, in namespaces"
+	@echo "make test-install      what the documents say to install, the demo, the service of systemd; as root, in namespaces"
 	@echo "make test-containers   what they say to do with Docker, where an engine answers"
 	@echo "make test-compiled   make test and make sim-ci over the compiled build; COMPILED=1 for other targets"
 	@echo "make lint    formatting, types, layers"
@@ -91,8 +91,8 @@ test-compiled:
 test-operations: $(READY) $(CLIENTS_READY)
 	$(BIN)/python -m pytest -n 2 --dist worksteal -m operations
 
-test-install: $(READY)
-	$(BIN)/python -m pytest -n 0 tests/installed/test_pip.py
+test-install: $(READY) $(CLIENTS_READY)
+	$(BIN)/python -m pytest -n 0 tests/installed/test_pip.py tests/installed/test_systemd.py
 
 test-containers: $(READY)
 	$(BIN)/python -m pytest -n 0 tests/installed/test_containers.py

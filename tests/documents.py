@@ -29,6 +29,7 @@ from app.dev_cluster import node_environment
 
 __all__ = [
     "COMMAND_S",
+    "DOCUMENTS",
     "ROOT",
     "Command",
     "Shell",
@@ -36,12 +37,18 @@ __all__ = [
     "commands_of",
     "comparable",
     "copy_of_the_project",
+    "lines_typed",
     "programs_of",
     "run_program",
     "typed_in",
 ]
 
 ROOT: Final = Path(__file__).parents[1]
+DOCUMENTS: Final = sorted(
+    document
+    for place in ("", "clients/", "clients/*/", "compiling/", "docs/", "tests/**/")
+    for document in ROOT.glob(f"{place}*.md")
+)
 COMMAND_S: Final = 120.0
 """Only what hangs takes so long: on a busy machine a command may need half a minute."""
 
@@ -103,8 +110,12 @@ def commands_of(block: str) -> list[Command]:
 
 def typed_in(document: Path, *, under: str = "", language: str = "sh") -> list[str]:
     """The commands of blocks that show no output, with their comments and continued lines."""
-    text = "".join(blocks_of(document, language, under=under))
-    return re.split(r"(?<!\\)\n", text)[:-1]
+    return lines_typed("".join(blocks_of(document, language, under=under)))
+
+
+def lines_typed(block: str) -> list[str]:
+    """The commands of one such block."""
+    return re.split(r"(?<!\\)\n", block)[:-1]
 
 
 def copy_of_the_project(folder: Path) -> Path:

@@ -6,7 +6,6 @@ are its own, and what it changes in ``/etc``, ``/opt`` and ``/var/lib`` ends wit
 
 from __future__ import annotations
 
-import os
 import shlex
 import subprocess
 from collections.abc import Iterator
@@ -19,13 +18,16 @@ import pytest
 
 from tests.documents import Shell
 
-__all__ = ["HOSTS", "machine", "online", "wait_until_ready"]
+__all__ = ["ADD_HOSTS", "HOSTS", "KEEP_NETWORK", "machine", "online", "wait_until_ready"]
 
 HOSTS: Final = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
+ADD_HOSTS: Final = " && ".join(f"ip address add {host} dev lo" for host in HOSTS)
+KEEP_NETWORK: Final = "exec 9</proc/self/ns/net"
+"""Typed before a shell leaves the network of the test, for :func:`online`."""
 _UNSHARE: Final = ("unshare", "--net", "--mount")
 _SET_UP: Final = """set -e
 ip link set lo up
-for host in {hosts}; do ip address add $host dev lo; done
+{add_hosts} || exit
 mount -t tmpfs changes {changes}
 cp -a /etc {changes}/etc
 mount --bind {changes}/etc /etc
@@ -41,13 +43,14 @@ done"""
 def machine(folder: Path, **settings: object) -> Iterator[Shell]:
     """``settings`` are those of all its nodes. Skips the test where there cannot be one."""
     with TemporaryDirectory() as changes:
-        set_up = ["sh", "-c", _SET_UP.format(hosts=" ".join(HOSTS), changes=changes)]
+        set_up = ["sh", "-c", _SET_UP.format(add_hosts=ADD_HOSTS, changes=changes)]
         tried = subprocess.run(
             ["env", *_UNSHARE, *set_up], capture_output=True, text=True, check=False
         )
         if tried.returncode != 0:
             pytest.skip(f"needs namespaces of its own, and so root: {tried.stderr.strip()}")
         with Shell(folder, {}, disk_reserve_bytes=0, **settings) as shell:
+            shell.do(KEEP_NETWORK)
             shell.run(f"exec {shlex.join(_UNSHARE)} bash --norc")
             shell.do(shlex.join(set_up))
             yield shell
@@ -55,7 +58,7 @@ def machine(folder: Path, **settings: object) -> Iterator[Shell]:
 
 def online(command: str) -> str:
     """``command`` with the network of the test: on such a machine, pip reaches no registry."""
-    return f"nsenter --net=/proc/{os.getpid()}/ns/net bash -c {shlex.quote(command)}"
+    return f"nsenter --net=/proc/self/fd/9 bash -c {shlex.quote(command)}"
 
 
 def wait_until_ready(shell: Shell, *addresses: str) -> None:

@@ -1,5 +1,5 @@
-"""What docs/alerts.md has people type works at a node with API keys. ``timedatectl`` is systemd's,
-and answers only where that runs the machine."""
+"""What docs/alerts.md has people type works at a node with API keys. ``timedatectl`` is in
+``tests/installed/test_systemd.py``."""
 
 from __future__ import annotations
 

@@ -15,10 +15,8 @@ import typer
 from app.cli.client import client_app
 from app.cli.server import server_app
 from tests.composed import FILES, Composed
-from tests.documents import ROOT, blocks_of
-from tests.simulation.__main__ import parser
+from tests.documents import DOCUMENTS, ROOT, blocks_of
 
-DOCUMENTS: Final = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 APPS: Final = {"kotoba": client_app, "kotoba-cluster": server_app}
 _OURS: Final = re.compile(
     r"^(?:\$ )?(?:docker compose .*?exec (?:--?[\w-]+ )*node\d )?(kotoba(?:-cluster)? .*)$"
@@ -70,17 +68,6 @@ def test_compose_knows_what_is_asked_of_it() -> None:
     assert set(re.findall(r"--profile (\w+)", text)) == profiles
     assert set(re.findall(r"-f ([\w.]+)", text)) == set(FILES["secure"])
     assert set(re.findall(r"\b(node\d)\b", text)) <= composed.services.keys()
-
-
-def test_what_developers_type_is_understood() -> None:
-    """It runs the tests, so no test runs it."""
-    documents = [*DOCUMENTS, ROOT / "CONTRIBUTING.md", ROOT / "tests/simulation/README.md"]
-    text = "\n".join(line for document in documents for line in lines_of(document))
-    targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
-    for named in re.findall(r"^\$ make ((?:[a-z-]+\b ?)+)", text, re.MULTILINE):
-        assert set(named.split()) <= set(targets)
-    for options in re.findall(r"-m tests\.simulation (.*)", text):
-        parser().parse_args(shlex.split(options, comments=True))
 
 
 def test_every_picture_of_the_dashboard_is_one_that_a_program_takes() -> None:

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from tests.documents import ROOT
+from tests.documents import DOCUMENTS, ROOT
 
 NAMED: Final = re.compile(r"`((?:[\w-]+/)*[\w-]+\.(?:py|txt|json|yaml))`")
 FOLDERS: Final = (
@@ -20,14 +20,6 @@ FOLDERS: Final = (
     "clients",
     "docs",
     "compiling",
-)
-DOCUMENTS: Final = sorted(
-    [
-        *ROOT.glob("*.md"),
-        *ROOT.glob("docs/*.md"),
-        *ROOT.glob("compiling/*.md"),
-        *ROOT.glob("tests/**/*.md"),
-    ]
 )
 
 

@@ -3,6 +3,7 @@ API keys."""
 
 from __future__ import annotations
 
+import re
 import secrets
 import subprocess
 import sys
@@ -15,7 +16,7 @@ import httpx
 import pytest
 
 from app.dev_cluster import HOST, LocalCluster, free_ports, free_run
-from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable
+from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, typed_in
 from tests.test_operations import port_of
 from tests.test_readme import NODE, wait_until_ready
 
@@ -26,7 +27,7 @@ SHOWN_PORTS: Final = (8080, 8081)
 
 def test_every_command_does_what_is_shown(tmp_path: Path) -> None:
     ports = dict(zip(SHOWN_PORTS, free_ports(len(SHOWN_PORTS)), strict=True))
-    with Shell(tmp_path, ports, partition_count=4) as shell:
+    with Shell(tmp_path, ports, partition_count=4, backup_targets=tmp_path) as shell:
         for block in blocks_of(ROOT / "docs/following.md", "console"):
             for command in commands_of(block):
                 output = comparable(shell.run(command.text))
@@ -38,6 +39,24 @@ def test_every_command_does_what_is_shown(tmp_path: Path) -> None:
         cities = shell.run("east cypher 'MATCH (c:City) RETURN c.name'")
         assert "Kyoto" in cities
         assert "Osaka" in cities
+        lose_a_data_centre(shell)
+
+
+def lose_a_data_centre(shell: Shell) -> None:
+    """East is cut off, as in docs/disaster.md; what only it has is saved when it is back."""
+    status, promote = typed_in(ROOT / "docs/disaster.md", under="A data centre")
+    (save,) = typed_in(ROOT / "docs/following.md")
+    shell.do("OLD=http://127.0.0.1:8080 FOLLOWER=http://127.0.0.1:8081; mkdir lost")
+    shell.do("kill -STOP %2")
+    shell.do("""east cypher 'CREATE (:City {name: "Nara"})'""")
+    shell.do("kill -STOP %1; kill -CONT %2")
+    shell.do_until(status, "following")
+    (applied,) = re.findall(r"up to\s+([0-9.]+)", shell.do(promote))
+    shell.do("kill -CONT %1")
+    shell.do_until("east follow status", "fenced")
+    shell.do(f"APPLIED={applied}; {save.replace('s3://backups', '$PWD')}")
+    kept = shell.do("west cypher 'MATCH (c:City) RETURN c.name'; kotoba backups lost --rows last")
+    assert "Nara" in kept
 
 
 def _until(is_so: Callable[[], Any]) -> None:

@@ -13,13 +13,13 @@ from typing import Final
 import pytest
 
 from app.dev_cluster import LocalCluster
-from app.gateway.openapi_export import PATH
-from tests.documents import ROOT, blocks_of
+from tests.documents import ROOT, Shell, blocks_of, commands_of
 
 CLIENTS: Final = ROOT / "clients"
 DOCUMENT: Final = CLIENTS / "other-languages.md"
 SHOWN_PORT: Final = "8080"
 START_S: Final = 60.0
+GENERATE_S: Final = 500.0
 
 GO_LIBRARIES: Final = Path("/usr/share/gocode")
 JAVA_ANNOTATIONS: Final = Path("/usr/share/java/jakarta-annotation-api.jar")
@@ -49,7 +49,7 @@ def test_go_prints_what_is_shown(generator: Path, port: str, tmp_path: Path) -> 
     if shutil.which("go") is None or not (GO_LIBRARIES / "src/gopkg.in/validator.v2").exists():
         pytest.skip("needs Debian's golang-go and golang-gopkg-validator.v2-dev")
     program = tmp_path / "src" / "example"
-    generate(generator, "go", program / "kotoba")
+    generate("go", program.parent)
     shown = example("go", 0, port, program / "main.go")
     paths = {"GO111MODULE": "off", "GOPATH": f"{tmp_path}:{GO_LIBRARIES}"}
     assert run("go", "run", "example", **paths) == shown
@@ -58,19 +58,25 @@ def test_go_prints_what_is_shown(generator: Path, port: str, tmp_path: Path) -> 
 def test_java_prints_what_is_shown(generator: Path, port: str, tmp_path: Path) -> None:
     if shutil.which("javac") is None or not JAVA_ANNOTATIONS.exists():
         pytest.skip("needs Debian's default-jdk-headless and libjakarta-annotation-api-java")
-    generate(generator, "java", tmp_path)
+    generate("java", tmp_path)
     program = tmp_path / "Example.java"
     shown = example("java", 1, port, program)
     classes = tmp_path / "classes"
     libraries = {"CLASSPATH": f"{classes}:{generator}:{JAVA_ANNOTATIONS}"}
-    sources = tmp_path / "src" / "main" / "java"
+    sources = tmp_path / "example" / "src" / "main" / "java"
     run("javac", "-nowarn", "-d", classes, "-sourcepath", sources, program, **libraries)
     assert run("java", "Example", **libraries) == shown
 
 
-def generate(generator: Path, language: str, folder: Path) -> None:
-    settings = CLIENTS / language / "generator.yaml"
-    run("java", "-jar", generator, "generate", "-i", PATH, "-c", settings, "-o", folder)
+def generate(language: str, folder: Path) -> None:
+    """By the command of the document, in ``folder`` as if that were the repository."""
+    folder.mkdir(exist_ok=True)
+    for name in ("clients", "openapi"):
+        (folder / name).symlink_to(ROOT / name)
+    (block,) = blocks_of(DOCUMENT, "console")
+    (command,) = (one.text for one in commands_of(block) if f"clients/{language}/" in one.text)
+    with Shell(folder, {}) as shell:
+        shell.do(command, GENERATE_S)
 
 
 def example(language: str, place: int, port: str, path: Path) -> str:

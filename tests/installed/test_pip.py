@@ -1,48 +1,46 @@
-"""What the README and docs/production.md say to install works: with the Python of the system, and
-all libraries from their registry. ``make test-install``; ``COMPILED=1`` adds the compiled build.
-
-systemd answers only where it runs the machine. So it enables the unit and looks at it, and the test
-starts and stops what the unit names, as its user and with its settings.
-"""
+"""What the READMEs say to install works: with the Python of the system, and all libraries from
+their registry. ``make test-install``."""
 
 from __future__ import annotations
 
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 import pytest
 
-from app.version import build_kind
-from tests.documents import ROOT, Shell, copy_of_the_project, typed_in
-from tests.machine import HOSTS, machine, online, wait_until_ready
+from tests.documents import ROOT, Shell, blocks_of, commands_of, copy_of_the_project, typed_in
+from tests.machine import machine, online
 from tests.test_readme import README
 
 INSTALL_S: Final = 1800.0
 pytestmark = [pytest.mark.process, pytest.mark.timeout(3 * INSTALL_S)]
 
-DOCUMENT: Final = ROOT / "docs/production.md"
 SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-UNIT: Final = dict(
-    re.findall(r"^(\w+)=(.*)", (ROOT / "systemd/kotoba.service").read_text(), re.MULTILINE)
-)
+_FETCHES: Final = re.compile(r"pip install|^npm |^make ")
 
 
 @pytest.fixture
 def shell(tmp_path: Path) -> Iterator[Shell]:
     """In a copy of the repository, on a machine that has nothing of it."""
-    python = ["env", f"PATH={SYSTEM_PATH}", "python3", "-c", "import ensurepip, tomllib"]
-    if subprocess.run(python, capture_output=True, check=False).returncode != 0:
-        pytest.skip("the system needs Python 3.11 or newer, with venv (Debian: python3-venv)")
-    with machine(copy_of_the_project(tmp_path / "copy"), partition_count=4) as opened:
-        opened.do(f"unset PYTHONPATH PYTHONSAFEPATH KOTOBA_URL; PATH={SYSTEM_PATH}")
+    with machine(copy_of_the_project(tmp_path / "kotoba-db-cluster"), partition_count=4) as opened:
+        use_the_python_of_the_system(opened)
         yield opened
 
 
+def use_the_python_of_the_system(shell: Shell) -> None:
+    shell.do(f"unset PYTHONPATH PYTHONSAFEPATH KOTOBA_URL MAKEFLAGS COMPILED; PATH={SYSTEM_PATH}")
+    if shell.run("python3 -c 'import ensurepip, tomllib'"):
+        pytest.skip("the system needs Python 3.11 or newer, with venv (Debian: python3-venv)")
+
+
 def do(shell: Shell, command: str) -> str:
-    return shell.do(online(command) if "pip install" in command else command, INSTALL_S)
+    return shell.do(online(command) if _FETCHES.search(command) else command, INSTALL_S)
+
+
+def first_commands(document: Path) -> list[str]:
+    return [command.text for command in commands_of(blocks_of(document, "console")[0])]
 
 
 def test_the_readme_installs_a_cluster_with_its_dashboard_and_clients(shell: Shell) -> None:
@@ -57,67 +55,29 @@ def test_the_readme_installs_a_cluster_with_its_dashboard_and_clients(shell: She
     shell.do("kill %1 && wait %1")
 
 
-def test_a_service_is_installed_asked_and_upgraded(shell: Shell) -> None:
-    commands = typed_in(DOCUMENT, under="As a systemd service")
-    enable = commands.index("systemctl enable --now kotoba")
-    make_key, certs, *_ = typed_in(README, under="Secure in two minutes")
-    *install, protect = commands[:enable]
-    for command in (*install, make_key, f"/opt/kotoba/bin/{certs}", protect):
+def test_the_readme_begins_with_a_demo_and_goes_on_with_a_cluster(shell: Shell) -> None:
+    (demo,), (activate, dev) = map(commands_of, blocks_of(README, "console")[:2])
+    assert "nothing acknowledged is missing" in do(shell, demo.text)
+    shell.do(activate.text)
+    shell.run(f"{dev.text} &")
+    shell.do_until("kotoba members", "3 nodes, all well")
+    assert "<script" in shell.do("curl -sf -H 'Accept: text/html' http://127.0.0.1:8080/")
+    shell.do("kill %1 && wait %1")
+
+
+def test_the_client_for_python_and_the_generator_come_without_the_database(shell: Shell) -> None:
+    (client,) = first_commands(ROOT / "clients/python/README.md")
+    generator, *_ = first_commands(ROOT / "clients/other-languages.md")
+    shell.do("python3 -m venv ../own && . ../own/bin/activate")
+    do(shell, client)
+    shell.do("python -I -c 'import kotoba_client' && ! command -v kotoba-cluster")
+    do(shell, generator)
+    shell.do("command -v openapi-generator-cli")
+
+
+def test_the_client_for_typescript_is_packed_and_installed(shell: Shell) -> None:
+    shell.do(f"PATH={ROOT}/.venv/clients/bin:$PATH")
+    shell.do("cd .. && mkdir my-program && echo {} > my-program/package.json")
+    for command in first_commands(ROOT / "clients/typescript/README.md"):
         do(shell, command)
-    enable_the_unit(shell)
-    start_the_others(shell)
-    start_the_unit(shell)
-    *exports, status = (one for one in commands[enable:] if "ctl " not in one)
-    for command in exports:
-        shell.do(command)
-    assert shell.do_until(status).startswith("healthy")
-    shell.do("kotoba cypher 'CREATE (:Stone {weight: 4711})'")
-
-    issues, upgrade, restart, rebalance = typed_in(DOCUMENT, under="Upgrade")
-    shell.do(issues)
-    do(shell, upgrade)
-    assert restart.startswith("systemctl restart kotoba")
-    restart_the_unit(shell)
-    shell.do_until(rebalance, "every replica is where it belongs")
-
-    compile_, version, _ = typed_in(DOCUMENT, under="The compiled build")
-    if build_kind() == "compiled":
-        do(shell, compile_)
-        restart_the_unit(shell)
-    assert shell.do(version).endswith(f"({build_kind()})\n")
-    assert "4711" in shell.do("kotoba cypher 'MATCH (s:Stone) RETURN s.weight'")
-
-
-def enable_the_unit(shell: Shell) -> None:
-    shell.do(
-        "install -d -m {StateDirectoryMode} -o {User} /var/lib/{StateDirectory}".format(**UNIT)
-    )
-    if shell.run("command -v systemd-analyze"):
-        assert shell.do("systemd-analyze verify --man=no kotoba.service") == ""
-        shell.do("systemctl --root=/ enable kotoba")
-
-
-def start_the_unit(shell: Shell) -> None:
-    shell.run(
-        "(set -a; . {EnvironmentFile}; {Environment}; umask {UMask}; cd /; exec setpriv "
-        "--reuid={User} --regid={Group} --clear-groups --no-new-privs {ExecStart}) &".format(**UNIT)
-    )
-    wait_until_ready(shell, *(f"{host}:8080" for host in HOSTS))
-
-
-def restart_the_unit(shell: Shell) -> None:
-    shell.do("kill $! && wait $!")
-    start_the_unit(shell)
-
-
-def start_the_others(shell: Shell) -> None:
-    """With the settings of the unit, in which name and addresses are changed."""
-    for number, host in enumerate(HOSTS[1:], start=2):
-        own = (
-            f"s/node1/node{number}/; /_ADDRESS/s/{HOSTS[0]}/{host}/; s,/etc/kotoba/node,certs/node,"
-        )
-        shell.run(
-            "(set -a; . <(sed '{own}' {EnvironmentFile}); exec {ExecStart}) &".format(
-                own=own, **UNIT
-            )
-        )
+    shell.do("""node --input-type=module --eval 'import { Client } from "kotoba-client"'""")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
@@ -15,13 +16,14 @@ from app.cli.client import client_app
 from app.dev_cluster import LocalCluster
 from benchmarks.s3_server import BUCKET, s3_server
 from kotoba_client import Client
-from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable
+from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, typed_in
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]
 
 DOCUMENT: Final = ROOT / "docs" / "backup.md"
 START_S: Final = 60.0
+MOMENT: Final = re.compile(r"[0-9-]{10}T[0-9:.]+Z")
 
 
 def kotoba(*arguments: str) -> int:
@@ -43,6 +45,16 @@ def test_the_session_of_the_document(tmp_path: Path) -> None:
             assert "every 1 min, a full one every 24 h" in " ".join(
                 shell.run("kotoba backups").split()
             )
+            look_at_the_target(shell, target)
+
+
+def look_at_the_target(shell: Shell, target: Path) -> None:
+    listing, verify, expire = (
+        command.replace("/var/backups", str(target)) for command in typed_in(DOCUMENT)
+    )
+    *_, newest = MOMENT.findall(shell.do(listing))
+    shell.do(expire)
+    assert "2 nodes" in shell.do(MOMENT.sub(newest, verify))
 
 
 @pytest.fixture

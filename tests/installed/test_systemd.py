@@ -1,0 +1,140 @@
+"""The service of docs/production.md, on a machine that systemd runs: ``make test-install``.
+``COMPILED=1`` adds the compiled build. The two other nodes are plain processes of that machine.
+
+Each test finds the service running in a healthy cluster, and all but the last leave it so.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import pytest
+
+from app.version import build_kind
+from tests.documents import ROOT, Shell, copy_of_the_project, typed_in
+from tests.installed.booted import booted
+from tests.installed.test_pip import INSTALL_S, do, use_the_python_of_the_system
+from tests.machine import HOSTS, wait_until_ready
+from tests.test_readme import README
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(3 * INSTALL_S)]
+
+DOCUMENT: Final = ROOT / "docs/production.md"
+SERVICE: Final = typed_in(DOCUMENT, under="As a systemd service")
+SETTINGS: Final = "/etc/kotoba/node.env"
+BACKUPS: Final = "/var/backups/graph"
+ENABLE: Final = "systemctl enable --now kotoba"
+RESTART: Final = "systemctl restart kotoba"
+READY: Final = f"curl --silent --fail --cacert certs/ca.crt https://{HOSTS[0]}:8080/readyz"
+WEIGHT: Final = """kotoba cypher 'MATCH (s:Stone) WHERE s.name =~ "gr.*" RETURN s.weight'"""
+
+
+@pytest.fixture(scope="module")
+def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
+    make_key, certs, *_ = typed_in(README, under="Secure in two minutes")
+    *install, protect = SERVICE[: SERVICE.index(ENABLE)]
+    enable, status, _, *exports, ask = SERVICE[SERVICE.index(ENABLE) :]
+    with booted(copy_of_the_project(tmp_path_factory.mktemp("systemd") / "copy")) as opened:
+        use_the_python_of_the_system(opened)
+        for command in (*install, make_key, f"/opt/kotoba/bin/{certs}", protect, enable):
+            do(opened, command)
+        assert 'Status: "waiting' in opened.do(status)
+        start_the_others(opened)
+        opened.do_until(status, 'Status: "cluster of node1, node2, node3"')
+        for command in exports:
+            opened.do(command)
+        opened.do_until(f"{ask} | grep ^healthy")
+        opened.do("""kotoba cypher 'CREATE (:Stone {name: "granite", weight: 4711})'""")
+        yield opened
+
+
+def start_the_others(shell: Shell) -> None:
+    """With the settings of the service, in which name and addresses are changed."""
+    for number, host in enumerate(HOSTS[1:], start=2):
+        own = (
+            f"s/node1/node{number}/; /_ADDRESS/s/{HOSTS[0]}/{host}/; s,/etc/kotoba/node,certs/node,"
+        )
+        shell.run(
+            f"(set -a; . <(sed '{own}' {SETTINGS}); "
+            "exec /opt/kotoba/bin/kotoba-cluster --disk-reserve-bytes=0) &"
+        )
+    wait_until_ready(shell, *(f"{host}:8080" for host in HOSTS))
+
+
+def shown(shell: Shell, name: str) -> str:
+    return shell.do(f"systemctl show kotoba --value --property={name}").strip()
+
+
+def test_it_starts_with_the_machine_and_its_journal_is_followed(shell: Shell) -> None:
+    assert "kotoba.service" in shell.do("systemctl list-dependencies multi-user.target")
+    assert shell.do("systemd-analyze verify --man=no kotoba.service") == ""
+    (follow,) = (command for command in SERVICE if command.startswith("journalctl"))
+    shell.run(f"{follow} &")
+    shell.do_until("cat background.log", "kotoba-cluster[")
+    shell.do("kill $!")
+
+
+def test_it_has_no_privilege_and_writes_nothing_but_its_data(shell: Shell) -> None:
+    node = shown(shell, "MainPID")
+    assert shell.do(f"stat --format=%U /proc/{node}").strip() == "kotoba"
+    status = " ".join(shell.do(f"cat /proc/{node}/status").split())
+    for fact in ("CapBnd: 0000000000000000", "NoNewPrivs: 1", "Seccomp: 2"):
+        assert fact in status
+    for folder in ("/opt/kotoba", "/etc/kotoba", "/var/lib"):
+        assert "Read-only" in shell.run(f"nsenter --target {node} --mount touch {folder}/mine")
+    assert shell.do("find /var/lib/kotoba -perm /077 -o ! -user kotoba") == ""
+
+
+def test_a_restart_is_graceful_and_returns_when_the_node_serves(shell: Shell) -> None:
+    before = shown(shell, "InvocationID")
+    shell.do(f"{RESTART} && {READY}")
+    assert "4711" in shell.do(WEIGHT)
+    last_words = f"journalctl --output=cat _SYSTEMD_INVOCATION_ID={before}"
+    assert "stopping: handing over" in shell.do_until(last_words, "stopped")
+    shell.do("systemctl stop kotoba")
+    assert (shown(shell, "Result"), shown(shell, "ExecMainStatus")) == ("success", "0")
+    shell.do(RESTART)
+
+
+def test_a_node_that_is_killed_is_started_again(shell: Shell) -> None:
+    shell.do(f"kill -9 {shown(shell, 'MainPID')}")
+    shell.do_until("journalctl --unit kotoba", "Scheduled restart")
+    shell.do_until(WEIGHT, "4711")
+
+
+def test_a_node_that_cannot_start_says_why_and_comes_when_it_can(shell: Shell) -> None:
+    shell.do(f"systemctl stop kotoba && ip address delete {HOSTS[0]}/32 dev lo")
+    shell.do("! systemctl start kotoba")
+    shell.do_until("journalctl --unit kotoba", "is no address of this machine")
+    shell.do(f"ip address add {HOSTS[0]} dev lo")
+    shell.do_until(WEIGHT, "4711")
+
+
+def test_the_clock_is_asked_as_its_alert_says(shell: Shell) -> None:
+    _, clock = typed_in(ROOT / "docs/alerts.md", under="One node")
+    assert "System clock synchronized:" in shell.do(clock)
+
+
+def test_it_is_upgraded(shell: Shell) -> None:
+    issues, *commands, rebalance = typed_in(DOCUMENT, under="Upgrade")
+    shell.do_until(issues)
+    for command in commands:
+        do(shell, command)
+    shell.do_until(rebalance, "every replica is where it belongs")
+
+    compile_, version, _ = typed_in(DOCUMENT, under="The compiled build")
+    if build_kind() == "compiled":
+        do(shell, compile_)
+        shell.do(RESTART)
+    assert shell.do(version).endswith(f"({build_kind()})\n")
+    assert "4711" in shell.do(WEIGHT)
+
+
+def test_at_last_the_others_are_lost_and_root_recovers_it_and_makes_a_backup(shell: Shell) -> None:
+    shell.do("kill -9 %1 %2; wait %1 %2; systemctl stop kotoba")
+    shell.do("kotoba-cluster recover --data-dir=/var/lib/kotoba --yes")
+    shell.do(f"install -d -o kotoba {BACKUPS} && echo KOTOBA_BACKUP_TARGETS={BACKUPS} >>{SETTINGS}")
+    shell.do(RESTART)
+    assert "4711" in shell.do(WEIGHT)
+    assert "1 node" in shell.do(f"kotoba backup {BACKUPS} >/dev/null && kotoba verify {BACKUPS}")

@@ -1,0 +1,161 @@
+"""No document has a command that nobody runs: each is claimed here, by the test that types it.
+
+A test that types whatever its blocks have claims them whole. One that picks its commands says how
+many there are, so that one more fails here: have it typed, and then count it.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tests.documents import DOCUMENTS, ROOT, commands_of, lines_typed
+
+_PART: Final = re.compile(r"^## ([^\n]+)|^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
+PYTHON: Final = ".venv/bin/python "
+MAKE: Final = "make "
+LANGUAGES: Final = {"", "csv", "cypher", "go", "java", "json", "python", "text", "ts"}
+"""Of the blocks that are not for a shell."""
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """``test`` types the commands of ``document`` that are in these blocks, and begin so."""
+
+    document: str
+    test: str
+    under: str | None = None
+    language: str | None = None
+    begin: tuple[str, ...] = ("",)
+    count: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Typed:
+    document: str
+    under: str
+    language: str
+    text: str
+
+    def is_of(self, claim: Claim) -> bool:
+        return (
+            claim.document == self.document
+            and claim.under in (None, self.under)
+            and claim.language in (None, self.language)
+            and self.text.startswith(claim.begin)
+        )
+
+
+_PIP: Final = "installed/test_pip.py"
+_SYSTEMD: Final = "installed/test_systemd.py"
+_CONTAINERS: Final = "installed/test_containers.py"
+
+CLAIMS: Final = (
+    Claim("README.md", _PIP, under="", count=3),
+    Claim("README.md", _PIP, under="Install"),
+    Claim("README.md", "test_readme.py", under="Your own data", count=1),
+    Claim("README.md", "test_readme.py", under="Cypher", count=1),
+    Claim("README.md", "test_readme.py", under="A session", language="console"),
+    Claim("README.md", _CONTAINERS, under="In containers", count=2),
+    Claim("README.md", "test_secure_readme.py", under="Secure in two minutes", count=4),
+    Claim("clients/other-languages.md", _PIP, begin=("pip ",), count=1),
+    Claim("clients/other-languages.md", "clients/test_other_languages.py", count=2),
+    Claim("clients/python/README.md", _PIP, count=1),
+    Claim("clients/typescript/README.md", _PIP, count=4),
+    Claim("docs/alerts.md", _SYSTEMD, begin=("timedatectl ",), count=1),
+    Claim("docs/alerts.md", "test_alerts_document.py", count=10),
+    Claim("docs/backup.md", "process/test_backups.py", language="console"),
+    Claim("docs/backup.md", "process/test_backups.py", count=3),
+    Claim("docs/bulk.md", "app/cli/test_update_processes.py", under="Refresh", count=3),
+    Claim("docs/bulk.md", "test_bulk_document.py", count=9),
+    Claim("docs/containers.md", _CONTAINERS, count=17),
+    Claim("docs/cypher.md", "test_cypher_document.py", "In a terminal", "console"),
+    Claim("docs/cypher.md", "test_cypher_document.py", "Writing", "console"),
+    Claim("docs/disaster.md", "test_disaster.py", language="console"),
+    Claim("docs/disaster.md", "test_following.py", under="A data centre", count=2),
+    Claim("docs/disaster.md", "test_disaster.py", count=3),
+    Claim("docs/following.md", "test_following.py", language="console"),
+    Claim("docs/following.md", "test_following.py", count=1),
+    Claim("docs/http-api.md", "test_http_api_document.py", language="console"),
+    Claim("docs/modelling.md", "test_bulk_document.py", count=1),
+    Claim("docs/operations.md", "process/test_recover.py", under="Recover", count=10),
+    Claim("docs/operations.md", "test_operations.py", language="console"),
+    Claim("docs/production.md", "test_production.py", under="Many cores", count=2),
+    Claim("docs/production.md", _CONTAINERS, begin=("docker ",), count=1),
+    Claim("docs/production.md", _SYSTEMD, count=19),
+    Claim("docs/tls.md", "test_tls_document.py", count=6),
+)
+"""A command belongs to the first that fits."""
+
+TOO_LONG: Final = {
+    "sim": "make sim-ci plays fresh seeds for a minute, by the same program",
+    "sim-mutants": "make test-operations hunts the quick ones, and a test here types two",
+    "bench": "a measurement; tests/benchmarks has its load and its report",
+    "bench-graph": "a measurement; tests/benchmarks has its graph and its report",
+}
+"""The targets that neither a test nor ``.ci/run`` makes, and what is run in their place."""
+
+
+def all_typed() -> Iterator[Typed]:
+    for document in DOCUMENTS:
+        under = ""
+        for heading, language, block in _PART.findall(document.read_text()):
+            under = heading or under
+            if language == "console":
+                texts = [command.text for command in commands_of(block)]
+            else:
+                texts = [] if language in LANGUAGES else lines_typed(block)
+            for text in texts:
+                yield Typed(str(document.relative_to(ROOT)), under, language, text)
+
+
+TYPED: Final = list(all_typed())
+
+
+def claim_of(typed: Typed) -> Claim | None:
+    return next((claim for claim in CLAIMS if typed.is_of(claim)), None)
+
+
+def unclaimed(*begin: str) -> set[str]:
+    left = (one.text for one in TYPED if claim_of(one) is None and one.text.startswith(begin))
+    return {text.partition("  #")[0].strip() for text in left}
+
+
+def test_every_command_is_claimed() -> None:
+    assert unclaimed("") == unclaimed(MAKE, PYTHON), "have a test type it, and say so in CLAIMS"
+
+
+@pytest.mark.parametrize("claim", CLAIMS, ids=lambda claim: f"{claim.document}-{claim.test}")
+def test_a_claim_is_of_what_the_document_has(claim: Claim) -> None:
+    claimed = [one.text for one in TYPED if claim_of(one) is claim]
+    assert claimed
+    assert claim.count in (None, len(claimed)), f"does {claim.test} type all of {claimed}?"
+    name = "README" if claim.document == "README.md" else Path(claim.document).name
+    assert name in (ROOT / "tests" / claim.test).read_text()
+
+
+def test_what_developers_make_is_made_by_ci_or_takes_too_long() -> None:
+    targets = {word for text in unclaimed(MAKE) for word in text.split()[1:] if "=" not in word}
+    by_ci = re.findall(r"^ *make ([\w-]+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    set_up = ".venv/.ready"  # by each of the others
+    assert targets - {*by_ci, set_up} == TOO_LONG.keys()
+    makefile = (ROOT / "Makefile").read_text()
+    assert TOO_LONG.keys() <= set(re.findall(r"^([\w-]+):", makefile, re.MULTILINE))
+
+
+@pytest.mark.operations
+@pytest.mark.interpreted
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("text", sorted(unclaimed(PYTHON)))
+def test_what_developers_run_succeeds(text: str) -> None:
+    command = [sys.executable, *shlex.split(text)[1:]]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
