@@ -19,13 +19,13 @@ from app.dev_cluster import HOST, LocalCluster, free_ports
 from benchmarks.load import BATCH
 from kotoba_client import Client, CreateNode, ProblemError
 
-__all__ = ["Etcd", "Kotoba", "System", "etcd_version"]
+__all__ = ["DYING_WITH_US", "READ_NAMES", "Etcd", "Kotoba", "System", "etcd_version"]
 
 READ_NAMES: Final = 5_000
 """How many entities the reads are spread over."""
 _READY_S: Final = 30.0
 
-_DYING_WITH_US: Final = (
+DYING_WITH_US: Final = (
     sys.executable,
     "-c",
     "import ctypes, os, sys\n"
@@ -263,7 +263,7 @@ class Etcd:
         exists = (member.folder / "member").exists()
         member.process = subprocess.Popen(
             [
-                *_DYING_WITH_US,
+                *DYING_WITH_US,
                 "etcd",
                 f"--name={member.name}",
                 f"--data-dir={member.folder}",
