@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -12,7 +12,7 @@ from typing import Final, Literal
 
 from benchmarks.failover import Failover, measure_failover
 from benchmarks.load import BATCH, Measured, run_load
-from benchmarks.systems import System
+from benchmarks.systems import Loaded, System
 
 __all__ = ["Plan", "Sample", "Series", "run_rounds"]
 
@@ -58,7 +58,7 @@ class Series:
 
 
 def run_rounds(
-    systems: dict[str, Callable[[], System]], plan: Plan, say: Callable[[str], None]
+    systems: Mapping[str, Callable[[], Loaded]], plan: Plan, say: Callable[[str], None]
 ) -> dict[str, Series]:
     """Measure each system in each round, in turn, so that a slow minute meets all of them."""
     results = {name: Series() for name in systems}
@@ -74,7 +74,7 @@ def run_rounds(
     return results
 
 
-def _measure(system: System, plan: Plan, series: Series, say: Callable[[str], None]) -> None:
+def _measure(system: Loaded, plan: Plan, series: Series, say: Callable[[str], None]) -> None:
     with _names_file(system.preload()) as names:
         run_load(f"{system.name}-write", system.write_urls(), connections=16, seconds=_WARM_UP_S)
         for kind, connections in plan.loads():
@@ -83,10 +83,11 @@ def _measure(system: System, plan: Plan, series: Series, say: Callable[[str], No
             series.loads.setdefault((kind, connections), []).append(sample)
     for kill in range(1, plan.kills + 1):
         say(f"{system.name}: kill {kill} of {plan.kills}")
+        assert isinstance(system, System)
         series.failovers.append(measure_failover(system))
 
 
-def _load(system: System, kind: Kind, connections: int, seconds: float, names: Path) -> Sample:
+def _load(system: Loaded, kind: Kind, connections: int, seconds: float, names: Path) -> Sample:
     measured = run_load(
         f"{system.name}-{kind}",
         system.read_urls() if kind == "read" else system.write_urls(),

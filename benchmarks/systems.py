@@ -10,7 +10,7 @@ import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, runtime_checkable
 
 import httpx
 
@@ -19,7 +19,7 @@ from app.dev_cluster import HOST, LocalCluster, free_ports
 from benchmarks.load import BATCH
 from kotoba_client import Client, CreateNode, ProblemError
 
-__all__ = ["DYING_WITH_US", "READ_NAMES", "Etcd", "Kotoba", "System", "etcd_version"]
+__all__ = ["DYING_WITH_US", "READ_NAMES", "Etcd", "Kotoba", "Loaded", "System", "etcd_version"]
 
 READ_NAMES: Final = 5_000
 """How many entities the reads are spread over."""
@@ -36,8 +36,8 @@ DYING_WITH_US: Final = (
 """Starts a program that ends when we end, in any way."""
 
 
-class System(Protocol):
-    """A cluster of three that can be written, read, and robbed of its leader."""
+class Loaded(Protocol):
+    """A cluster of three that can be written and read."""
 
     @property
     def name(self) -> str: ...
@@ -56,11 +56,16 @@ class System(Protocol):
 
     def read_urls(self) -> list[str]: ...
 
-    def all_urls(self) -> list[str]: ...
-
     def preload(self) -> list[str]:
         """Write what the reads will ask for; the names to ask with."""
         ...
+
+
+@runtime_checkable
+class System(Loaded, Protocol):
+    """One that can be robbed of its leader too."""
+
+    def all_urls(self) -> list[str]: ...
 
     def leader(self) -> str:
         """The name of the node to kill."""

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 import typer
 
 from benchmarks.command import start
-from benchmarks.growth.run import Growth, grow
+from benchmarks.growth.run import Growth, Size, grow
 from cluster_core.config import ClusterConfig
 
 _USUAL: Final = ClusterConfig().partition_count
@@ -17,10 +17,9 @@ _USUAL: Final = ClusterConfig().partition_count
 
 def table(runs: list[Growth]) -> str:
     rows = [
-        f"{run.partitions:10}  {one.entities:10,}  {one.write_us:8.0f}  {one.read_us:7.0f}"
-        f"  {one.idle_percent:6.1f}"
-        for run in runs
-        for one in run.costs
+        f"{size.partitions:10}  {size.vertices:10,}  {costs.write_us:8.0f}  {costs.read_us:7.0f}"
+        f"  {costs.idle_percent:6.1f}"
+        for size, costs, _ in runs
     ]
     return "\n".join(["partitions    vertices  write µs  read µs  idle %", *rows])
 
@@ -29,17 +28,20 @@ def main(
     entities: Annotated[list[int] | None, typer.Option(min=1, help="[10^5 10^6 10^7]")] = None,
     partitions: Annotated[list[int] | None, typer.Option(min=1, help="[1 64 512]")] = None,
     seconds: Annotated[int, typer.Option(min=1, help="Length of each load.")] = 3,
+    rounds: Annotated[int, typer.Option(min=1, help="How often each is measured.")] = 5,
     picture: Annotated[Path | None, typer.Option(help="Draw it into this file.")] = None,
 ) -> None:
-    """Three nodes with 64 partitions grow through all sizes, the others to the smallest. It takes
-    some twenty minutes and 8 GB of disk."""
+    """Three nodes with 64 partitions are measured at all sizes, the others at the smallest. It
+    takes half an hour and 8 GB of disk."""
     if picture is not None and find_spec("matplotlib") is None:
         raise typer.BadParameter("a picture needs matplotlib: pip install --group charts")
-    sizes = sorted(entities or (10**5, 10**6, 10**7))
-    runs = [
-        grow(count, sizes if count == _USUAL else sizes[:1], seconds)
-        for count in partitions or (1, _USUAL, 512)
+    counts = sorted(entities or (10**5, 10**6, 10**7))
+    sizes = [
+        Size(parts, count)
+        for parts in partitions or (1, _USUAL, 512)
+        for count in (counts if parts == _USUAL else counts[:1])
     ]
+    runs = grow(sizes, seconds, rounds)
     print(table(runs))
     if picture is not None:
         from benchmarks.growth.picture import draw

@@ -24,10 +24,13 @@ def draw(runs: list[Growth], path: Path) -> None:
     longest = max(runs, key=lambda run: len(run.memory))
     figure = Figure(figsize=(10, 7.5), layout="constrained")
     rows: Any = figure.subfigures(3)
-    by_size = {f"{costs.entities:,}": costs for costs in longest.costs}
-    _bars(rows[0], by_size, f"vertices, in {longest.partitions} partitions")
-    by_partitions = {str(run.partitions): run.costs[0] for run in runs}
-    _bars(rows[1], by_partitions, f"partitions, with {longest.costs[0].entities:,} vertices")
+    partitions, fewest = longest.size.partitions, min(run.size.vertices for run in runs)
+    by_size = {
+        f"{size.vertices:,}": costs for size, costs, _ in runs if size.partitions == partitions
+    }
+    _bars(rows[0], by_size, f"vertices, in {partitions} partitions")
+    by_count = {str(size.partitions): costs for size, costs, _ in runs if size.vertices == fewest}
+    _bars(rows[1], by_count, f"partitions, with {fewest:,} vertices")
     axes = rows[2].subplots()
     counts, sizes = zip(*longest.memory, strict=True)
     axes.plot([count / 1e6 for count in counts], sizes, color=_COLOUR)

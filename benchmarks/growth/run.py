@@ -1,14 +1,15 @@
-"""One cluster is filled with vertices, and measured at each size on the way."""
+"""A cluster of each size is filled with vertices; then they are measured in turns, so that a slow
+minute of the machine meets all of them."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from statistics import mean, median
-from typing import Final
+from typing import Final, NamedTuple
 
-import msgspec
 import orjson
 
 from app.dev_cluster import LocalCluster
@@ -17,7 +18,7 @@ from benchmarks.load import run_load
 from benchmarks.usage import core_percent, cpu_s, resident_mib
 from kotoba_client import Client, Request
 
-__all__ = ["Costs", "Growth", "grow"]
+__all__ = ["Costs", "Growth", "Size", "grow"]
 
 BATCH: Final = 1_000
 LOOK_EVERY: Final = 100_000
@@ -25,7 +26,7 @@ LOOK_EVERY: Final = 100_000
 READ_ONE_IN: Final = 20
 """Reads go to so small a part of the vertices, which lies all over the store."""
 CONNECTIONS: Final = 64
-ROUNDS: Final = 3
+READY_S: Final = 120.0
 
 _OPERATIONS: Final = [
     {"op": "create_node", "labels": ["Thing"], "properties": {"name": f"thing {n}", "number": n}}
@@ -33,37 +34,64 @@ _OPERATIONS: Final = [
 ]
 
 
-class Costs(msgspec.Struct, frozen=True):
+class Size(NamedTuple):
+    partitions: int
+    vertices: int
+
+
+class Costs(NamedTuple):
     """Processor time of all three nodes for a request, and of one node for doing nothing."""
 
-    entities: int
     write_us: float
     read_us: float
     idle_percent: float
 
 
-class Growth(msgspec.Struct):
+class Growth(NamedTuple):
     """``memory``: after so many creations, the MiB of the largest node."""
 
-    partitions: int
-    costs: list[Costs] = []
-    memory: list[tuple[int, float]] = []
+    size: Size
+    costs: Costs
+    memory: list[tuple[int, float]]
 
 
-def grow(partitions: int, sizes: Sequence[int], seconds: int) -> Growth:
-    """The writes that are measured add some ten thousand vertices to each size."""
-    growth, entities = Growth(partitions), 0
-    with LocalCluster(3, options={"partition_count": partitions}) as cluster:
-        cluster.wait_ready(120)
-        for size in sorted(sizes):
-            while entities < size:
-                entities += _create(cluster, min(LOOK_EVERY, size - entities))
-                largest = max(resident_mib(cluster))
-                growth.memory.append((entities, largest))
-                say(f"{partitions} partitions, {entities:,} vertices, {largest:.0f} MiB")
-            read_us, write_us = (_cost_us(cluster, kind, seconds) for kind in ("read", "write"))
-            growth.costs.append(Costs(size, write_us, read_us, _idle_percent(cluster, seconds)))
-    return growth
+def grow(sizes: Sequence[Size], seconds: int, rounds: int) -> list[Growth]:
+    """Medians. The writes that are measured add some ten thousand vertices to each size."""
+    with ExitStack() as stack:
+        clusters, memories = [], []
+        for size in sizes:
+            cluster = LocalCluster(3, options={"partition_count": size.partitions})
+            clusters.append(stack.enter_context(cluster))
+            stack.callback(_resume, cluster)
+            with _alone(cluster):
+                memories.append(list(_fill(cluster, size)))
+        taken = [[_costs(cluster, seconds) for cluster in clusters] for _ in range(rounds)]
+    costs = [Costs(*map(median, zip(*of_one, strict=True))) for of_one in zip(*taken, strict=True)]
+    return [Growth(*one) for one in zip(sizes, costs, memories, strict=True)]
+
+
+@contextmanager
+def _alone(cluster: LocalCluster) -> Iterator[None]:
+    """A cluster runs only in here, so that it takes nothing from the others."""
+    _resume(cluster)
+    cluster.wait_ready(READY_S)
+    yield
+    for node in cluster.nodes:
+        cluster.pause(node)
+
+
+def _resume(cluster: LocalCluster) -> None:
+    for node in cluster.nodes:
+        cluster.resume(node)
+
+
+def _fill(cluster: LocalCluster, size: Size) -> Iterator[tuple[int, float]]:
+    vertices = 0
+    while vertices < size.vertices:
+        vertices += _create(cluster, min(LOOK_EVERY, size.vertices - vertices))
+        largest = max(resident_mib(cluster))
+        say(f"{size.partitions} partitions, {vertices:,} vertices, {largest:.0f} MiB")
+        yield vertices, largest
 
 
 def _create(cluster: LocalCluster, count: int) -> int:
@@ -84,17 +112,18 @@ def _create(cluster: LocalCluster, count: int) -> int:
     return len(cids)
 
 
+def _costs(cluster: LocalCluster, seconds: int) -> Costs:
+    with _alone(cluster):
+        time.sleep(2 * seconds)  # what was put off while it stood still is done first
+        idle = mean(core_percent(cluster, seconds))
+        costs = Costs(_cost_us(cluster, "write", seconds), _cost_us(cluster, "read", seconds), idle)
+    say(str(costs))
+    return costs
+
+
 def _cost_us(cluster: LocalCluster, kind: str, seconds: int) -> float:
-    names, samples = cluster.folder / "names" if kind == "read" else None, []
-    for _ in range(ROUNDS):
-        before = sum(cpu_s(cluster))
-        load = run_load(
-            f"kotoba-{kind}", cluster.urls, connections=CONNECTIONS, seconds=seconds, names=names
-        )
-        samples.append(1e6 * (sum(cpu_s(cluster)) - before) / (load.requests - load.refused))
-    return median(samples)
-
-
-def _idle_percent(cluster: LocalCluster, seconds: int) -> float:
-    time.sleep(seconds)
-    return median(mean(core_percent(cluster, 2 * seconds)) for _ in range(ROUNDS))
+    names, before = cluster.folder / "names" if kind == "read" else None, sum(cpu_s(cluster))
+    load = run_load(
+        f"kotoba-{kind}", cluster.urls, connections=CONNECTIONS, seconds=seconds, names=names
+    )
+    return 1e6 * (sum(cpu_s(cluster)) - before) / (load.requests - load.refused)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from benchmarks.growth.__main__ import table
-from benchmarks.growth.run import grow
+from benchmarks.growth.run import Size, grow
 from benchmarks.usage import PROC
 
 
@@ -13,8 +13,8 @@ from benchmarks.usage import PROC
 @pytest.mark.operations
 @pytest.mark.skipif(not PROC.is_dir(), reason="only Linux tells what a process takes")
 def test_a_cluster_is_filled_and_measured() -> None:
-    growth = grow(4, [2_000], seconds=1)
-    (costs,) = growth.costs
+    (growth,) = grow([Size(4, 2_000)], seconds=1, rounds=1)
+    costs = growth.costs
     assert min(costs.write_us, costs.read_us) > 0
     assert [count for count, _ in growth.memory] == [2_000]
     assert table([growth]).splitlines()[1].split()[:2] == ["4", "2,000"]

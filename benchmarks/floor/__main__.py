@@ -1,0 +1,50 @@
+"""``python -m benchmarks.floor``: how near the nodes are to what this machine gives to Python."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from statistics import median
+from typing import Annotated
+
+import typer
+
+from app.version import build_kind
+from benchmarks.command import say, start
+from benchmarks.floor.cluster import Skeletons
+from benchmarks.run import Plan, Series, run_rounds
+from benchmarks.systems import Etcd, Kotoba, Loaded, etcd_version
+
+
+def table(plan: Plan, results: dict[str, Series]) -> str:
+    """Each system as a multiple of the first: the median of the rounds' ratios."""
+    name, *others = results
+    lines = [
+        ["", "connections", f"{name}, a second", *others],
+        ["---", *["---:"] * (len(others) + 2)],
+    ]
+    for load in plan.loads():
+        rates = [[one.per_second for one in series.loads[load]] for series in results.values()]
+        ratios = [median(a / b for a, b in zip(own, rates[0], strict=True)) for own in rates[1:]]
+        cells = [f"{median(rates[0]):,.0f}", *(f"{ratio:.2f}" for ratio in ratios)]
+        lines.append([f"{load[0]}s", str(load[1]), *cells])
+    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+
+
+def main(
+    seconds: Annotated[int, typer.Option(min=1, help="Length of each load.")] = 2,
+    rounds: Annotated[int, typer.Option(min=1, help="How often all is measured.")] = 3,
+) -> None:
+    """Measure three nodes beside skeletons, which have their loop, store and syncs and nothing
+    else; and beside etcd where it is installed."""
+    plan = Plan(seconds, rounds, batch_connections=(), kills=0)
+    systems: dict[str, Callable[[], Loaded]] = {"etcd": Etcd} if etcd_version() else {}
+    systems["kotoba"] = Kotoba
+    systems["skeleton"] = partial(Skeletons, bare=False)
+    systems["bare"] = partial(Skeletons, bare=True)
+    print(table(plan, run_rounds(systems, plan, say)))
+    print(f"\n{build_kind()}")
+
+
+if __name__ == "__main__":
+    start(main)
