@@ -13,6 +13,8 @@ import asyncio
 import contextlib
 import socket
 import sys
+from collections.abc import Callable
+from functools import partial
 from struct import Struct
 from typing import Any, Final
 
@@ -54,9 +56,11 @@ class BoundedHttp(HttpToolsProtocol):
     """See the module. A request's scope has, as ``certified``, the node id that its sender's
     certificate names, or None; as ``whole``, where its body is there already, True; as ``yields``,
     what is to be called when it is answered to anybody, and may be cut where there are too many;
-    that of a stream has, as ``lasts``, what is to be called when it has proven to be a peer's."""
+    that of a stream has, as ``lasts``, what is to be called when it has proven to be a peer's, and
+    as ``pours`` what is to be called with whoever takes the rest of its body as it comes."""
 
     _certified: NodeId | None = None
+    _sink: Callable[[bytes], None] | None = None
 
     def __init__(self, connections: Connections, **of_uvicorn: Any) -> None:
         super().__init__(**of_uvicorn)
@@ -232,6 +236,7 @@ class BoundedHttp(HttpToolsProtocol):
         self.scope["certified"] = self._certified  # type: ignore[typeddict-unknown-key]
         self.scope["yields"] = self._yield  # type: ignore[typeddict-unknown-key]
         self._in_head = True
+        self._sink = None
 
     def on_headers_complete(self) -> None:
         if self.parser.should_upgrade() and self._offers_another_protocol():
@@ -254,7 +259,10 @@ class BoundedHttp(HttpToolsProtocol):
         self._in_head = False
         if self._head_since is not None:
             self._end_head()
-        super().on_body(body)
+        if self._sink is None:
+            super().on_body(body)
+        else:
+            self._sink(body)
 
     def on_chunk_complete(self) -> None:
         self._in_head = False
@@ -287,12 +295,18 @@ class BoundedHttp(HttpToolsProtocol):
         if self.url.startswith(PEERS):
             if self.url == STREAM:
                 self.scope["lasts"] = self._last  # type: ignore[typeddict-unknown-key]
+                self.scope["pours"] = partial(self._pour, self.scope)  # type: ignore[typeddict-unknown-key]
         elif self.cycle is None and not self._all.has_place():
             return Overloaded("All connections of this node are in use")
         return None
 
     def _last(self) -> None:
         self._all.lasts(self)
+
+    def _pour(self, scope: object, sink: Callable[[bytes], None]) -> None:
+        """Through ASGI each piece would wait for a turn of the loop, and pass six coroutines."""
+        if scope is self.scope:  # else its body is over, and another request has begun
+            self._sink = sink
 
     def _yield(self) -> None:
         if not self.transport.is_closing():

@@ -29,10 +29,10 @@ import httpx
 import msgspec
 
 from app.peers.calls import Calls
-from app.peers.framing import FRAME_BYTES_MAX, KEEP_ALIVE, frame_header
+from app.peers.framing import FRAME_BYTES_MAX, KEEP_ALIVE, FrameReader, frame_header
 from app.peers.handshake import NODE_HEADER, decode_welcome, encode, error_of
 from app.peers.proofs import PROOF_HEADER, ClusterSecret
-from cluster_core.errors import KotobaError, Refused, Unavailable, Unreachable
+from cluster_core.errors import KotobaError, Refused, TooLarge, Unavailable, Unreachable
 from cluster_core.ports import Hello, Peer, Random, Receiver
 from cluster_core.types import NodeId, name_of
 from cluster_core.wire import UNREADABLE
@@ -124,11 +124,14 @@ class Outbox:
 class Inbound:
     """One incoming stream, run by ``task``; its frames count while it is its link's inbound."""
 
-    __slots__ = ("_task", "ended")
+    __slots__ = ("_task", "ended", "reader", "refusal")
 
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
         self.ended = False
+        self.reader = FrameReader()
+        self.refusal: TooLarge | None = None
+        """What it was ended for, where its sender is to hear that."""
 
     def end(self) -> None:
         """Have its handler return; what it has read and not delivered is dropped."""
@@ -228,6 +231,25 @@ class PeerLink:
         self.heard()
         self._judge()
         return self.inbound
+
+    def take(self, inbound: Inbound, chunk: bytes) -> None:
+        """Hand on the frames that ``chunk`` completes. Never raises: the server calls it."""
+        if inbound.ended:
+            return
+        try:
+            frames = inbound.reader.feed(chunk)
+        except TooLarge as error:
+            log.warning("the stream of %s is closed: %s", self.peer, error.detail)
+            inbound.refusal = error
+            inbound.end()
+            return
+        self.heard()
+        if frames:
+            try:
+                self._context.receiver.on_frames(self.peer, frames)
+            except Exception:
+                # Frames may be lost, streams may not: the others of this chunk's sender count.
+                log.exception("%d frames of %s were lost", len(frames), self.peer)
 
     def heard(self) -> None:
         """Something came on the incoming stream."""

@@ -19,7 +19,8 @@ import asyncio
 import logging
 import math
 import secrets
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from types import MappingProxyType
 from typing import Final
 
@@ -28,9 +29,9 @@ import orjson
 
 from app.peers.calls import Calls
 from app.peers.duplex import CONNECT_TIMEOUT_S, DuplexTransport, socket_options
-from app.peers.framing import FRAME_BYTES_MAX, FrameReader
+from app.peers.framing import FRAME_BYTES_MAX
 from app.peers.handshake import NODE_HEADER, decode_hello, encode, problem_of
-from app.peers.links import HELLO, STREAM, Inbound, LinkContext, PeerLink
+from app.peers.links import HELLO, STREAM, LinkContext, PeerLink
 from app.peers.proofs import CHALLENGE_HEADER, PROOF_HEADER, Asked, ClusterSecret, Door
 from app.peers.server import ASGIApp, EmbeddedServer, Receive, Reception, Scope, Send
 from app.tls import NodeTls
@@ -382,37 +383,25 @@ class HttpTransport:
         if lasts := scope.get("lasts"):
             lasts()
         try:
-            await self._receive_frames(link, inbound, receive)
+            await _receive_body(partial(link.take, inbound), scope, receive)
         except asyncio.CancelledError:
             if not inbound.ended:
                 raise
             task.uncancel()
-        except TooLarge as error:
-            log.warning("the stream of %s is closed: %s", link.peer, error.detail)
-            raise
         finally:
             link.inbound_ended(inbound)
+        if inbound.refusal is not None:
+            raise inbound.refusal
 
-    async def _receive_frames(self, link: PeerLink, inbound: Inbound, receive: Receive) -> None:
-        assert self._receiver is not None
-        on_frames = self._receiver.on_frames
-        feed = FrameReader().feed
-        while True:
-            message = await receive()
-            if message["type"] == "http.disconnect":
-                return
-            frames = feed(message["body"])
-            if inbound is not link.inbound:
-                return
-            link.heard()
-            if frames:
-                try:
-                    on_frames(link.peer, frames)
-                except Exception:
-                    # Frames may be lost, streams may not: the others of this chunk's sender count.
-                    log.exception("%d frames of %s were lost", len(frames), link.peer)
-            if not message["more_body"]:
-                return
+
+async def _receive_body(take: Callable[[bytes], None], scope: Scope, receive: Receive) -> None:
+    """Each piece to ``take``: by the server itself where it can, behind what it has had for us."""
+    while (message := await receive())["type"] != "http.disconnect":
+        take(message["body"])
+        if not message["more_body"]:
+            return
+        if pours := scope.get("pours"):
+            pours(take)
 
 
 async def _serve_nothing(scope: Scope, receive: Receive, send: Send) -> None:
