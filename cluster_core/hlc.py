@@ -91,11 +91,11 @@ class HybridClock:
         "_clock",
         "_first",
         "_highest",
-        "_latest",
         "_quiet_until",
         "_refused",
         "_vouched_ms",
         "_wall_ms",
+        "latest",
     )
 
     def __init__(self, clock: Clock, *, ceiling: Timestamp = 0, ahead_ms: int = 3_000) -> None:
@@ -106,18 +106,14 @@ class HybridClock:
         self._ahead = ahead_ms << COUNTER_BITS
         self._ceiling = ceiling
         self._first = ceiling
-        self._latest = ceiling  # an earlier life may have given everything up to it
+        self.latest = ceiling  # an earlier life may have given everything up to it
+        """The highest timestamp given or merged so far; ``now()`` will be above it. For reading."""
         self._highest = TIMESTAMP_MAX
         """Up to it timestamps are merged without another look at the time."""
         self._vouched_ms: int | None = None
         """The wall that was vouched for, less the steady time that has passed since."""
         self._refused = 0
         self._quiet_until = 0.0
-
-    @property
-    def latest(self) -> Timestamp:
-        """The highest timestamp given or merged so far; ``now()`` will be above it."""
-        return self._latest
 
     @property
     def ceiling(self) -> Timestamp:
@@ -130,14 +126,14 @@ class HybridClock:
         Raises :class:`~cluster_core.errors.ClockCeiling`, and changes nothing, where that would
         pass the durable ceiling.
         """
-        timestamp = max(self._latest + 1, self._wall())
+        timestamp = max(self.latest + 1, self._wall())
         if timestamp > self._ceiling:
             why = "waits for its ceiling to be on disk"
             if timestamp > TIMESTAMP_MAX:
                 why = "has come to the end of time, where a faulty peer took it: it writes no more"
             ceiling = format_timestamp(self._ceiling)
             raise ClockCeiling(f"this node's clock {why}", ceiling=ceiling)
-        self._latest = timestamp
+        self.latest = timestamp
         return timestamp
 
     def merge(self, timestamp: Timestamp, sender: str = "a peer") -> None:
@@ -147,28 +143,28 @@ class HybridClock:
         whoever promises ``timestamp`` to others waits for :meth:`is_covered`. Raises
         :class:`~cluster_core.errors.Refused`, and changes nothing, where it is too far ahead.
         """
-        if timestamp > self._latest:
+        if timestamp > self.latest:
             if timestamp > self._highest:
                 self._judge(timestamp, sender)
-            self._latest = timestamp
+            self.latest = timestamp
 
     def resume(self, latest: Timestamp) -> None:
         """Go on above ``latest``, which this very process had come to."""
-        self._latest = max(self._latest, latest)
+        self.latest = max(self.latest, latest)
 
     def vouch(self, wall_ms: int) -> None:
         """It is ``wall_ms``, by clocks that can be believed: from now on a peer's timestamps may be
         ``AHEAD_MS_MAX`` ahead of it, and of every wall that was vouched for before."""
         vouched_ms = wall_ms - self._steady_ms()
         if self._vouched_ms is None:
-            self._vouched_ms = max(vouched_ms, wall_of(self._latest) - self._steady_ms())
+            self._vouched_ms = max(vouched_ms, wall_of(self.latest) - self._steady_ms())
         self._vouched_ms = max(self._vouched_ms, vouched_ms)
         self._look_ahead()
 
     def beyond(self, margin: int, lead: int) -> Timestamp:
         """A timestamp ``margin`` above all before it, and ``lead`` ahead of wall time: for a moment
         that others have to agree to. It is neither given nor merged."""
-        return min(max(self._latest + margin, self._wall() + lead), TIMESTAMP_MAX)
+        return min(max(self.latest + margin, self._wall() + lead), TIMESTAMP_MAX)
 
     def ahead(self, timestamp: Timestamp) -> int:
         """How far ahead of wall time ``timestamp`` is; 0 when it is not."""
@@ -180,7 +176,7 @@ class HybridClock:
         A clock whose wall knows no time yet cannot say so, for others may have gone on meanwhile:
         then it raises ClockCeiling."""
         wall = self._wall()
-        if wall_of(timestamp) - wall_of(max(self._latest, wall)) <= margin_ms:
+        if wall_of(timestamp) - wall_of(max(self.latest, wall)) <= margin_ms:
             return
         if not wall:
             raise ClockCeiling(
@@ -200,7 +196,7 @@ class HybridClock:
         while a persist is under way is harmless. A new clock whose wall knows no time yet wants
         none, and so gives nothing.
         """
-        latest, wall = self._latest, self._wall()
+        latest, wall = self.latest, self._wall()
         if not latest and not wall:
             return None
         step = FIRST_STEP if latest - self._first < FIRST_STEP // 2 else self._ahead
@@ -262,7 +258,7 @@ def format_timestamp(timestamp: Timestamp) -> str:
 
     Until the year 2286, when milliseconds take a 14th digit, these texts sort as the numbers do.
     """
-    return f"{timestamp >> COUNTER_BITS:013d}.{timestamp & COUNTER_MAX:05d}"
+    return "%013d.%05d" % (timestamp >> COUNTER_BITS, timestamp & COUNTER_MAX)  # noqa: UP031 (half the time)
 
 
 def rfc3339(timestamp: Timestamp) -> str:

@@ -466,10 +466,15 @@ def _require_role(identity: ApiKey, need: Need) -> None:
 
 def _key_of(scope: Scope) -> Digest | None:
     """SHA-256 of the key that the request comes with; None for none, or for two of them."""
-    given = [value for name, value in scope["headers"] if name == b"authorization"]
-    if len(given) != 1 or len(given[0]) > len(b"Bearer ") + KEY_BYTES_MAX:
+    given = None
+    for name, value in scope["headers"]:
+        if name == b"authorization":
+            if given is not None:
+                return None
+            given = value
+    if given is None or len(given) > len(b"Bearer ") + KEY_BYTES_MAX:
         return None
-    return _digest_in(given[0])
+    return _digest_in(given)
 
 
 @lru_cache(maxsize=256)

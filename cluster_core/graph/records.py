@@ -351,6 +351,10 @@ def first_edge(record: bytes) -> tuple[str, Digest, Digest] | None:
 
 def decode_record(entity: EntityId, timestamp: Timestamp, record: bytes) -> Entity:
     """The entity with this id as written at ``timestamp``. The record must not be a tombstone."""
+    if record[0] == VERTEX:  # most are, and half the work is enough for them
+        digest, (names, values) = entity + record[_DIGEST_REST], _rest(record)
+        labels, properties = _decoded_labels(names), decode_properties(values)
+        return Vertex(digest, digest, labels, properties, timestamp, timestamp)
     digest, version = record_entity(entity, record), record_version(entity, record)
     created_at = record_created_at(record, timestamp)
     labels, properties = record_labels(record), record_properties(record)

@@ -105,7 +105,10 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
 
     def find(self, node_id: NodeId) -> Member | None:
         """Removed or not."""
-        return next((member for member in self.members if member.node_id == node_id), None)
+        for member in self.members:  # asked for every request
+            if member.node_id == node_id:
+                return member
+        return None
 
     def of_store(self, store_id: str) -> Member | None:
         """Removed or not."""

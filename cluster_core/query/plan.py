@@ -247,8 +247,8 @@ Problem = tuple[str, str]
 
 def check_query(query: Query, limits: LimitConfig) -> None:
     """Raise InvalidRequest, with all that is wrong and where, unless ``query`` can be executed."""
-    problems = [{"where": where, "why": why} for where, why in _problems(query, limits)]
-    if problems:
+    if found := list(_problems(query, limits)):
+        problems = [{"where": where, "why": why} for where, why in found]
         detail = "; ".join(f"{p['where']}: {p['why']}" for p in problems[:5])
         raise InvalidRequest(detail, errors=problems)
 
@@ -357,7 +357,7 @@ def _check_label(where: str, label: str | None) -> Iterator[Problem]:
 def _check_digests(where: str, digests: tuple[Digest, ...], count_max: int) -> Iterator[Problem]:
     if len(digests) > count_max:
         yield where, f"at most {count_max} CIDs"
-    if any(len(digest) != 32 for digest in digests):
+    if not {32}.issuperset(map(len, digests)):
         yield where, "not a CID of this database"
 
 

@@ -317,7 +317,10 @@ class RaftLog:
         with the same entry the older one is meant: the younger may still be on its way.
         """
         writes = self._writes
-        if not any(write.index == index and write.term == term for write in writes):
+        for write in writes:
+            if write.index == index and write.term == term:
+                break
+        else:
             return False
         before = self.persisted
         while True:
@@ -365,7 +368,7 @@ class RaftLog:
 
         Down to half of the bound, so that the list is moved seldom.
         """
-        held = self.bytes_from(self._first)
+        held = self._sums[-1] - self._before_bytes if self._sums else 0
         if held <= self._cache_bytes_max:
             return
         unneeded = min(self.persisted, self.applied) + 1 - self._first

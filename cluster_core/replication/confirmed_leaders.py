@@ -49,6 +49,16 @@ class Leader(NamedTuple):
 _Seen = tuple[Replica, int, Evaluation | None, Configuration | None]
 
 
+def _see(replica: Replica | None) -> _Seen | None:
+    if replica is None:
+        return None
+    raft = replica.raft
+    # Who has just been deposed has a new term already, and an evaluation until its next flush.
+    if replica.evaluation is not None and raft.is_leader:
+        return replica, raft.term, replica.evaluation, raft.configuration
+    return replica, raft.term, None, None
+
+
 class ConfirmedLeaders:
     """What this node says of itself, and what it knows of the others.
 
@@ -69,7 +79,7 @@ class ConfirmedLeaders:
         """The replicas that lead a partition, in the order of the table."""
         self._on_table = on_table
         self._host = host
-        self._seen: list[_Seen] = []
+        self._seen: dict[GroupId, _Seen] = {}
         self._known: dict[NodeId, tuple[int, list[Here]]] = {}
         """What each node has, in its last version."""
         self._at: dict[NodeId, dict[GroupId, Here]] = {}
@@ -82,20 +92,18 @@ class ConfirmedLeaders:
         Which configuration a follower knows says nothing. While replicas move, each change comes to
         each of them at another time, and would end all snapshots that are under way.
 
-        Several times in each round of anybody: 15 us with 64 groups, for nothing is made but
-        tuples.
+        Several times in each round of anybody: so it looks only at groups in which something has
+        happened.
         """
-        # Who has just been deposed has a new term already, and an evaluation until its next flush.
-        seen: list[_Seen] = [
-            (replica, raft.term, replica.evaluation, raft.configuration)
-            if replica.evaluation is not None and raft.is_leader
-            else (replica, raft.term, None, None)
-            for replica in self._host.replicas.values()
-            for raft in (replica.raft,)
-        ]
-        if seen == self._seen:
-            return self.version
-        self._seen = seen
+        for group in self._host.take_stirred():
+            if _see(self._host.replicas.get(group)) != self._seen.get(group):
+                self._renew()
+                break
+        return self.version
+
+    def _renew(self) -> None:
+        seen = [one for one in map(_see, self._host.replicas.values()) if one is not None]
+        self._seen = {one[0].group: one for one in seen}
         self.version += 1
         self.led = [
             replica
@@ -107,7 +115,6 @@ class ConfirmedLeaders:
             for replica, term, evaluation, configuration in seen
         ]
         self._known[self._host.node_id] = (self.version, self.table)
-        return self.version
 
     def table_of(self, version: int, known: int) -> list[Here] | None:
         """The table of ``version``, for a reader that knows that of ``known``. None where he has it
@@ -149,7 +156,7 @@ class ConfirmedLeaders:
 
     def confirmed(self, versions: Mapping[NodeId, int]) -> Mapping[GroupId, Leader]:
         """The leaders of the groups for which the answers suffice, given the version of each."""
-        key = tuple((node, versions[node]) for node in sorted(versions))
+        key = tuple(sorted(versions.items()))
         verdict = self._verdicts.get(key)
         if verdict is None:
             verdict = self._judge(versions)

@@ -103,6 +103,8 @@ class _Fatal:
 class ReplicationHost:
     """See the module. ``send(peer, messages)`` hands a peer's messages to the mesh."""
 
+    _closed: bool = False
+
     def __init__(
         self,
         *,
@@ -138,6 +140,7 @@ class ReplicationHost:
         self._on_leader = on_leader
         self._on_storage_failed = on_storage_failed
         self._dirty: list[Replica] = []
+        self._stirred: set[GroupId] = set()
         self._scheduled = False
         self._unsynced = _Unsynced()
         self._written = False
@@ -166,7 +169,6 @@ class ReplicationHost:
         self.on_difference: Callable[[Replica], None] = lambda replica: None
         """Called with a replica that is marked as one that differs."""
         self._full: frozenset[NodeId] = frozenset()
-        self._closed = False
 
     def add(
         self,
@@ -211,6 +213,7 @@ class ReplicationHost:
     def _note_joined(self, replica: Replica) -> None:
         if replica.has_joined:
             self.replicas[replica.group] = self.joining.pop(replica.group)
+            self._stirred.add(replica.group)
 
     def remove(self, replica: Replica) -> None:
         """Forget a replica that its group has let go; its range is to be deleted in this turn."""
@@ -222,9 +225,12 @@ class ReplicationHost:
         self._untold.pop(replica.group, None)
         self._retire(replica)
         replica.members = {}  # it says nothing any more
-        replica.close(
-            NoLeader(f"{self.node_id} has no replica of partition {replica.group - 1} any more")
-        )
+        why = f"{self.node_id} has no replica of partition {replica.group - 1} any more"
+        self._close(replica, NoLeader(why))
+
+    def _close(self, replica: Replica, error: KotobaError) -> None:
+        replica.close(error)
+        self._stirred.add(replica.group)
 
     def _retire(self, replica: Replica) -> None:
         """It takes part in no flush any more."""
@@ -240,7 +246,7 @@ class ReplicationHost:
         self.replicas.pop(replica.group, None)
         self.joining.pop(replica.group, None)
         self._withdrawn[replica.group] = replica
-        replica.close(NoLeader("this replica is being replaced by a snapshot; ask again"))
+        self._close(replica, NoLeader("this replica is being replaced by a snapshot; ask again"))
 
     def discard(self, replica: Replica) -> None:
         """Nothing comes of a withdrawn replica and its Raft any more."""
@@ -278,7 +284,7 @@ class ReplicationHost:
         error = self._stopping()
         self._sync_waiters.fail(error)
         for replica in self._all():
-            replica.close(error)
+            self._close(replica, error)
 
     def _stopping(self) -> Unavailable:
         return Unavailable(f"{self.node_id} is stopping")
@@ -303,6 +309,14 @@ class ReplicationHost:
     def find(self, group: GroupId) -> Replica | None:
         """This node's replica of ``group``, whether it may be served from or not."""
         return self.replicas.get(group) or self.joining.get(group) or self._withdrawn.get(group)
+
+    def take_stirred(self) -> set[GroupId]:
+        """The groups whose replicas may be other than at the last call: they have come or gone, had
+        a flush, or wait for one. Nothing else changes a term, a role, or who is a member."""
+        stirred, self._stirred = self._stirred, set()
+        for replica in self._dirty:
+            stirred.add(replica.group)
+        return stirred
 
     def mark(self, replica: Replica) -> None:
         """``replica`` has something to do: it takes part in the next flush."""
@@ -342,18 +356,19 @@ class ReplicationHost:
                     continue
                 if replica.sleeps:
                     replica.wake(asyncio.get_running_loop().time())
-                replica.raft.step(message)
+                raft = replica.raft
+                raft.step(message)
                 if type(message) is Vote:
                     self._failover.on_vote(replica, message)
-                if covered and not replica.dirty:
-                    self._route(replica, replica.raft.take_replies(), outbox)
-                if not replica.dirty and replica.raft.has_ready():
+                if covered and not replica.dirty and (replies := raft.take_replies()):
+                    self._route(replica, replies, outbox)
+                if not replica.dirty and raft.has_ready():
                     self.mark(replica)
-                elif replica.raft.commit_untold:
+                elif raft.commit_untold:
                     self._tell_soon(replica)
         if self.storage_error is None:
-            for node, replies in outbox.items():
-                self._send(node, replies)
+            for node, answers in outbox.items():
+                self._send(node, answers)
 
     def on_peer_down(self, peer: NodeId) -> None:
         """The stream broke: groups led there campaign soon, not after an election timeout."""
@@ -466,6 +481,7 @@ class ReplicationHost:
         for need in ready.snapshots:
             self.on_snapshot_needed(replica, need)
         replica.finish_turn(ready)
+        self._stirred.add(replica.group)
         if self._full:
             replica.room = self._room_of(replica)  # its voters may be others now
         if self.joining and replica.group in self.joining:
@@ -667,7 +683,7 @@ class ReplicationHost:
         for replica in self._all():
             if replica.is_leader:
                 replica.raft.step_down()
-            replica.close(Unavailable(f"the disk of {self.node_id} failed: {error.detail}"))
+            self._close(replica, Unavailable(f"the disk of {self.node_id} failed: {error.detail}"))
         self.replicas.clear()
         self.joining.clear()
         self._withdrawn.clear()

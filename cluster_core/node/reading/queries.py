@@ -82,7 +82,11 @@ class Queries:
         max_staleness_ms: int | None = None,
     ) -> QueryResult:
         """Answer from the snapshot that is asked for (``closed_reads.Freshness``)."""
-        query, sought = await self._sought(asked, deadline)
+        query, sought = (
+            await self._sought(asked, deadline)
+            if isinstance(asked, KeyedQuery)
+            else (asked, NOTHING_SOUGHT)
+        )
         check_query(query, self._limits)
         freshness = Freshness(consistency, session, max_staleness_ms)
         if session is not None and consistency != "strong":
@@ -103,11 +107,9 @@ class Queries:
             self._inflight -= 1
 
     async def _sought(
-        self, asked: Query | KeyedQuery, deadline: float
-    ) -> tuple[Query, dict[Digest, Sought]]:
+        self, asked: KeyedQuery, deadline: float
+    ) -> tuple[Query, Mapping[Digest, Sought]]:
         """The query, and the keys that digests in it stand for."""
-        if not isinstance(asked, KeyedQuery):
-            return asked, {}
         sought, finder = {}, KeyFinder(self._indexes)
         for digest, named in asked.keys.items():
             key, index = await finder.find(named, deadline)
@@ -161,7 +163,7 @@ class Queries:
         self, asked: Query | KeyedQuery, as_of: Timestamp | None, deadline: float
     ) -> Explanation:
         """The plan of a query, of a snapshot ``as_of``, or of the present."""
-        query, _ = await self._sought(asked, deadline)
+        query = (await self._sought(asked, deadline))[0] if isinstance(asked, KeyedQuery) else asked
         check_query(query, self._limits)
         pinned = cursor_timestamp(query) if as_of is None else as_of
         known = self._reads.indexes()
