@@ -239,6 +239,8 @@ def is_named(name: Name, record: bytes) -> bool:
     tombstone is of none."""
     if not record or len(name) == ID_BYTES:
         return bool(record)
+    if record[0] == VERTEX:  # asked of both ends of every new edge
+        return record[_DIGEST_REST] == name[ID_BYTES:]
     return record_entity(id_of(name), record) == name
 
 

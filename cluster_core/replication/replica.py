@@ -524,13 +524,12 @@ class Replica:
             batch.put(RAFT, keys.distrusted(self.group), self.applied.to_bytes(8, "big"))
             return
         version, changes = keys.versioned(b"", commit), keys.change(self.group, commit, b"")
-        self._warm.forget(self.group, [user_key for user_key, _ in intent.writes])
-        for user_key, value in intent.writes:
-            batch.put(DATA, user_key + version, value)
-        for key, value in intent.pointers:
-            batch.put(DATA, key, value)
-        for entity, description in intent.changes:
-            batch.put(DATA, changes + entity, description)
+        written = [user_key + version for user_key, _ in intent.writes]
+        self._warm.forget(self.group, written)
+        written += [key for key, _ in intent.pointers]
+        written += [changes + entity for entity, _ in intent.changes]
+        pairs = (*intent.writes, *intent.pointers, *intent.changes)
+        batch.put_all(DATA, written, [value for _, value in pairs])
 
     def _index_intents(self, command: Command) -> None:
         now = asyncio.get_running_loop().time()

@@ -362,3 +362,19 @@ async def test_a_later_version_comes_in_node_by_node(caplog: pytest.LogCaptureFi
         agreed = re.findall(r"connected to (\w) at \S+ protocol (\d)", caplog.text)
         old, new = str(ours), str(ours + 1)
         assert sorted(agreed) == [("a", old), ("b", old), ("b", new), ("c", new)]
+
+
+async def test_a_frame_beyond_the_bound_ends_a_stream_that_has_stood_for_a_while() -> None:
+    """By then the server hands its pieces on by itself."""
+    a, b = Node("a"), Node("b")
+    async with closing(a):
+        await a.start(b)
+        impostor = Impostor(a)
+        stream = impostor.stream(await impostor.greet())
+        stream.put_nowait(frame_header(b"x") + b"x")
+        await until(lambda: bool(a.frames))
+        stream.put_nowait((FRAME_BYTES_MAX + 1).to_bytes(4, "big"))
+        stream.put_nowait(frame_header(b"y") + b"y")
+        await until(lambda: a.transport._links["b"].inbound is None)
+        await impostor.close()
+        assert a.frames == [("b", b"x")]

@@ -19,6 +19,7 @@ from tests.simulation.checks.invariants.leader_completeness import LeaderComplet
 from tests.simulation.checks.invariants.log_matching import LogMatching
 from tests.simulation.checks.invariants.member_lists import MemberLists
 from tests.simulation.checks.invariants.no_lost_write import NoLostWrite
+from tests.simulation.checks.invariants.own_tables import OwnTables
 from tests.simulation.checks.invariants.remembered_requests import RememberedRequests
 from tests.simulation.checks.invariants.replica_equality import ReplicaEquality
 from tests.simulation.checks.invariants.settled_placement import SettledPlacement
@@ -61,6 +62,7 @@ class Watch:
             self.chain,
             VotersRemember(self.chain),
             MemberLists(),
+            OwnTables(),
             WarmVertices(),
         ]
         self._next = 0.0

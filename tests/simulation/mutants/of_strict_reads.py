@@ -10,12 +10,15 @@ import pytest
 
 from cluster_core.node.reading.snapshot_rounds import SnapshotRounds
 from cluster_core.query.host import ReadPoint
+from cluster_core.raft import Ready
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.holds import Holds, Reader
+from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.types import GroupId, NodeId, Timestamp
-from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.mutants.of_transactions import reads_at_its_moment
+from tests.simulation.runs import Plan
 from tests.simulation.schedules.steps import IDLE, TWO_PARTITIONS
 from tests.simulation.schedules.strict_reads import (
     LONG_TERMS,
@@ -118,7 +121,26 @@ def counts_nodes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ConfirmedLeaders, "learn", as_ever)
 
 
+def overlooks_what_a_flush_changes(patch: pytest.MonkeyPatch) -> None:
+    """Of a replica that has voted, or become the leader, readers hear what it was before."""
+    finish = ReplicationHost._finish
+
+    def quietly(host: ReplicationHost, replica: Replica, ready: Ready) -> None:
+        stirred = set(host._stirred)
+        finish(host, replica, ready)
+        host._stirred = stirred
+
+    patch.setattr(ReplicationHost, "_finish", quietly)
+
+
 MUTANTS = [
+    Mutant(
+        broken=overlooks_what_a_flush_changes,
+        area=AREA,
+        rule="who answers a round looks at every replica that had a flush",
+        scenario=Whole(Plan(seconds=1, tellers=0, chaos=False)),
+        within=1,
+    ),
     Mutant(
         broken=counts_nodes,
         area=AREA,
