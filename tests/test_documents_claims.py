@@ -61,7 +61,7 @@ _CONTAINERS: Final = "installed/test_containers.py"
 CLAIMS: Final = (
     Claim("README.md", _PIP, under="", count=3),
     Claim("README.md", _PIP, under="Install"),
-    Claim("README.md", "test_readme.py", under="Your own data", count=1),
+    Claim("README.md", "test_readme.py", under="Your own data", count=2),
     Claim("README.md", "test_readme.py", under="Cypher", count=1),
     Claim("README.md", "test_readme.py", under="A session", language="console"),
     Claim("README.md", _CONTAINERS, under="In containers", count=2),

@@ -21,6 +21,7 @@ from tests.documents import (
     comparable,
     programs_of,
     run_program,
+    typed_in,
 )
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
@@ -68,14 +69,29 @@ def test_own_data_are_loaded_by_one_command_and_asked_in_cypher(
 ) -> None:
     for name, rows in zip(("people.csv", "knows.csv"), blocks_of(README, "csv"), strict=True):
         (tmp_path / name).write_text(rows)
-    (load,) = (block for block in blocks_of(README, "bash") if "kotoba import" in block)
+    load, _ = typed_in(README, under="Your own data", language="bash")
     (state,) = (block for block in blocks_of(README, "bash") if "kotoba cypher" in block)
     ask = """kotoba query '{"kind": "count", "of": "edges"}'"""
     with LocalCluster(1, port=ports[SHOWN_PORTS[0]]) as cluster, Shell(tmp_path, ports) as shell:
         cluster.wait_ready(READY_S)
-        shell.run(load.strip())
+        shell.run(load)
         assert shell.run(ask).split()[:2] == ["count", "3"]
         assert 'Mary ["Charles"]' in comparable(shell.run(state.strip()))
+
+
+@pytest.mark.operations
+def test_files_with_their_own_headers_are_refused_whole_until_they_are_mapped(
+    tmp_path: Path, ports: dict[int, int]
+) -> None:
+    (tmp_path / "people.csv").write_text("name,born\nAda,1815\nMary,1780\n")
+    (tmp_path / "knows.csv").write_text("from,to,since\nAda,Mary,1834\n")
+    plain, mapped = typed_in(README, under="Your own data", language="bash")
+    ask = "kotoba cypher 'MATCH (p) OPTIONAL MATCH (p)-->(q) RETURN count(p), sum(q.born)'"
+    with LocalCluster(1, port=ports[SHOWN_PORTS[0]]) as cluster, Shell(tmp_path, ports) as shell:
+        cluster.wait_ready(READY_S)
+        assert "--map" in shell.run(plain)
+        shell.do(mapped)
+        assert "2 1780" in " ".join(shell.do(ask).split())
 
 
 def session() -> list[Command]:

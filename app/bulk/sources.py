@@ -11,6 +11,7 @@ import csv
 import gzip
 import io
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from pathlib import Path
@@ -136,6 +137,11 @@ class Source:
     def rows(self) -> Reading:
         """The rows from the beginning."""
         return Reading(self)
+
+    def check_header(self) -> None:
+        """Raises BadSource where the rows would at their beginning."""
+        with closing(self.rows()) as reading:
+            next(iter(reading), None)
 
 
 def guess_format(path: Path) -> tuple[Format, str] | None:
@@ -303,6 +309,10 @@ _HEADER_OF: Final[dict[Role, str]] = {
     "end": ":END_ID",
     "type": ":TYPE",
 }
+_HOW_TO_MAP: Final = (
+    "; say which columns are the ends, and which one of the nodes they name, for example "
+    "--map from=:START_ID --map to=:END_ID --map name=name:ID"
+)
 
 
 def _check_columns(source: Source, columns: Sequence[Column]) -> None:
@@ -314,10 +324,11 @@ def _check_columns(source: Source, columns: Sequence[Column]) -> None:
             raise BadSource(f"{source.path}: {name} stands more than once in the header")
     if source.kind == "edges":
         missing = [_HEADER_OF[role] for role in ("start", "end") if role not in roles]
+        advice = _HOW_TO_MAP if missing else ""
         if "type" not in roles and not source.labels:
             missing.append(":TYPE (or --edges LABEL=FILE)")
         if missing:
-            raise BadSource(f"{source.path}: the header has no {', no '.join(missing)}")
+            raise BadSource(f"{source.path}: the header has no {', no '.join(missing)}{advice}")
     names = [column.name for column in columns if column.name is not None]
     for name in names:
         if names.count(name) > 1:

@@ -90,6 +90,8 @@ def import_files(url: str, options: ImportOptions) -> int:
         why = (error.strerror or str(error)).lower()
         raise CommandFailed(f"cannot use {error.filename}: {why}", exit_code=2) from None
     try:
+        for source in sources:  # before any is begun: a mended command has to find nothing done
+            source.check_header()
         ledger = Ledger(state)
         try:
             if options.again:
