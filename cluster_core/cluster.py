@@ -745,10 +745,11 @@ class KotobaCluster:
         what has changed ``after`` a time. With ``every_s`` again and again.
 
         Returns when that is decided: it is the first of the job's ``backups``. Raises
-        InvalidRequest, and AlreadyExists while another one that was asked for is not over.
+        InvalidRequest; TargetFailed for a new target that is not there; and AlreadyExists while
+        another one that was asked for is not over.
         """
         wish = Wish(target, full, after, every_s, full_every_s, share)
-        return await self.node.backups.ask(wish, self._deadline(None))
+        return await self.node.backups.ask(wish, lambda: self._deadline(None))
 
     async def backup_jobs(self) -> list[BackupJobStatus]:
         """One for each target."""

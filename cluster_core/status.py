@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from importlib.metadata import PackageNotFoundError, version
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
 from cluster_core.types import Digest, NodeId, NodeName, Timestamp
 
 __all__ = [
+    "OF_FOLLOWERS",
     "VERSION",
     "BackupJobStatus",
     "BackupStatus",
@@ -116,6 +117,10 @@ class StorageStatus(msgspec.Struct, kw_only=True):
     """ok, full or failed."""
     disk_bytes: int
     disk_free_bytes: int
+
+
+OF_FOLLOWERS: Final = "follower-"
+"""So begin the names of the pins of clusters that follow."""
 
 
 class PinStatus(msgspec.Struct, kw_only=True):

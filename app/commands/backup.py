@@ -43,7 +43,7 @@ def seconds_of(span: str, option: str) -> int:
 
 def back_up(url: str, wish: _Json, *, wait: bool, as_json: bool) -> None:
     """Fails where the backup does."""
-    job = request(url, "POST", _PATH, body=wish)
+    job = request(url, "POST", _PATH, body=wish, answer_s=PATIENCE_S)
     backup = job["backups"][0]
     if wait:
         try:

@@ -17,7 +17,8 @@ import msgspec
 from cbor2 import loads
 from libipld import decode_dag_cbor, encode_dag_cbor
 
-from cluster_core.errors import BackupDamaged
+from cluster_core.config import LimitConfig
+from cluster_core.errors import BackupDamaged, InvalidRequest, TooLarge
 from cluster_core.graph.blocks import (
     NONCE_BYTES,
     decode_block,
@@ -27,6 +28,7 @@ from cluster_core.graph.blocks import (
     linked_digest,
 )
 from cluster_core.graph.cid import PREFIX, cid_text, is_cid
+from cluster_core.graph.operations import CreateNode, check_operation, check_size
 from cluster_core.graph.records import (
     EDGE,
     VERTEX,
@@ -48,6 +50,7 @@ __all__ = [
     "Ends",
     "Row",
     "added",
+    "bounded_content_of",
     "content_of",
     "hash_of",
     "home_of",
@@ -148,6 +151,20 @@ def content_of(row: Row) -> Content:
         content = None
     if content is None:
         raise BackupDamaged(f"the block of {cid_text(row.entity)} is none of a node or an edge")
+    return content
+
+
+def bounded_content_of(row: Row, limits: LimitConfig) -> Content:
+    """As :func:`content_of`, and a write within ``limits`` could have made it. Its size is looked
+    at first: to decode the largest block of a page would hold up the event loop for a second."""
+    try:
+        check_size(row.block, limits)
+        content = content_of(row)
+        if len(row.block) > limits.label_bytes_max:  # most have no room for what would harm
+            check_operation(CreateNode(content.labels, content.properties), limits)
+    except (TooLarge, InvalidRequest) as error:
+        why = f"no write could have made {cid_text(row.entity)}: {error.detail[:200]}"
+        raise BackupDamaged(why) from None
     return content
 
 

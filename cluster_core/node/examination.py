@@ -83,6 +83,7 @@ class Examination:
             restore=node.restores.known(),
             backups=node.backups.known(),
             pins=node.backups.pins.known(),
+            follow=node.following.known(),
             history_retention_s=node.config.replication.history_retention_ms / 1000,
         )
 

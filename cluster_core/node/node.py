@@ -387,12 +387,13 @@ class ClusterNode:
             closed=self.closed,
             engine=engine,
             clock=clock,
-            page_rows=config.backup.page_rows,
+            config=config,
             other=other_cluster,
             backups=self.backups,
             restores=self.restores,
             indexes=self.indexes,
             api_keys=self.api_keys,
+            size=lambda: len(self.acquaintances.members.present),
             on_change=self._report_following,
         )
         self._peers: dict[NodeId, Peer] = {}
@@ -449,6 +450,7 @@ class ClusterNode:
             self._mover.run(),
             self.restores.driver.run(),
             self.following.driver.run(),
+            self.following.hearing.run(),
             self.rebalancer.run(),
             self.comparison.run(),
             self.acquaintances.run(),
@@ -580,6 +582,7 @@ class ClusterNode:
 
     def _tidy(self, now: float) -> None:
         self.liveness.look()
+        self.following.hearing.look()
         self.storage.look()
         self._follow_members()
         self.clocks.look(now)

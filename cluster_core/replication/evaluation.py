@@ -32,12 +32,12 @@ from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
 from cluster_core.storage import keys, mvcc
 from cluster_core.types import Digest, GroupId, Name, Timestamp
 
-__all__ = ["HISTORY", "Draft", "Evaluation", "followed_since"]
+__all__ = ["HISTORY", "Draft", "Evaluation", "timed_since"]
 
 HISTORY: Final = b"history"
 """Name of the state that holds a partition's horizon (``history.py``)."""
 
-_FOLLOWED: Final = b"followed"
+_TIMED: Final = b"timed"
 
 _ADJACENCY: Final = keys.OUT + keys.IN
 
@@ -56,7 +56,7 @@ class Evaluation:
         """Of property indexes by id, as this group's log has them; those in flight included."""
         self.mode: Mode = read_mode(engine, group)
         """As this group's log has it, in flight or applied."""
-        self.is_followed = followed_since(engine, group) is not None
+        self.is_timed = timed_since(engine, group) is not None
         """Whether what is remembered of requests is to be found by its time too."""
         self.locks = LockTable()
         self.held: dict[bytes, tuple[Intent, Footprint]] = {}
@@ -358,17 +358,17 @@ class Draft:
         self._puts += (keys.change(self._evaluation.group, timestamp, name), description)
 
     def note_asked(self, name: bytes, timestamp: Timestamp) -> None:
-        """A request was remembered under ``name``: a follower will ask for it by that time."""
-        if self._evaluation.is_followed:
+        """A request was remembered under ``name``: increments and windows ask by the time."""
+        if self._evaluation.is_timed:
             self._puts += (keys.asked(self._evaluation.group, timestamp, name), b"")
 
-    def note_followed(self, *, is_followed: bool) -> None:
-        """From here on. While a cluster follows, it remembers no requests of its own."""
+    def note_timed(self, *, is_timed: bool) -> None:
+        """From here on. What a follower is sent of requests always comes with its time."""
         evaluation = self._evaluation
-        if is_followed != evaluation.is_followed:
-            evaluation.is_followed, key = is_followed, keys.state(evaluation.group, _FOLLOWED)
+        if is_timed != evaluation.is_timed:
+            evaluation.is_timed, key = is_timed, keys.state(evaluation.group, _TIMED)
             since = 0 if evaluation.mode.name == "following" else self.timestamp
-            self.put(key, since.to_bytes(8, "big") if is_followed else b"")
+            self.put(key, since.to_bytes(8, "big") if is_timed else b"")
 
     def define(self, definition: IndexDefinition) -> None:
         """The state of an index from here on: what is evaluated next obeys it."""
@@ -451,9 +451,9 @@ class Draft:
         )
 
 
-def followed_since(engine: Engine, group: GroupId) -> Timestamp | None:
+def timed_since(engine: Engine, group: GroupId) -> Timestamp | None:
     """Every request that the group has remembered after this time has its ASKED key."""
-    value = engine.get(DATA, keys.state(group, _FOLLOWED))
+    value = engine.get(DATA, keys.state(group, _TIMED))
     return int.from_bytes(value, "big") if value else None
 
 

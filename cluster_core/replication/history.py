@@ -74,8 +74,6 @@ class Pinned(msgspec.Struct, array_like=True, frozen=True):
     floor: Timestamp | None = None
     cluster: str = ""
     """Whose table: one that was recovered may go on from an older version."""
-    is_followed: bool = False
-    """One of them is of a cluster that follows."""
 
 
 def pinned(evaluation: Evaluation) -> Pinned:
@@ -85,8 +83,9 @@ def pinned(evaluation: Evaluation) -> Pinned:
 
 
 def pin(draft: Draft, group: GroupId, lowest: Pinned) -> None:
+    """Who pins history will ask what came after a time, requests too."""
     draft.put(keys.state(group, _PINNED), msgspec.msgpack.encode(lowest))
-    draft.note_followed(is_followed=lowest.is_followed)
+    draft.note_timed(is_timed=lowest.floor is not None)
 
 
 class Sieve:

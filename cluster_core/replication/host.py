@@ -104,6 +104,7 @@ class ReplicationHost:
     """See the module. ``send(peer, messages)`` hands a peer's messages to the mesh."""
 
     _closed: bool = False
+    holds_writes: bool = False
 
     def __init__(
         self,
@@ -190,7 +191,7 @@ class ReplicationHost:
         before: Replica | None = None,
     ) -> Replica:
         self.warm.begin(group)
-        return Replica(
+        replica = Replica(
             group=group,
             replica=own,
             members=members,
@@ -204,6 +205,8 @@ class ReplicationHost:
             warm=self.warm,
             before=before,
         )
+        replica.holds_writes = self.holds_writes
+        return replica
 
     def _take_in(self, replica: Replica) -> None:
         replica.room = self._room_of(replica)
@@ -396,6 +399,12 @@ class ReplicationHost:
         self._full = nodes
         for replica in self.replicas.values():
             replica.room = self._room_of(replica)
+
+    def hold_writes(self, *, are_held: bool) -> None:
+        """Those of clients, at all leaders here (``node/following/hearing.py``)."""
+        self.holds_writes = are_held
+        for replica in (*self.replicas.values(), *self.joining.values()):
+            replica.holds_writes = are_held
 
     def _room_of(self, replica: Replica) -> Room:
         if not self._full:

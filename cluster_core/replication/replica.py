@@ -93,6 +93,9 @@ class Replica:
     """Nothing happens in its group, and beats say and hear all there is (``beats.py``): it has no
     ticks until somebody marks it."""
 
+    holds_writes: bool = False
+    """The cluster was down, and another may have taken its place."""
+
     mode: Mode
     """As it is applied; a leader obeys that of its evaluation."""
 
@@ -286,6 +289,11 @@ class Replica:
         evaluation = self.evaluation
         if evaluation is not None and evaluation.mode.name != "open":
             raise evaluation.mode.refusal()
+        if self.holds_writes:
+            raise NoLeader(
+                "this cluster was down, and waits some seconds to hear whether its "
+                "follower was promoted"
+            )
         self.require_room()
 
     def require_room(self) -> None:

@@ -23,8 +23,8 @@ PLACEMENT group                                  in the meta group: a table of t
 CHANGE    timestamp · id                         change (``graph/parts.py``)
 DEDUPE    request                                fingerprint + result (``txn/memory.py``)
 ANSWER    batch · operation                      the same, of one operation of a batch
-ASKED     timestamp · request or operation       nothing: finds those two by time, while a
-                                                 cluster follows
+ASKED     timestamp · request or operation       nothing: finds those two by time, while
+                                                 history is pinned
 INTENT    transaction id                         intent
 RECORD    transaction id                         transaction record
 REFUSAL   transaction id                         begin timestamp

@@ -38,6 +38,7 @@ from cluster_core.graph.values import encode_message, message_decoder
 from cluster_core.hlc import HybridClock
 from cluster_core.ports import Engine
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys, mvcc
 from cluster_core.types import EntityId, GroupId, NodeId, Timestamp, group_of, partition_of
@@ -235,7 +236,7 @@ class EdgeDeletion:
             if evaluation.intent(request.transaction) is None:
                 await confirm(replica)  # all of it was done, and the intent is gone
                 return
-            replica.require_room()
+            self._require_room(replica)
             draft = replica.draft()
             draft.advance(self._clock.now())
             more = self._fill(draft, evaluation, request.commit, parts)
@@ -243,6 +244,12 @@ class EdgeDeletion:
                 await replica.propose(draft, self._deadline())
             else:
                 await confirm(replica)
+
+    def _require_room(self, replica: Replica) -> None:
+        """What is committed holds up closed times, and so feeds, backups and followers, until it is
+        done: it may use half of the reserve. The rest is for terms, votes and decisions."""
+        if replica.room != "nowhere" or 2 * self._engine.room_bytes() < self._engine.reserve_bytes:
+            replica.require_room()
 
     def _fill(
         self,

@@ -25,7 +25,7 @@ from cluster_core.issues import (
     issues_in,
 )
 from cluster_core.node.restoring.job import Job
-from cluster_core.status import IndexStatus, ListedMember, RebalancingStatus
+from cluster_core.status import FollowStatus, IndexStatus, ListedMember, RebalancingStatus
 from tests.app.fake_database import BACKUP_JOB, PIN
 
 GIB: Final = 1 << 30
@@ -100,6 +100,14 @@ def with_member(name: str, **changes: Any) -> Facts:
     members = [member(one, **changes) if one == name else member(one) for one in NODES]
     told = {one: report() for one in NODES if one != name or changes.get("heard") is None}
     return replace(WELL, members=members, reports=told)
+
+
+FORSAKEN: Final = changed(PIN, name="follower-c1", age_s=600)
+
+
+def follows(state: str, **more: Any) -> Facts:
+    known = dict.fromkeys(FollowStatus.__struct_fields__) | {"cluster": "c1", "state": state}
+    return replace(WELL, follow=FollowStatus(**{**known, **more}))
 
 
 def with_job(**fields: Any) -> Facts:
@@ -264,6 +272,30 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     (
         replace(WELL, pins=[changed(PIN, age_s=3 * 86_400)]),
         [("notice", "pin_old", "the pin audit keeps 3 days of history")],
+    ),
+    (follows("following"), []),
+    (follows("open", problem="the old cluster was not fenced"), []),
+    (
+        follows("following", lag_ms=180_000),
+        [("warning", "follower_behind", "this cluster is 3 minutes behind its source")],
+    ),
+    (
+        follows("following", lag_ms=4_000, problem="https://east: it cannot be reached"),
+        [("warning", "follow_waits", "this cluster is following and does not get on, 4 s behind")],
+    ),
+    (follows("stopped"), [("notice", "follower_stopped", "this cluster follows no more")]),
+    (
+        follows("promoted", problem="https://east: it cannot be reached"),
+        [("critical", "two_clusters_write", "this cluster was promoted, and has not reached")],
+    ),
+    (follows("fenced"), [("critical", "fenced", "this cluster takes no writes, for a switch")]),
+    (
+        replace(follows("fenced", unplanned=True), pins=[FORSAKEN]),
+        [("critical", "fenced", "this cluster takes no writes: the cluster c1 was promoted")],
+    ),
+    (
+        replace(WELL, pins=[FORSAKEN]),
+        [("warning", "follower_silent", "the cluster c1, which follows this one, has not")],
     ),
     (
         around("node1", ["TLS", "keys"]),

@@ -90,6 +90,8 @@ async def be_restored_and_followed(world: World) -> World:
     await other.ask(lambda cluster: cluster.follow(source))
     await other.ask(KotobaCluster.following)
     await caught_up(world, pair.second)
+    await world.nodes[2].crash()  # it asks the others what they have heard of the follower
+    await settle(world, 0.5)
     await world.nodes[0].ask(lambda cluster: cluster.declare_index("Thing", "n"))
     for node in world.nodes:
         await create(node, n=0)

@@ -35,7 +35,7 @@ _Name = Annotated[str, Path(examples=["audit"])]
     response_model=schemas.BackupJob,
     status_code=202,
     response_description="It is decided: the new backup is the first of `backups`.",
-    responses=problems(*_BODY, "already_exists", *_UNAVAILABLE),
+    responses=problems(*_BODY, "already_exists", "target_failed", *_UNAVAILABLE),
 )
 async def back_up(
     request: Annotated[schemas.BackupRequest, Body(openapi_examples=schemas.BACKUP_EXAMPLES)],
@@ -43,7 +43,8 @@ async def back_up(
     """The cluster writes it, of one moment, while writes go on; it has all that was acknowledged
     before this request. It is an increment where the last one in this target can be continued.
 
-    409 while another one that was asked for is not over.
+    409 while another one that was asked for is not over; 502, and no job, for a new target that is
+    not there.
     """
 
 

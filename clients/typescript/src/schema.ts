@@ -952,7 +952,8 @@ export interface paths {
          * @description The cluster writes it, of one moment, while writes go on; it has all that was acknowledged
          *     before this request. It is an increment where the last one in this target can be continued.
          *
-         *     409 while another one that was asked for is not over.
+         *     409 while another one that was asked for is not over; 502, and no job, for a new target that is
+         *     not there.
          */
         post: operations["back_up"];
         delete?: never;
@@ -2426,7 +2427,7 @@ export interface components {
             indexes: string[];
         };
         /** @enum {string} */
-        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "restore_waits" | "restoring" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
+        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "restore_waits" | "restoring" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
         /** @enum {string} */
         IssueSeverity: "critical" | "warning" | "notice";
         /** IssuesAnswer */
@@ -9600,6 +9601,15 @@ export interface operations {
             };
             /** @description `internal`: Internal error */
             500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `target_failed`: The target of backups failed */
+            502: {
                 headers: {
                     [name: string]: unknown;
                 };

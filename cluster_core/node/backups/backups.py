@@ -104,11 +104,14 @@ class Backups:
 
     # What administrators ask.
 
-    async def ask(self, wish: Wish, deadline: float) -> BackupJobStatus:
-        """See :meth:`~cluster_core.cluster.KotobaCluster.back_up`."""
+    async def ask(self, wish: Wish, deadline: Callable[[], float]) -> BackupJobStatus:
+        """See :meth:`~cluster_core.cluster.KotobaCluster.back_up`. A new target is looked at first,
+        so that a misspelt one gets no job; ``deadline`` is asked when it has answered."""
         wish.check()
         target = self._means.targets.permit(wish.target)
-        job = await self._table.ask(msgspec.structs.replace(wish, target=target), deadline)
+        if all(job.target != target for job in self._table.known()):
+            await self._means.targets.open(target).folders("")
+        job = await self._table.ask(msgspec.structs.replace(wish, target=target), deadline())
         return self._status(job)
 
     async def stop(self, job_id: str, deadline: float) -> BackupJobStatus:

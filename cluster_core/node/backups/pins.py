@@ -46,7 +46,6 @@ from cluster_core.types import META_GROUP, GroupId, NodeId, Timestamp
 __all__ = [
     "LEASE_S_MAX",
     "OF_BACKUPS",
-    "OF_FOLLOWERS",
     "PINS_MAX",
     "PIN_NAME_PATTERN",
     "Pin",
@@ -67,9 +66,6 @@ PIN_NAME_PATTERN: Final = r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$"
 OF_BACKUPS: Final = "backup-"
 """So begin the names of those that jobs keep."""
 
-OF_FOLLOWERS: Final = "follower-"
-"""And those of clusters that follow: while there is one, requests are found by their time."""
-
 _TABLE: Final = b"pins"
 
 
@@ -88,8 +84,7 @@ class PinTable(msgspec.Struct, array_like=True, frozen=True):
     def pinned(self) -> Pinned:
         """What partitions are to know of it."""
         floor = min((one.timestamp for one in self.pins.values()), default=None)
-        is_followed = any(name.startswith(OF_FOLLOWERS) for name in self.pins)
-        return Pinned(self.version, floor, is_followed=is_followed)
+        return Pinned(self.version, floor)
 
 
 class _Wish(msgspec.Struct, array_like=True, frozen=True):

@@ -1,8 +1,8 @@
 """What a replica has of a backup, in the order of its keys.
 
-A *position* is a key without its group. The tables come by their letters: answers of batches,
-changes (of an increment), requests, entities (of a full backup). So a position means the same at
-every replica, and whoever has one can go on where another left off.
+A *position* is a key without its group, and the tables come by their letters: of a full backup
+answers of batches, requests, entities; of an increment changes, then requests by their time. So a
+position means the same at every replica, and whoever has one can go on where another left off.
 
 The replica must have applied all up to the backup's end, and keep its history from its beginning
 on; the caller sees to that, the latter when all is read.
@@ -23,7 +23,7 @@ from cluster_core.errors import BackupDamaged, HistoryCollected
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.hlc import COUNTER_BITS
 from cluster_core.ports import DATA, Engine
-from cluster_core.replication.evaluation import followed_since
+from cluster_core.replication.evaluation import timed_since
 from cluster_core.storage import keys, mvcc
 from cluster_core.txn.memory import Remembered, decode_remembered, encode_remembered, remembered_key
 from cluster_core.types import ID_BYTES, EntityId, Timestamp, group_of
@@ -35,6 +35,9 @@ Found = tuple[bytes, Sequence[Row], Sequence[RequestKey]]
 
 _GROUP_BYTES: Final = 2
 _TABLE_BYTES: Final = 3
+
+_UNTIMED: Final = b"\xff"
+"""Before the positions of an increment that has to look through all requests: these come last."""
 
 
 class Scanning:
@@ -49,24 +52,37 @@ class Scanning:
 
     def everything(self, position: bytes) -> Iterator[Found]:
         """From ``position`` on. Each table is scanned as it is when its turn comes."""
-        yield from self._requests(keys.ANSWER, position)
-        if self._span.after is not None:
-            yield from self.rows(position)
-        yield from self._requests(keys.DEDUPE, position)
         if self._span.after is None:
+            yield from self._all_requests(position)
             yield from self.rows(position)
+            return
+        yield from self.rows(position)
+        is_untimed = position.startswith(_UNTIMED)
+        # Times that were noted stay, also when their pin has ended since the page before.
+        if position.startswith(keys.ASKED) or (not is_untimed and self._is_timed()):
+            yield from self._timed_requests(max(self._span.after, self._recent), position)
+        else:
+            for reached, rows, found in self._all_requests(position[1:] if is_untimed else b""):
+                yield _UNTIMED + reached, rows, found
 
     def by_time(self, position: bytes) -> Iterator[Found]:
-        """As :meth:`everything` of an increment, without a look at older requests: for a cluster
-        that follows, and asks several times a second. Raises HistoryCollected."""
-        after, group = self._span.after or 0, self._group
-        since = followed_since(self._engine, group)
-        if since is None or since > after:
+        """As :meth:`everything` of an increment, but never with a look at older requests: for a
+        cluster that follows, and asks several times a second. Raises HistoryCollected."""
+        if not self._is_timed():
             raise HistoryCollected(
                 "the source has not kept what the follower lacks, for its pin has ended: empty "
                 "that, and let it follow anew"
             )
         yield from self.rows(position)
+        yield from self._timed_requests(self._span.after or 0, position)
+
+    def _is_timed(self) -> bool:
+        """It is, where some pin has been there all the while."""
+        since = timed_since(self._engine, self._group)
+        return since is not None and since <= (self._span.after or 0)
+
+    def _timed_requests(self, after: Timestamp, position: bytes) -> Iterator[Found]:
+        group = self._group
         begin, end = keys.asked(group, after + 1, b""), keys.asked(group, self._span.upto + 1, b"")
         for key, _ in self._engine.scan(DATA, *self._within(begin, end, position)):
             yield key[_GROUP_BYTES:] + b"\0", (), self._asked(key[len(begin) :])
@@ -137,6 +153,10 @@ class Scanning:
         """The version that lived until then."""
         found = mvcc.read_at(self._engine, keys.entity(self._group, entity), written - 1)
         return found if found is not None and found[1] else None
+
+    def _all_requests(self, position: bytes) -> Iterator[Found]:
+        yield from self._requests(keys.ANSWER, position)
+        yield from self._requests(keys.DEDUPE, position)
 
     def _requests(self, table: bytes, position: bytes) -> Iterator[Found]:
         """What was staged by the backup's end is decided, for that is closed; and the entry of what

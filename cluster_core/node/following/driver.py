@@ -15,6 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.config import LimitConfig
 from cluster_core.deadlines import Looks, within
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.hlc import HybridClock
@@ -62,6 +63,7 @@ class Driver:
         pins: Pins,
         api_keys: ApiKeys,
         clock: HybridClock,
+        limits: LimitConfig,
         on_change: Callable[[FollowState], None],
     ) -> None:
         self._meta = meta
@@ -73,6 +75,7 @@ class Driver:
         self._pins = pins
         self._api_keys = api_keys
         self._clock = clock
+        self._limits = limits
         self._on_change = on_change
 
     async def run(self) -> None:
@@ -102,7 +105,13 @@ class Driver:
 
     async def _work(self, state: FollowState) -> None:
         pulling = Pulling(
-            self._meta, self._ties, self._link, self._partitions, self._api_keys, self._clock
+            self._meta,
+            self._ties,
+            self._link,
+            self._partitions,
+            self._api_keys,
+            self._clock,
+            self._limits,
         )
         lasts_at: float | None = None
         while (tie := self._ties.applied()).state == state:

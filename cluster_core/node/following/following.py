@@ -11,6 +11,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
+from cluster_core.config import ClusterConfig
 from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound
 from cluster_core.hlc import AHEAD_MS_MAX, HybridClock, format_timestamp, wall_of
 from cluster_core.membership.forming import Founding
@@ -18,9 +19,10 @@ from cluster_core.node.backups.backups import Backups
 from cluster_core.node.following.changes import Changes
 from cluster_core.node.following.copying import Copying
 from cluster_core.node.following.driver import Driver
+from cluster_core.node.following.hearing import Hearing
 from cluster_core.node.following.link import Link, encode
 from cluster_core.node.following.partitions import FollowingPartitions
-from cluster_core.node.following.source import Source
+from cluster_core.node.following.source import Source, pin_of
 from cluster_core.node.following.tie import Tie, Ties
 from cluster_core.node.meta.api_keys import ApiKey, ApiKeys
 from cluster_core.node.meta.group import MetaGroup
@@ -65,26 +67,34 @@ class Following:
         closed: ClosedTimestamps,
         engine: Engine,
         clock: HybridClock,
-        page_rows: int,
+        config: ClusterConfig,
         other: OtherCluster,
         backups: Backups,
         restores: Restores,
         indexes: IndexTable,
         api_keys: ApiKeys,
+        size: Callable[[], int],
         on_change: Callable[[FollowState], None],
     ) -> None:
         count = founding.partition_count
         self.ties = Ties(meta)
         self._meta = meta
         self._clock = clock
+        self._pins = backups.pins
         self._restores = restores
         self._api_keys = api_keys
         self._link = Link(other, founding.cluster_id, count)
+        self.hearing = Hearing(meta, self.ties, backups.pins, router.host, size)
         self.source = Source(
             meta,
             self.ties,
             Changes(
-                router.host, closed, engine, backups, partition_count=count, page_rows=page_rows
+                router.host,
+                closed,
+                engine,
+                backups,
+                partition_count=count,
+                page_rows=config.backup.page_rows,
             ),
             closed,
             clock,
@@ -93,6 +103,7 @@ class Following:
             backups=backups,
             indexes=indexes,
             api_keys=api_keys,
+            hearing=self.hearing,
             address=next(iter(other.addresses), ""),
         )
         self.driver = Driver(
@@ -105,6 +116,7 @@ class Following:
             pins=backups.pins,
             api_keys=api_keys,
             clock=clock,
+            limits=config.limits,
             on_change=on_change,
         )
         meta.serve("follow.begin", self._serve_begin)
@@ -176,7 +188,15 @@ class Following:
         return encode(await self.ties.change(changed))
 
     async def _serve_wish(self, peer: NodeId, body: bytes) -> bytes:
-        return encode(await self.ties.change(_WISHES[_decode_wish(body)]))
+        wished = _WISHES[_decode_wish(body)]
+
+        def changed(before: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+            tie = wished(before, evaluation, draft)
+            if tie.state == "emptying":  # nothing is left to keep for who has followed
+                self._pins.write(draft, evaluation, pin_of(tie.other), None)
+            return tie
+
+        return encode(await self.ties.change(changed))
 
 
 def _text(timestamp: Timestamp) -> str | None:

@@ -49,7 +49,7 @@ _UNDO: Final = b"undo"
 
 _REPLACED: Final = keys.VERSION + keys.DEDUPE + keys.ANSWER + keys.UNIQUE
 """Tables in which a window may find a key that it writes."""
-_SENT: Final = _REPLACED + keys.IN + keys.OUT
+_SENT: Final = _REPLACED + keys.IN + keys.OUT + keys.ASKED
 _EMPTIED: Final = (*VERSIONED, keys.VERSION, keys.CHANGE, keys.DEDUPE, keys.ANSWER, keys.ASKED)
 
 _Undo = dict[bytes, bytes | None]

@@ -12,6 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from cluster_core.archive.pages import decode_page
+from cluster_core.config import LimitConfig
 from cluster_core.errors import Unavailable
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.hlc import HybridClock, first_of_ms, wall_of
@@ -22,6 +23,7 @@ from cluster_core.node.following.windows import Loads, Window
 from cluster_core.node.meta.api_keys import ApiKeys
 from cluster_core.node.meta.group import MetaGroup
 from cluster_core.node.meta.index_table import declare_in, drop_in
+from cluster_core.node.restoring.pages import in_turns
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.types import GroupId, Timestamp
 
@@ -39,7 +41,6 @@ AHEAD_MS_MAX: Final = 5_000
 """So long a window waits for the clock here: that of the source never moves it."""
 
 HELD_BYTES_MAX: Final = 4 << 20
-ROWS_PER_TURN: Final = 250
 
 
 class Pulling:
@@ -53,6 +54,7 @@ class Pulling:
         partitions: FollowingPartitions,
         api_keys: ApiKeys,
         clock: HybridClock,
+        limits: LimitConfig,
     ) -> None:
         self._meta = meta
         self._ties = ties
@@ -60,6 +62,7 @@ class Pulling:
         self._partitions = partitions
         self._api_keys = api_keys
         self._clock = clock
+        self._limits = limits
         self._span = SPAN_MIN
         self._knows_indexes = False
         """Whether the tie has those of all that was written: an index may have been built since."""
@@ -110,10 +113,8 @@ class Pulling:
         for page in map(decode_page, pages):
             for request in page.keys:
                 loads.add_request(request)
-            for at in range(0, len(page.rows), ROWS_PER_TURN):
-                await asyncio.sleep(0)
-                for row in page.rows[at : at + ROWS_PER_TURN]:
-                    loads.add_row(row)
+            async for row in in_turns(page.rows):
+                loads.add_row(row, self._limits)
             if loads.size >= HELD_BYTES_MAX:
                 indexes |= await self._partitions.take(window, loads)
                 loads = Loads(window, self._partitions.count)

@@ -19,8 +19,8 @@ from cluster_core.errors import InvalidRequest, NotFound, Unavailable
 from cluster_core.graph.indexes import IndexState
 from cluster_core.hlc import HybridClock
 from cluster_core.node.backups.backups import Backups
-from cluster_core.node.backups.pins import OF_FOLLOWERS
 from cluster_core.node.following.changes import Changes
+from cluster_core.node.following.hearing import Hearing
 from cluster_core.node.following.link import (
     ASK_TIMEOUT_S,
     Answer,
@@ -34,6 +34,7 @@ from cluster_core.node.meta.group import MetaGroup
 from cluster_core.node.meta.index_table import IndexTable
 from cluster_core.replication.closed import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.status import OF_FOLLOWERS
 from cluster_core.types import NodeId
 
 __all__ = ["Source", "pin_of"]
@@ -62,6 +63,7 @@ class Source:
         backups: Backups,
         indexes: IndexTable,
         api_keys: ApiKeys,
+        hearing: Hearing,
         address: str,
     ) -> None:
         self._meta = meta
@@ -74,6 +76,7 @@ class Source:
         self._backups = backups
         self._indexes = indexes
         self._api_keys = api_keys
+        self._hearing = hearing
         self._address = address
         meta.serve("follow.asked", self._serve_change)
 
@@ -81,6 +84,8 @@ class Source:
         """Raises NotFound for what is meant for another cluster, and what says why not."""
         asked, deadline = decode_asked(body), within(ASK_TIMEOUT_S * 0.8)
         self._require_meant(asked)
+        if asked.what != "give_way":
+            self._hearing.hear(pin_of(asked.follower))
         answer = Answer(self._cluster_id, 0, self._meta.mode().name)
         match asked.what:
             case "begin":

@@ -13,6 +13,7 @@ import msgspec
 
 from cluster_core.archive.pages import RequestKey
 from cluster_core.archive.rows import Row, hash_of, row_of
+from cluster_core.config import LimitConfig
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.derived import Pair, entries_of
@@ -68,10 +69,10 @@ class Loads:
         self._window = window
         self._count = partition_count
 
-    def add_row(self, row: Row) -> None:
+    def add_row(self, row: Row, limits: LimitConfig) -> None:
         """Raises BackupDamaged, as the others."""
         self._require_within(row.written)
-        (key, record), *others = pairs_of(row, self._count)
+        (key, record), *others = pairs_of(row, self._count, limits)
         version = Version(row.entity, row.written, record, row.replaced)
         self._load(key, len(record)).versions.append(version)
         for pair in others:
@@ -81,7 +82,9 @@ class Loads:
         self._require_within(request.written)
         if request.partition >= self._count:
             raise BackupDamaged("a page has an Idempotency-Key of no partition")
-        self.add_pair((remembered_key(group_of(request.partition), request.name), request.entry))
+        group = group_of(request.partition)
+        self.add_pair((remembered_key(group, request.name), request.entry))
+        self.add_pair((keys.asked(group, request.written, request.name), b""))
 
     def add_pair(self, pair: Pair) -> None:
         self._load(pair[0], len(pair[1])).pairs.append(pair)

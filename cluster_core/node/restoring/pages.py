@@ -7,16 +7,17 @@ values, unique keys) is left for when all are there (``checking.py``).
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator
 from typing import Final
 
 import msgspec
 
 from cluster_core.archive.manifests import Span
 from cluster_core.archive.pages import Page, RequestKey
-from cluster_core.archive.rows import Row, content_of, home_of, record_of, sum_of, usual_edge
+from cluster_core.archive.rows import Row, bounded_content_of, home_of, record_of, sum_of, usual_edge
 from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.targets import Targets
-from cluster_core.config import ClusterConfig
+from cluster_core.config import ClusterConfig, LimitConfig
 from cluster_core.deadlines import within
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.blocks import NONCE_BYTES
@@ -30,7 +31,7 @@ from cluster_core.storage.keys import ENTITY, versioned
 from cluster_core.txn.memory import Remembered, decode_remembered, encode_remembered, remembered_key
 from cluster_core.types import ID_BYTES, Digest, NodeId, Timestamp, group_of
 
-__all__ = ["Pages", "pairs_of"]
+__all__ = ["Pages", "in_turns", "pairs_of"]
 
 BYTES_PER_TURN: Final = 128 << 10
 """Of blocks between two pauses: 700 usual rows take 4 ms, and so many links 30."""
@@ -52,7 +53,18 @@ _decode_fetch: Final = msgspec.msgpack.Decoder(_Fetch).decode
 _decode_tally: Final = msgspec.msgpack.Decoder(Tally).decode
 
 
-def pairs_of(row: Row, partition_count: int) -> list[Pair]:
+async def in_turns(rows: list[Row]) -> AsyncIterator[Row]:
+    """With pauses by their sizes, and one at first: their page was decoded in this turn."""
+    unpaused = BYTES_PER_TURN
+    for row in rows:
+        if unpaused >= BYTES_PER_TURN:
+            await asyncio.sleep(0)
+            unpaused = 0
+        yield row
+        unpaused += len(row.block) + len(row.entity)
+
+
+def pairs_of(row: Row, partition_count: int, limits: LimitConfig) -> list[Pair]:
     """The keys that follow from ``row`` alone, in whichever partitions. Raises BackupDamaged."""
     if usual := usual_edge(row):
         record, label, source, target = usual
@@ -62,8 +74,10 @@ def pairs_of(row: Row, partition_count: int) -> list[Pair]:
         return [(key, record), (out + time, PRESENT), (back + time, PRESENT)]
     record, ends, lives = b"", row.ends, row.version is not None
     if lives:
-        content = content_of(row)
+        content = bounded_content_of(row, limits)
         record, ends = record_of(row, content.kind), content.ends
+    elif ends is not None and len(ends.label.encode()) > limits.label_bytes_max:
+        raise BackupDamaged("a page has the deletion of an edge whose label is too long")
     group = group_of(home_of(row.entity, ends, partition_count))
     pairs = version_pairs(group, row.entity, row.version, row.written, record)
     if ends is not None:
@@ -93,6 +107,7 @@ class Pages:
         self._partitions = partitions
         self._mesh = mesh
         self._targets = targets
+        self._limits = config.limits
         self._retention = first_of_ms(config.replication.dedupe_retention_ms)
         mesh.handle("restore.page", self._serve_page, cancellable=True)
 
@@ -131,13 +146,8 @@ class Pages:
         before they get anything of it."""
         rows, count = [row for row in page.rows if row.written <= as_of], self._partitions.count
         pairs: list[Pair] = []
-        unpaused = BYTES_PER_TURN  # the page was decoded in this turn
-        for row in rows:
-            if unpaused >= BYTES_PER_TURN:
-                await asyncio.sleep(0)
-                unpaused = 0
-            pairs += pairs_of(row, count)
-            unpaused += len(row.block) + len(row.entity)
+        async for row in in_turns(rows):
+            pairs += pairs_of(row, count, self._limits)
         keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
         if keeps_keys:
             pairs += [pair for key in keys for pair in _remembered(key, count)]

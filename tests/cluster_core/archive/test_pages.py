@@ -11,9 +11,10 @@ from msgspec import msgpack
 
 from cluster_core.archive import pages
 from cluster_core.archive.pages import Page, PageDraft, RequestKey, decode_page, encode_page, paged
-from cluster_core.archive.rows import Ends, Row, added, content_of, record_of, row_of, sum_of
+from cluster_core.archive.rows import Ends, Row, added, bounded_content_of, content_of, record_of, row_of, sum_of
+from cluster_core.config import LimitConfig
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.blocks import digest_of, encode_content, first_node_block, link_of
+from cluster_core.graph.blocks import digest_of, encode_content, first_edge_block, first_node_block, link_of
 from cluster_core.graph.car import archive, archived_blocks
 from cluster_core.types import id_of
 from tests.cluster_core.archive.examples import created, deleted, edge, updated, vertex
@@ -161,3 +162,24 @@ def test_a_draft_is_full_long_before_a_page_is_too_large() -> None:
     while not draft.is_full:
         draft.add(large)
     assert len(decode_page(encode_page(draft.page)[1])) == 4
+
+
+@pytest.mark.parametrize(
+    ("block", "told"),
+    [
+        (b"\x9f" * (15 << 20), "may take 1048576 bytes"),
+        (first_node_block([f"L{n:03}" for n in range(101)], {}, bytes(16)), "at most 100"),
+        (first_node_block([], {"many": [0] * 10_001}, bytes(16)), "10000 items"),
+        (first_edge_block("L" * 257, bytes(32), bytes(32), {}, bytes(16)), "256"),
+    ],
+    ids=["bytes", "labels", "items", "label"],
+)
+def test_an_entity_beyond_the_limits_of_writes_is_refused(block: bytes, told: str) -> None:
+    with pytest.raises(BackupDamaged, match=f"no write could have made bafy.*{told}"):
+        bounded_content_of(created(block, 1), LimitConfig())
+
+
+def test_an_entity_at_the_limits_is_not() -> None:
+    labels = [f"{n:0256}" for n in range(100)]
+    row = created(first_node_block(labels, {"many": [0] * 10_000}, bytes(16)), 1)
+    assert bounded_content_of(row, LimitConfig()) == content_of(row)

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from cluster_core.archive import shelf
 from cluster_core.archive.manifests import Manifest, encode_manifest
 from cluster_core.archive.rows import row_of
+from cluster_core.config import ClusterConfig
 from cluster_core.node.backups import reading, running, scanning
 from cluster_core.node.backups.copying import Copying
 from cluster_core.node.backups.job_table import JobTable
@@ -18,6 +19,7 @@ from cluster_core.node.backups.jobs import Job
 from cluster_core.node.backups.pins import Pins
 from cluster_core.replication import history
 from cluster_core.replication.replica import Replica
+from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.types import group_of
 from tests.simulation.harness.world import World
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
@@ -125,8 +127,23 @@ def archives_no_answers(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(scanning.Scanning, "_requests", lambda *_: iter(()))
 
 
-def _mutant(broken: Break, rule: str, live: Callable[[World], Coroutine[Any, Any, None]]) -> Mutant:
-    scenario = Everywhere(live, schedules.FORGETS_SOON)
+def trusts_that_requests_are_timed(patch: pytest.MonkeyPatch) -> None:
+    """An increment asks for requests by their time, also of when there was no pin."""
+    patch.setattr(scanning.Scanning, "_is_timed", lambda _: True)
+
+
+def detaches_only_with_room(patch: pytest.MonkeyPatch) -> None:
+    """The edges of a deleted vertex wait for room, as writes of clients do."""
+    patch.setattr(EdgeDeletion, "_require_room", lambda self, replica: replica.require_room())
+
+
+def _mutant(
+    broken: Break,
+    rule: str,
+    live: Callable[[World], Coroutine[Any, Any, None]],
+    config: ClusterConfig = schedules.FORGETS_SOON,
+) -> Mutant:
+    scenario = Everywhere(live, config)
     return Mutant(broken=broken, area="Backups", rule=rule, scenario=scenario, within=3)
 
 
@@ -192,5 +209,17 @@ MUTANTS: Final = [
         archives_no_answers,
         "a backup has the answers to the requests of its time",
         schedules.requests_are_remembered,
+    ),
+    _mutant(
+        trusts_that_requests_are_timed,
+        "requests are looked up by their time only where all of them were noted by it",
+        schedules.a_pin_is_away_for_a_while,
+        schedules.KEEPS_HISTORY,
+    ),
+    _mutant(
+        detaches_only_with_room,
+        "a deletion that is committed goes on into the reserve",
+        schedules.the_disks_fill_under_a_detach,
+        schedules.KEEPS_HISTORY,
     ),
 ]

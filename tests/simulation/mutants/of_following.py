@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.graph.derived import Pair
-from cluster_core.node.following import driver, partitions, source
+from cluster_core.node.following import driver, hearing, partitions, source
+from cluster_core.node.following.hearing import Hearing
 from cluster_core.node.following.link import Asked
 from cluster_core.node.following.partitions import FollowingPartitions
 from cluster_core.node.following.source import Source
@@ -18,7 +19,7 @@ from cluster_core.replication.mode import Mode
 from cluster_core.storage import keys
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.mutants.hunt import Everywhere, Mutant
-from tests.simulation.schedules import following
+from tests.simulation.schedules import following, sources
 
 __all__ = ["MUTANTS"]
 
@@ -97,6 +98,31 @@ def follows_who_was_promoted(patch: pytest.MonkeyPatch) -> None:
     )
 
 
+def restarts_without_hearing(patch: pytest.MonkeyPatch) -> None:
+    """A source takes writes as soon as it has leaders."""
+    patch.setattr(hearing, "PATIENCE_S", 0.0)
+
+
+def hears_what_is_old(patch: pytest.MonkeyPatch) -> None:
+    """That a follower has asked counts, however long ago."""
+    heard = Hearing._heard
+
+    def just_now(self: Hearing) -> Any:
+        return replace(heard(self), ages_s=dict.fromkeys(heard(self).ages_s, 0.0))
+
+    patch.setattr(Hearing, "_heard", just_now)
+
+
+def survives_without_hearing(patch: pytest.MonkeyPatch) -> None:
+    """Only nodes that have started anew hold their writes."""
+    patch.setattr(hearing, "LEADERLESS_S", 1e9)
+
+
+def waits_for_a_dead_follower(patch: pytest.MonkeyPatch) -> None:
+    """A source that restarts takes no write until its follower is heard."""
+    patch.setattr(hearing, "PATIENCE_S", 1e9)
+
+
 MUTANTS = [
     Mutant(
         broken=broken,
@@ -161,6 +187,26 @@ MUTANTS = [
             follows_who_was_promoted,
             "a source follows back only one that has heard of the handing over",
             following.promote_during_a_switch,
+        ),
+        (
+            restarts_without_hearing,
+            "a source that restarts hears its followers before it takes a write",
+            sources.restart_after_a_promotion,
+        ),
+        (
+            hears_what_is_old,
+            "only what a follower has asked since the restart counts",
+            sources.restart_after_a_promotion,
+        ),
+        (
+            survives_without_hearing,
+            "a node that has outlived the majority hears the followers too",
+            sources.restart_after_a_promotion,
+        ),
+        (
+            waits_for_a_dead_follower,
+            "a follower that is not heard holds up its source for some seconds only",
+            sources.restart_with_a_dead_follower,
         ),
     )
 ]

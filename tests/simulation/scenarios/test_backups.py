@@ -23,9 +23,11 @@ from cluster_core.errors import (
     TooLarge,
     Unavailable,
 )
+from cluster_core.graph.operations import CreateNode
 from cluster_core.hlc import parse_timestamp
 from cluster_core.node.backups.job_table import JOBS_MAX
 from cluster_core.node.backups.pins import PINS_MAX, Pin, PinTable
+from cluster_core.storage import keys
 from tests.simulation.checks.backups import rows_of
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import World, play
@@ -37,6 +39,7 @@ from tests.simulation.schedules.steps import (
     CLOSED_S,
     Events,
     HeldUp,
+    execute,
     read,
     replica_of,
     settle,
@@ -210,6 +213,25 @@ async def a_majority_is_lost(world: World) -> None:
     assert 0 <= parse_timestamp(backup.upto or "") - replica_of(survivor, 1).horizon < 1000 << 16
 
 
+async def a_target_is_misspelt(world: World) -> None:
+    await settle(world)
+    world.target.trouble = "there is no such folder"
+    with pytest.raises(TargetFailed, match="no such folder"):
+        await Archive(world).ask(every_s=60)
+    assert await world.nodes[0].ask(KotobaCluster.backup_jobs) == []
+
+
+async def an_increment_passes_no_older_request(world: World) -> None:
+    """It would stumble over them."""
+    archive, node = await Archive(world).open(), world.nodes[0]
+    await execute(node, CreateNode(), idempotency_key="old")
+    await archive.back_up()
+    archive.damage(node, keys.DEDUPE, lambda entry: b"\xc1")
+    made = await execute(node, CreateNode(), idempotency_key="new")
+    await archive.back_up()
+    assert await schedules.answers_in(archive.target, (await archive.compare())[1]) == [[made]]
+
+
 async def all_is_bounded(world: World) -> None:
     await settle(world)
     node = world.nodes[0]
@@ -237,6 +259,8 @@ async def all_is_bounded(world: World) -> None:
         (a_pin_keeps_the_past, 3),
         (pages_are_those_of_backups, 5),
         (all_is_bounded, 1),
+        (a_target_is_misspelt, 1),
+        (an_increment_passes_no_older_request, 1),
         (a_majority_is_lost, 3),
         (schedules.history_would_be_collected, 1),
         (schedules.a_transaction_is_undecided, 3),

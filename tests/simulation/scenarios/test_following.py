@@ -10,17 +10,19 @@ from typing import Any
 
 import pytest
 
+from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unavailable
-from cluster_core.graph.operations import BatchOperation, UpdateNode
+from cluster_core.graph.operations import BatchOperation, CreateNode, UpdateNode
 from cluster_core.node.following import link
 from cluster_core.node.restoring.pages import Pages
 from cluster_core.query.plan import Get
 from tests.simulation.harness.pair import Pair, in_pair
 from tests.simulation.harness.world import SIM_CONFIG, World, play
-from tests.simulation.schedules import following
+from tests.simulation.schedules import following, sources
+from tests.simulation.schedules.backups import Archive, answers_in
 from tests.simulation.schedules.following import caught_up, come_to, insist, tie_of
-from tests.simulation.schedules.steps import ask, create, read, settle, update
+from tests.simulation.schedules.steps import ask, create, execute, read, settle, update
 
 pytestmark = pytest.mark.simulation
 
@@ -46,10 +48,22 @@ def test_a_promotion_leaves_nothing_of_half_a_window() -> None:
         following.take_a_switch_back,
         following.promote_during_a_switch,
         following.lead_elsewhere,
+        sources.restart_with_a_dead_follower,
     ],
 )
 def test_following_keeps_its_rules(schedule: Schedule) -> None:
     play(0, in_pair(schedule))
+
+
+@pytest.mark.operations
+@pytest.mark.parametrize("seed", range(2))
+def test_an_old_cluster_that_restarts_takes_no_write(seed: int) -> None:
+    play(seed, in_pair(sources.restart_after_a_promotion))
+
+
+@pytest.mark.operations
+def test_two_clusters_change_places_through_all_faults() -> None:
+    play(1, in_pair(sources.switch_through_all_faults), nodes=4)
 
 
 async def _follow(pair: Pair) -> None:
@@ -104,6 +118,21 @@ def test_a_backup_of_a_follower_says_that_it_waits_for_the_source() -> None:
         await asyncio.sleep(5)
         (job,) = await follower.ask(KotobaCluster.backup_jobs)
         assert (job.backups[0].state, job.backups[0].rows) == ("done", 1)
+
+    play(0, in_pair(scenario), nodes=1)
+
+
+def test_an_increment_of_a_follower_has_the_requests_of_its_source() -> None:
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        await _follow(pair)
+        archive = Archive(pair.second)
+        await archive.back_up()
+        made = await execute(pair.first.nodes[0], CreateNode(), idempotency_key="k")
+        await asyncio.sleep(0.5)  # the clocks differ
+        await archive.back_up()
+        increment = (await Shelf(archive.target).catalogue()).backups[1]
+        assert await answers_in(archive.target, increment) == [[made]]
 
     play(0, in_pair(scenario), nodes=1)
 

@@ -14,8 +14,8 @@ import pytest
 from cluster_core.archive.manifests import Manifest
 from cluster_core.archive.memory import MemoryTarget
 from cluster_core.archive.shelf import Shelf
-from cluster_core.errors import KotobaError, Unavailable
-from cluster_core.graph.operations import CreateEdge, DeleteNode
+from cluster_core.errors import KotobaError, StorageFull, Unavailable
+from cluster_core.graph.operations import CreateEdge, DeleteNode, OperationResult
 from cluster_core.graph.records import VERTEX, record_kind
 from cluster_core.hlc import parse_timestamp
 from cluster_core.ports import DATA
@@ -28,7 +28,7 @@ from tests.cluster_core.archive.examples import vertex as vertex_row
 from tests.simulation.checks.backups import compare_backups
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.loop import Process, ProcessDied
-from tests.simulation.harness.world import SimNode, World
+from tests.simulation.harness.world import RESERVE_BYTES, SimNode, World
 from tests.simulation.schedules.steps import (
     AT_HOME_S,
     CLOSED_S,
@@ -48,6 +48,7 @@ from tests.simulation.schedules.steps import (
 
 __all__ = [
     "FORGETS_SOON",
+    "KEEPS_HISTORY",
     "STEPS",
     "Archive",
     "a_base_is_deleted",
@@ -56,14 +57,17 @@ __all__ = [
     "a_copy_has_rotted",
     "a_leader_dies_half_way",
     "a_node_dies_at_a_step",
+    "a_pin_is_away_for_a_while",
     "a_pin_is_forgotten",
     "a_pin_is_taken_away",
     "a_restore_comes_between",
     "a_target_loses_its_pages",
     "a_transaction_is_undecided",
+    "answers_in",
     "each_has_a_folder_of_its_own",
     "history_would_be_collected",
     "requests_are_remembered",
+    "the_disks_fill_under_a_detach",
 ]
 
 RETENTION_S: Final = 1.0
@@ -74,6 +78,11 @@ FORGETS_SOON: Final = replace(
     replication=replace(IDLE.replication, history_retention_ms=int(RETENTION_S * 1000)),
     backup=replace(IDLE.backup, patience_ms=5_000, lease_ms=20_000),
 )
+
+KEEPS_HISTORY: Final = replace(
+    IDLE, partition_count=2, limits=replace(IDLE.limits, detach_step_edges_max=2)
+)
+"""And deletes the edges of a vertex in chunks, from three on."""
 
 FORGOTTEN_S: Final = 3 * RETENTION_S
 """By then all that nothing pins is collected."""
@@ -377,12 +386,55 @@ async def a_restore_comes_between(world: World) -> None:
 async def requests_are_remembered(world: World) -> None:
     """Each backup has the answers to those of its time."""
     archive = await Archive(world).open()
-    shelf, answers = Shelf(archive.target), []
+    answers = []
     for key in ("before", "between"):
         edge = CreateEdge("TO", archive.vertices[0], archive.vertices[1])
         answers.append([await execute(world.nodes[0], edge, idempotency_key=key)])
         await archive.back_up()
     for backup, answer in zip(await archive.compare(), answers, strict=True):
-        pages = [await shelf.page(backup.span, name) for name in backup.pages]
-        entries = [decode_remembered(key.entry) for page in pages for key in page.keys]
-        assert [one.results for one in entries if one.results] == [answer], "a retry would write"
+        assert await answers_in(archive.target, backup) == [answer], "a retry would write"
+
+
+async def a_pin_is_away_for_a_while(world: World) -> None:
+    """Meanwhile no request is noted by its time, and history is still kept: an increment has to
+    look through all of them."""
+    archive, node = await Archive(world).open(), world.nodes[0]
+    held = HeldUp(archive.target, "files")
+    job = await archive.ask()
+    await held.begun()
+    await node.ask(lambda cluster: cluster.remove_pin(f"backup-{job.id}"))
+    await asyncio.sleep(1.5)  # until the partitions have heard of it
+    edge = CreateEdge("TO", archive.vertices[0], archive.vertices[1])
+    answers = [[await execute(node, edge, idempotency_key=f"k{n}")] for n in range(20)]
+    held.release()
+    await archive.done()
+    assert (await archive.back_up()).kind == "increment"
+    found = await answers_in(archive.target, (await archive.compare())[1])
+    assert all(answer in found for answer in answers), "a retry would write"
+
+
+async def answers_in(target: MemoryTarget, backup: Manifest) -> list[list[OperationResult]]:
+    pages = [await Shelf(target).page(backup.span, name) for name in backup.pages]
+    entries = [decode_remembered(key.entry) for page in pages for key in page.keys]
+    return [one.results for one in entries if one.results]
+
+
+async def the_disks_fill_under_a_detach(world: World) -> None:
+    """It is committed, and nothing after it is closed until all its edges are gone."""
+    archive, node = await Archive(world).open(), world.nodes[0]
+    hub = (await create(node)).digest
+    for vertex in archive.vertices[:4]:
+        await execute(node, CreateEdge("TO", hub, vertex))
+    held = [HeldUp(one.cluster.node._settlement._deletion, "delete_edges") for one in world.nodes]
+    deleting = asyncio.ensure_future(execute(node, DeleteNode(hub, detach=True)))
+    await asyncio.sleep(0.2)
+    for one in world.nodes:
+        one.fill_disk(RESERVE_BYTES // 3, with_reserve=False)
+    await world.until(lambda: replica_of(node, 1).room == "nowhere", 5, "the disks are full")
+    for deletion in held:
+        deletion.release()
+    await asyncio.gather(deleting, return_exceptions=True)
+    await archive.back_up()
+    await archive.compare()
+    with pytest.raises(StorageFull):
+        await create(node)

@@ -320,6 +320,7 @@ async def follow_and_promote(pair: Pair) -> None:
     await run.require_promoted(promoted)
     await insist(first, lambda cluster: cluster.stop_following(empty=True))
     await come_to(first, "open")
+    assert not await insist(first, KotobaCluster.pins)
     await insist(first, lambda cluster: cluster.follow(pair.to_second.addresses[0]))
     await run.require_alike(await caught_up(second, first))
 
