@@ -19,13 +19,17 @@ SHOWN_PORTS: Final = range(8080, 8086)
 
 def test_every_command_does_what_is_shown(tmp_path: Path) -> None:
     ports = dict(zip(SHOWN_PORTS, free_ports(len(SHOWN_PORTS)), strict=True))
+    begun: list[int] = []
     with Shell(tmp_path, ports, partition_count=4) as shell:
         for block in blocks_of(ROOT / "docs/disaster.md", "console"):
             for command in commands_of(block):
+                if command.text.startswith(NODE):
+                    begun.append(ports[port_of(command)])
+                else:
+                    wait_until_ready(begun)
+                    begun.clear()
                 output = shell.run(command.text)
                 assert comparable(output) == comparable(command.shown), f"{command.text}\n{output}"
-                if command.text.startswith(NODE):
-                    wait_until_ready([ports[port_of(command)]])
 
 
 def test_a_restore_that_does_not_end_is_insisted_on_and_given_up(tmp_path: Path) -> None:

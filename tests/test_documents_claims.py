@@ -80,7 +80,6 @@ CLAIMS: Final = (
     Claim("docs/cypher.md", "test_cypher_document.py", "In a terminal", "console"),
     Claim("docs/cypher.md", "test_cypher_document.py", "Writing", "console"),
     Claim("docs/disaster.md", "test_disaster.py", language="console"),
-    Claim("docs/disaster.md", "test_following.py", under="A data centre", count=2),
     Claim("docs/disaster.md", "test_disaster.py", count=3),
     Claim("docs/following.md", "test_following.py", language="console"),
     Claim("docs/following.md", "test_following.py", count=1),

@@ -189,7 +189,9 @@ def check(target: str, cluster: str | None, as_of: str | None, *, as_json: bool)
         print_json(told)
         return
     more = len(told["backups"]) - 1
-    print(
-        f"whole as of {rfc3339(parse_timestamp(told['as_of']))}: {told['nodes']:,} nodes and "
-        f"{told['edges']:,} edges, of a full backup and {more} increment{'s' * (more != 1)}"
+    nodes, edges, increments = (
+        f"{count:,} {what}{'s' * (count != 1)}"
+        for count, what in ((told["nodes"], "node"), (told["edges"], "edge"), (more, "increment"))
     )
+    moment = rfc3339(parse_timestamp(told["as_of"]))
+    print(f"whole as of {moment}: {nodes} and {edges}, of a full backup and {increments}")

@@ -127,6 +127,16 @@ def test_nothing_is_missed_or_doubled_while_nodes_are_killed(
     assert all(line.endswith(" 0 missed, 0 doubled") for line in lines), said
 
 
+@pytest.mark.operations
+@pytest.mark.timeout(300)
+def test_a_backup_is_made_and_restored(project: Path, tmp_path: Path) -> None:
+    options = {"partition_count": 4, "backup_targets": tmp_path}
+    with LocalCluster(1, options=options) as old, LocalCluster(1, options=options) as new:
+        old.wait_ready(START_S)
+        new.wait_ready(START_S)
+        run("node", "out/restored.js", *old.urls, *new.urls, tmp_path, cwd=project)
+
+
 def run(command: str, *arguments: str | Path, cwd: Path) -> str:
     """What a command prints; it must succeed."""
     done = subprocess.run(

@@ -33,7 +33,7 @@ from cluster_core.ports import Engine, OtherCluster
 from cluster_core.replication.closed import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import Router
-from cluster_core.status import FollowState, FollowStatus
+from cluster_core.status import OF_FOLLOWERS, FollowState, FollowStatus
 from cluster_core.types import NodeId, Timestamp
 
 __all__ = ["Following", "Wish"]
@@ -128,12 +128,23 @@ class Following:
         if tie.state in ("copying", "following") and tie.address == address:
             return self._status(tie)
         _require_free(tie)
-        await self._restores.partitions.require_empty()
+        await self._require_empty()
         answer = await self._link.greet(address)
         if wall_of(self._clock.ahead(answer.now)) > AHEAD_MS_MAX:
             raise InvalidRequest("the clocks of the source are ahead of those here: set them right")
         begin = encode(_Begin(answer.cluster, address, answer.api_keys))
         return self._status(_decode_tie(await self._meta.ask("follow.begin", begin, deadline())))
+
+    async def _require_empty(self) -> None:
+        try:
+            await self._restores.partitions.require_empty()
+        except AlreadyExists:
+            how = "found a new one"
+            if any(pin.name.startswith(OF_FOLLOWERS) for pin in self._pins.known()):
+                how = "another follows this one, and kotoba follow switch there changes places"
+            raise AlreadyExists(
+                f"this cluster has nodes, or their history, and only an empty one can follow: {how}"
+            ) from None
 
     async def wish(self, wish: Wish, deadline: float) -> FollowStatus:
         """Raises NotFound where there never was another cluster, InvalidRequest that says why."""

@@ -14,7 +14,14 @@ import msgspec
 
 from cluster_core.archive.manifests import Span
 from cluster_core.archive.pages import Page, RequestKey
-from cluster_core.archive.rows import Row, bounded_content_of, home_of, record_of, sum_of, usual_edge
+from cluster_core.archive.rows import (
+    Row,
+    bounded_content_of,
+    home_of,
+    record_of,
+    sum_of,
+    usual_edge,
+)
 from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.targets import Targets
 from cluster_core.config import ClusterConfig, LimitConfig

@@ -67,7 +67,7 @@ def folder(target: Path, after: int | None, upto: int) -> Path:
 def test_each_moment_of_a_chain_is_verified(kotoba: Kotoba, target: Path) -> None:
     for options, told in (
         ((), "2 nodes and 0 edges, of a full backup and 2 increments"),
-        (("--as-of", rfc3339(ago(16))), "2 nodes and 1 edges, of a full backup and 2 increments"),
+        (("--as-of", rfc3339(ago(16))), "2 nodes and 1 edge, of a full backup and 2 increments"),
         (("--as-of", rfc3339(ago(50))), "2 nodes and 0 edges, of a full backup and 0 increments"),
     ):
         code, said = kotoba("verify", target, *options)

@@ -11,10 +11,25 @@ from msgspec import msgpack
 
 from cluster_core.archive import pages
 from cluster_core.archive.pages import Page, PageDraft, RequestKey, decode_page, encode_page, paged
-from cluster_core.archive.rows import Ends, Row, added, bounded_content_of, content_of, record_of, row_of, sum_of
+from cluster_core.archive.rows import (
+    Ends,
+    Row,
+    added,
+    bounded_content_of,
+    content_of,
+    record_of,
+    row_of,
+    sum_of,
+)
 from cluster_core.config import LimitConfig
 from cluster_core.errors import BackupDamaged
-from cluster_core.graph.blocks import digest_of, encode_content, first_edge_block, first_node_block, link_of
+from cluster_core.graph.blocks import (
+    digest_of,
+    encode_content,
+    first_edge_block,
+    first_node_block,
+    link_of,
+)
 from cluster_core.graph.car import archive, archived_blocks
 from cluster_core.types import id_of
 from tests.cluster_core.archive.examples import created, deleted, edge, updated, vertex

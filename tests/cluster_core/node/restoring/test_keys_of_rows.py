@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import pytest
 
+from cluster_core.config import LimitConfig
 from cluster_core.errors import BackupDamaged, Conflict
 from cluster_core.graph.blocks import first_edge_block
 from cluster_core.graph.derived import Pair, edge_keys
@@ -43,7 +44,7 @@ def test_an_edge_has_the_same_keys_or_is_refused_whichever_way_it_is_read(
 
     def read(block: bytes) -> list[Pair] | None:
         with suppress(BackupDamaged):
-            return pages.pairs_of(created(block, 5), 7)
+            return pages.pairs_of(created(block, 5), 7, LimitConfig())
         return None
 
     quickly = list(map(read, blocks))
