@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from cluster_core.archive.pages import decode_page
 from cluster_core.archive.rows import sum_of
 from cluster_core.errors import BackupDamaged, Conflict, Unavailable
-from cluster_core.hlc import HybridClock
+from cluster_core.hlc import AHEAD_MS_MAX, HybridClock, wall_of
 from cluster_core.node.following.link import Link
 from cluster_core.node.following.tie import Copy, Tie, Ties
 from cluster_core.node.meta.group import MetaGroup
@@ -62,6 +62,10 @@ class Copying:
             await asyncio.sleep(WAIT_S)
         elif not tie.copy.cursors:
             answer = await self._link.ask(tie, "begin")
+            if wall_of(self._clock.ahead(answer.now)) > AHEAD_MS_MAX:
+                raise Unavailable(
+                    "the clocks of the source are ahead of those here: set them right"
+                )
             chosen = replace(job, as_of=max(answer.now, self._clock.now()))
             await self._note(tie, Copy((b"",) * self._count), job, chosen)
         elif any(cursor is not None for cursor in tie.copy.cursors):

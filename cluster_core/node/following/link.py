@@ -13,11 +13,13 @@ import msgspec
 from msgspec import Meta
 
 from cluster_core.archive.manifests import CLUSTER_PATTERN
+from cluster_core.archive.rows import is_label
 from cluster_core.deadlines import within
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Unavailable
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.node.following.tie import Tie
-from cluster_core.node.meta.api_keys import KEYS_MAX, ApiKey
+from cluster_core.node.meta.api_keys import KEYS_MAX, ApiKey, id_of
+from cluster_core.node.meta.index_table import INDEXES_MAX
 from cluster_core.ports import OtherCluster
 from cluster_core.replication.mode import ModeName
 from cluster_core.types import Timestamp
@@ -27,6 +29,9 @@ __all__ = ["ASK_TIMEOUT_S", "Answer", "Asked", "Link", "Place", "decode_asked", 
 
 ASK_TIMEOUT_S: Final = 10.0
 RENEW_EVERY_S: Final = 30.0
+
+_TEXT_MAX: Final = 1 << 10
+"""Of a sentence, or a name."""
 
 _Time = Annotated[int, Meta(ge=0, lt=1 << 62)]
 _What = Literal["begin", "copy", "window", "fence", "hand_over", "give_way", "end"]
@@ -66,13 +71,48 @@ class Answer(msgspec.Struct, array_like=True, frozen=True):
     pages: list[bytes] = []
     place: Place | None = None
     """Of what remains."""
-    indexes: Annotated[list[IndexDefinition], Meta(max_length=1_000)] = []
+    indexes: Annotated[list[IndexDefinition], Meta(max_length=INDEXES_MAX)] = []
     api_keys: Annotated[list[ApiKey], Meta(max_length=KEYS_MAX)] = []
+
+    def is_sound(self) -> bool:
+        """What goes into the log of the meta group, and into every status, could be a cluster's."""
+        tie, indexes = self.tie, self.indexes
+        names = [one.name for one in indexes if one.name]
+        return (
+            all(map(_is_time, (tie.applied, tie.fenced_at)))
+            and len(tie.refusal) <= _TEXT_MAX
+            and all(map(_is_key, self.api_keys))
+            and all(map(_is_index, indexes))
+            and len({(one.label, one.property, one.unique) for one in indexes}) == len(indexes)
+            and len(set(names)) == len(names)
+        )
+
+
+def _is_time(timestamp: Timestamp) -> bool:
+    return 0 <= timestamp < 1 << 62
+
+
+def _is_key(key: ApiKey) -> bool:
+    is_named = len(key.digest) == 32 and key.id == id_of(key.digest) and len(key.name) <= 64
+    return is_named and _is_time(key.created_at) and (key.expires_at or 0) >= 0
+
+
+def _is_index(index: IndexDefinition) -> bool:
+    names = (index.label, index.property, *index.unique)
+    is_short = max(len(names), *map(len, (*names, index.name))) <= _TEXT_MAX
+    return is_short and all(map(is_label, names)) and index.unique[:1] in ((), (index.property,))
 
 
 encode: Final = msgspec.msgpack.Encoder().encode
 _decode_asked: Final = msgspec.msgpack.Decoder(Asked).decode
-_decode_answer: Final = msgspec.msgpack.Decoder(Answer).decode
+_decode_any_answer: Final = msgspec.msgpack.Decoder(Answer).decode
+
+
+def _decode_answer(body: bytes) -> Answer:
+    answer = _decode_any_answer(body)
+    if not answer.is_sound():
+        raise msgspec.ValidationError("no cluster says that")
+    return answer
 
 
 def decode_asked(body: bytes) -> Asked:

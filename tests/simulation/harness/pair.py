@@ -26,6 +26,8 @@ class Line:
         """Of questions, and of answers."""
         self.before: Callable[[bytes], Awaitable[None]] | None = None
         """Sees each question on its way, and may hold it up."""
+        self.forge: Callable[[bytes], bytes] | None = None
+        """Makes another of each answer."""
 
     async def ask(self, address: str, question: bytes) -> bytes:
         if self.before is not None:
@@ -37,7 +39,7 @@ class Line:
         except ProcessDied:
             raise Unreachable("it cannot be reached") from None
         await self._travel()
-        return answer
+        return answer if self.forge is None else self.forge(answer)
 
     async def _travel(self) -> None:
         await asyncio.sleep(self.to.random.uniform(0.002, 0.02))
