@@ -6,6 +6,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
@@ -59,6 +60,34 @@ def test_our_commands_are_understood(
     command.main(arguments, prog_name=name, standalone_mode=False)
 
 
+def named_in_sentences(program: str) -> list[list[str]]:
+    """The words after ``program``. Sentences leave out arguments, or name them: TARGET."""
+    texts = (re.sub(r"(?ms)^```.*?^```", "", document.read_text()) for document in DOCUMENTS)
+    quoted = (words.split() for text in texts for words in re.findall(r"`([^`]+)`", text))
+    return [rest for first, *rest in filter(None, quoted) if rest and Path(first).name == program]
+
+
+@pytest.mark.parametrize("program", APPS)
+def test_sentences_name_commands_and_options_that_exist(program: str) -> None:
+    top = typer.main.get_command(APPS[program])
+    for words in named_in_sentences(program):
+        path: list[Any] = [top]
+        for word in words:
+            if below := getattr(path[-1], "commands", {}).get(word):
+                path.append(below)
+        known = {name for command in path for one in command.params for name in one.opts}
+        options = {word.partition("=")[0] for word in words if word.startswith("--")}
+        assert options <= {*known, "--help"}, words
+        assert len(path) > 1 or words[0] in options, words
+
+
+def test_sentences_name_targets_and_programs_that_exist() -> None:
+    targets = re.findall(r"^([\w-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    assert {words[0] for words in named_in_sentences("make")} <= set(targets)
+    for words in named_in_sentences("python"):
+        assert words[0] != "-m" or find_spec(words[1]), words
+
+
 def test_compose_knows_what_is_asked_of_it() -> None:
     composed = Composed(FILES["secure"])
     text = "\n".join(lines_of(ROOT / "docs" / "containers.md"))
@@ -72,6 +101,6 @@ def test_compose_knows_what_is_asked_of_it() -> None:
 
 def test_every_picture_of_the_dashboard_is_one_that_a_program_takes() -> None:
     program = (ROOT / "tests/dashboard/screenshots.py").read_text()
-    taken = set(re.findall(r'take\(page, "([\w-]+)"\)', program))
+    taken = set(re.findall(r'take\(page, folder, "([\w-]+)"\)', program))
     text = "".join(document.read_text() for document in DOCUMENTS)
     assert set(re.findall(r'<img alt="[^"]*" src="[\w/]*/([\w-]+)-light.png"', text)) == taken

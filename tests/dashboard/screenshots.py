@@ -1,7 +1,7 @@
 """Takes the pictures of the dashboard that stand in the documents: ``make screenshots``.
 
 What they show is real: three nodes with the standard library of this Python as a graph, somebody
-who writes, and at the end a node that is killed.
+who writes, and at the end a node that is killed. ``test_screenshots.py`` does it on a small scale.
 """
 
 from __future__ import annotations
@@ -11,15 +11,14 @@ import itertools
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any, Final
-
-from playwright.sync_api import sync_playwright
 
 from app.demo.code_graph import read_code_graph, standard_library
 from app.demo.load import load_edges, load_vertices
 from app.dev_cluster import LocalCluster
 from kotoba_client import AsyncClient, Client
-from tests.dashboard.visit import BROWSER, OPTIONS, drawn, eventually, place_of
+from tests.dashboard.visit import BROWSER, OPTIONS, Visitor, drawn, eventually, place_of
 from tests.documents import ROOT
 
 IMAGES: Final = ROOT / "docs/images"
@@ -33,30 +32,44 @@ PAUSE_S: Final = 0.02
 
 
 def main() -> None:
+    from playwright.sync_api import sync_playwright
+
     IMAGES.mkdir(exist_ok=True)
     with LocalCluster(3, port=PORT) as cluster, sync_playwright() as playwright:
         cluster.wait_ready(60)
         browser = playwright.chromium.launch(executable_path=BROWSER, args=OPTIONS)
-        page = browser.new_page(viewport={"width": 1440, "height": 900}, reduced_motion="reduce")
-        page.goto(cluster.urls[0])
-        in_background(lambda: asyncio.run(load(cluster.urls)), page)
-        page.reload()  # the first picture is of all there is
-        page.get_by_text("Try", exact=True).wait_for()
-        with somebody_writing(cluster.urls):
-            box = page.get_by_role("textbox", name="Query")
-            box.fill(QUERY)
-            box.press("Control+Enter")
-            eventually(lambda: MODULE in drawn(page)["nodes"])
-            page.wait_for_timeout(WRITTEN_S * 1_000)
-            page.mouse.click(*place_of(page, MODULE))
-            page.get_by_text("Where it lives").wait_for()
-            take(page, "dashboard")
-            cluster.kill("node3")
-            page.get_by_role("button", name="What to do").click()
-            page.get_by_role("link", name="Cluster").click()
-            page.wait_for_timeout(5_000)
-            take(page, "node-down")
+        with Visitor(browser, cluster.urls) as visitor:
+            photograph(visitor.open(), cluster, standard_library(), IMAGES, WRITTEN_S)
         browser.close()
+
+
+def photograph(
+    page: Any, cluster: LocalCluster, library: Path, folder: Path, written_s: float
+) -> None:
+    """The pictures go to ``folder``; their charts show ``written_s`` of writes."""
+    in_background(lambda: asyncio.run(load(cluster.urls, library)), page)
+    page.reload()  # the first picture is of all there is
+    page.get_by_text("Try", exact=True).wait_for()
+    with somebody_writing(cluster.urls):
+        box = page.get_by_role("textbox", name="Query")
+        box.fill(QUERY)
+        box.press("Control+Enter")
+        eventually(lambda: MODULE in drawn(page)["nodes"])
+        page.wait_for_timeout(written_s * 1_000)
+        eventually(lambda: is_chosen(page), within_s=60)
+        take(page, folder, "dashboard")
+        cluster.kill("node3")
+        page.get_by_role("button", name="What to do").click()
+        page.get_by_role("link", name="Cluster").click()
+        page.wait_for_timeout(5_000)
+        take(page, folder, "node-down")
+
+
+def is_chosen(page: Any) -> bool:
+    """After a click on the module, which misses while an answer still changes the picture."""
+    page.mouse.click(*place_of(page, MODULE))
+    page.wait_for_timeout(2_000)
+    return bool(page.get_by_text("Where it lives").count())
 
 
 def in_background(act: Any, page: Any) -> None:
@@ -67,8 +80,8 @@ def in_background(act: Any, page: Any) -> None:
         page.wait_for_timeout(500)
 
 
-async def load(urls: Sequence[str]) -> None:
-    graph = read_code_graph(standard_library())
+async def load(urls: Sequence[str], library: Path) -> None:
+    graph = read_code_graph(library)
     async with AsyncClient(*urls) as db:
         await db.create_index("Module", "name", unique=True)
         cids = await load_vertices(db, graph, lambda _: None)
@@ -97,13 +110,13 @@ def somebody_writing(urls: Sequence[str]) -> Iterator[None]:
         writer.join()
 
 
-def take(page: Any, name: str) -> None:
+def take(page: Any, folder: Path, name: str) -> None:
     """For readers by day and by night."""
     for scheme in ("light", "dark"):
         page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
         page.mouse.move(0, 0)
         page.wait_for_timeout(1_000)
-        page.screenshot(path=IMAGES / f"{name}-{scheme}.png")
+        page.screenshot(path=folder / f"{name}-{scheme}.png")
 
 
 if __name__ == "__main__":

@@ -1,0 +1,21 @@
+"""Every picture in the documents can be taken anew: here of a small graph, and in a hurry."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from app.demo.code_graph import standard_library
+from app.dev_cluster import LocalCluster
+from tests.dashboard.screenshots import IMAGES, photograph
+from tests.dashboard.visit import Visitor
+
+pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+
+
+def test_all_pictures_are_taken(visitor: Visitor, cluster: LocalCluster, tmp_path: Path) -> None:
+    shutil.copytree(standard_library() / "http", tmp_path / "library/http")
+    photograph(visitor.open(), cluster, tmp_path / "library", tmp_path, written_s=0)
+    assert {one.name for one in tmp_path.glob("*.png")} == {one.name for one in IMAGES.iterdir()}
