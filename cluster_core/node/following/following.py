@@ -166,10 +166,12 @@ class Following:
         return self._status(tie) if tie.other else None
 
     def _status(self, tie: Tie) -> FollowStatus:
-        is_behind = tie.state in ("following", "switching", "stopped")
+        """Who is told ``following`` can read, switch and promote."""
+        state = "copying" if tie.state == "following" and not tie.is_whole else tie.state
+        is_behind = state in ("following", "switching", "stopped")
         now = self._clock.beyond(margin=0, lead=0)
         return FollowStatus(
-            state=tie.state,
+            state=state,
             cluster=tie.other or None,
             source=tie.address or None,
             applied=_text(tie.applied),
@@ -224,7 +226,7 @@ def _require_free(tie: Tie) -> None:
 
 def _require_copy(tie: Tie, *states: FollowState) -> None:
     """Raise InvalidRequest unless it is in one of ``states``, with a graph that reads can see."""
-    if tie.state == "copying" or (tie.state in states and not (tie.indexes or tie.fenced_at)):
+    if tie.state == "copying" or (tie.state in states and not tie.is_whole):
         raise InvalidRequest("the first copy is not complete: this cluster has no graph to open")
     if tie.state not in states:
         raise InvalidRequest(f"this cluster is {tie.state}: ask the one that follows")
@@ -255,6 +257,8 @@ def _stopped(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
             assert job is not None
             draft.put(JOB_KEY, encode_job(given_up(job, evaluation, draft)))
             return tie
+        case "following" if not tie.is_whole:
+            return _emptied(tie, evaluation, draft)
         case "following":
             return replace(tie, state="stopped", problem="")
         case "promoted":

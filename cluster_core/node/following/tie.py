@@ -69,6 +69,12 @@ class Tie(msgspec.Struct, array_like=True, frozen=True):
     """Why the last switch came to nothing."""
     problem: str = ""
 
+    @property
+    def is_whole(self) -> bool:
+        """Of a follower: after the first copy it builds the indexes, and has them with its first
+        window. An old source has all from before."""
+        return bool(self.indexes or self.fenced_at)
+
 
 Change = Callable[[Tie, Evaluation, Draft], Tie]
 """Says what becomes of a tie, and writes what goes into one entry with that; nothing where it stays

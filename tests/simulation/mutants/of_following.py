@@ -20,6 +20,7 @@ from cluster_core.storage import keys
 from tests.simulation.harness.pair import in_pair
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules import following, sources
+from tests.simulation.schedules.sources import FORGETFUL
 
 __all__ = ["MUTANTS"]
 
@@ -123,6 +124,16 @@ def waits_for_a_dead_follower(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(hearing, "PATIENCE_S", 1e9)
 
 
+def promotes_half_a_copy(patch: pytest.MonkeyPatch) -> None:
+    """A follower opens with whatever it has."""
+    patch.setattr("cluster_core.node.following.following._require_copy", lambda *_: None)
+
+
+def collects_while_fenced(patch: pytest.MonkeyPatch) -> None:
+    """The horizon of a fenced cluster moves on."""
+    patch.setattr(Mode, "collects", property(lambda self: self.name != "restoring"))
+
+
 MUTANTS = [
     Mutant(
         broken=broken,
@@ -208,5 +219,19 @@ MUTANTS = [
             "a follower that is not heard holds up its source for some seconds only",
             sources.restart_with_a_dead_follower,
         ),
+        (
+            promotes_half_a_copy,
+            "no follower is promoted before it has all of its first copy, indexes too",
+            sources.lose_a_source_before_its_first_window,
+        ),
+    )
+] + [
+    Mutant(
+        broken=collects_while_fenced,
+        area="Following",
+        rule="a fenced cluster collects nothing",
+        scenario=Everywhere(in_pair(sources.fence_for_long), FORGETFUL, nodes=1),
+        within=3,
+        quick=False,
     )
 ]

@@ -9,7 +9,7 @@ import pytest
 from cluster_core.node.restoring import pages, partitions
 from cluster_core.node.restoring.checking import Checking
 from cluster_core.node.restoring.gathering import Gathering
-from cluster_core.node.restoring.job import Job
+from cluster_core.node.restoring.job import Job, Tally
 from cluster_core.node.restoring.partitions import Partitions
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
@@ -69,6 +69,12 @@ def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
 def trusts_the_sums(patch: pytest.MonkeyPatch) -> None:
     """Nobody looks for the ends of edges."""
     patch.setattr(Checking, "_has_vertex", lambda *_: True)
+
+
+def opens_on_any_sum(patch: pytest.MonkeyPatch) -> None:
+    """What the stores add up to is not held against the backup."""
+    differences = Tally.differences
+    patch.setattr(Tally, "differences", lambda self, total: differences(self, self.total))
 
 
 def opens_ahead_of_time(patch: pytest.MonkeyPatch) -> None:
@@ -133,6 +139,11 @@ MUTANTS = [
             trusts_the_sums,
             "a restored cluster opens only when each edge has both ends",
             Everywhere(restoring.bring_half_edges),
+        ),
+        (
+            opens_on_any_sum,
+            "a restored cluster opens only when its stores have the backup's sum",
+            Everywhere(restoring.bring_another_sum),
         ),
         (
             opens_ahead_of_time,

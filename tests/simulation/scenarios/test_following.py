@@ -28,10 +28,6 @@ pytestmark = pytest.mark.simulation
 
 Schedule = Callable[[Pair], Coroutine[Any, Any, None]]
 
-FORGETFUL = replace(
-    SIM_CONFIG, replication=replace(SIM_CONFIG.replication, history_retention_ms=1_500)
-)
-
 
 def test_a_promotion_leaves_nothing_of_half_a_window() -> None:
     play(0, in_pair(following.promote_in_half_a_window))
@@ -64,6 +60,10 @@ def test_an_old_cluster_that_restarts_takes_no_write(seed: int) -> None:
 @pytest.mark.operations
 def test_two_clusters_change_places_through_all_faults() -> None:
     play(1, in_pair(sources.switch_through_all_faults), nodes=4)
+
+
+def test_it_says_following_only_when_it_can_be_promoted() -> None:
+    play(0, in_pair(sources.lose_a_source_before_its_first_window), nodes=1)
 
 
 async def _follow(pair: Pair) -> None:
@@ -100,7 +100,7 @@ def test_a_follower_says_what_it_serves_and_waits_for_a_session() -> None:
         await caught_up(pair.first, pair.second)
         assert await read(follower, vertex) == [2]
 
-    play(0, in_pair(scenario), config=FORGETFUL)
+    play(0, in_pair(scenario), config=sources.FORGETFUL)
 
 
 def test_a_backup_of_a_follower_says_that_it_waits_for_the_source() -> None:

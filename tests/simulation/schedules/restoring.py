@@ -12,8 +12,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
+import msgspec
 import pytest
 
+from cluster_core.archive.manifests import encode_manifest
 from cluster_core.archive.pages import Page, encode_page
 from cluster_core.archive.rows import Row, content_of, sum_of
 from cluster_core.archive.shelf import Shelf
@@ -408,3 +410,16 @@ async def _listen(cluster: KotobaCluster, since: Timestamp | None) -> None:
                 return
     finally:
         subscription.close()
+
+
+async def bring_another_sum(world: World) -> None:
+    """A manifest has lost the name of its only page: no edge is half."""
+    await settle(world, AT_HOME_S)
+    at = first_of_ms(world.nodes[0].clock.wall_ms() - 10_000)
+    await shelve(Shelf(world.target), None, at, [vertex("Ada", at)])
+    (whole,) = (await Shelf(world.target).catalogue()).backups
+    without = msgspec.structs.replace(whole, pages=())
+    world.target.content[f"{whole.span.folder}/backup.json"] = encode_manifest(without)
+    await begin(world.nodes[0])
+    job = await come_to(world, "done", "differs")
+    assert "the sum of the nodes" in job.problem, "the cluster opens without a part of its graph"

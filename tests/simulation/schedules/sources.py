@@ -5,19 +5,36 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from dataclasses import replace
+from typing import Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.errors import KotobaError
+from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
 from cluster_core.graph.operations import CreateNode
 from cluster_core.hlc import parse_timestamp
 from cluster_core.node.following.hearing import PATIENCE_S
+from cluster_core.node.following.link import decode_asked
+from cluster_core.query.plan import FindNodes
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.pair import Pair
-from tests.simulation.harness.world import SimNode, World
+from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
 from tests.simulation.schedules.following import Run, caught_up, come_to, insist, tie_of
+from tests.simulation.schedules.steps import ask, create
 
-__all__ = ["restart_after_a_promotion", "restart_with_a_dead_follower", "switch_through_all_faults"]
+__all__ = [
+    "FORGETFUL",
+    "fence_for_long",
+    "lose_a_source_before_its_first_window",
+    "restart_after_a_promotion",
+    "restart_with_a_dead_follower",
+    "switch_through_all_faults",
+]
+
+
+FORGETFUL: Final = replace(
+    SIM_CONFIG, replication=replace(SIM_CONFIG.replication, history_retention_ms=1_500)
+)
 
 
 async def _restart(world: World, nodes: list[SimNode]) -> None:
@@ -77,6 +94,44 @@ async def restart_with_a_dead_follower(pair: Pair) -> None:
         await asyncio.sleep(0.1)
         await first.until(lambda: not _holds(first), within_s, "the source goes on")
         await insist(first, lambda cluster: cluster.execute_operation(CreateNode(("Other",))))
+
+
+async def lose_a_source_before_its_first_window(pair: Pair) -> None:
+    """The follower has the graph, and none of its unique constraints."""
+
+    async def lose_windows(question: bytes) -> None:
+        if decode_asked(question).what == "window":
+            raise Unreachable("it cannot be reached")
+
+    pair.to_first.before = lose_windows
+    await Run.begin(pair)
+    await come_to(pair.second, "following")
+    follower = pair.second.nodes[0]
+    assert (await follower.ask(KotobaCluster.following)).state == "copying"
+    (outcome,) = await asyncio.gather(follower.ask(KotobaCluster.promote), return_exceptions=True)
+    assert isinstance(outcome, InvalidRequest), "a cluster opens with a part of its source"
+    await follower.ask(KotobaCluster.stop_following)
+    await come_to(pair.second, "open")
+    assert not (await ask(follower, FindNodes())).rows
+
+
+async def fence_for_long(pair: Pair) -> None:
+    """Longer than history and the follower's pin are kept; then its lost writes are saved."""
+    await Run.following(pair)
+    first, second = pair.first, pair.second
+    pair.cut()
+    applied = (await insist(second, KotobaCluster.promote)).applied
+    await create(first.nodes[0])
+    pair.cut(is_cut=False)
+    await come_to(first, "fenced")
+    (pin,) = await insist(first, KotobaCluster.pins)
+    await insist(first, lambda cluster: cluster.remove_pin(pin.name))
+    await asyncio.sleep(3 * first.config.replication.history_retention_ms / 1000)
+    after = parse_timestamp(applied or "")
+    await insist(first, lambda cluster: cluster.back_up(first.target.url, after=after))
+    await asyncio.sleep(2.0)
+    (job,) = await insist(first, KotobaCluster.backup_jobs)
+    assert (job.backups[0].state, job.backups[0].rows) == ("done", 1), "lost writes are collected"
 
 
 async def switch_through_all_faults(pair: Pair) -> None:
