@@ -263,7 +263,7 @@ class RocksEngine:
             family.flush()
 
     def table_bytes(self, family: int) -> int:
-        """Of the table files of ``family``. For benchmarks, as the next."""
+        """Of the table files of ``family``. For benchmarks, as the next three."""
         return self._families[family].property_int_value("rocksdb.live-sst-files-size") or 0
 
     def table_writer(self, family: int, path: str) -> SstFileWriter:
@@ -271,6 +271,16 @@ class RocksEngine:
         writer = SstFileWriter(_FAMILY_OPTIONS[family](Cache(1 << 20), 1 << 20))
         writer.open(path)
         return writer
+
+    def ingest(self, family: int, path: str) -> None:
+        """Take in a copy of such a file. It waits for flushes and merges."""
+        self._cursor = None
+        self._families[family].ingest_external_file([path])
+
+    def is_merging(self, family: int) -> bool:
+        """Whether a flush or a compaction is due, or under way."""
+        works = ("compaction-pending", "num-running-compactions", "num-immutable-mem-table")
+        return any(self._families[family].property_int_value(f"rocksdb.{one}") for one in works)
 
     def close(self) -> None:
         """Wait for the sync under way, then let go of the folder. Again is harmless."""

@@ -41,8 +41,8 @@ from cluster_core.types import Digest, EntityId, GroupId, NodeId, Timestamp
 
 __all__ = ["Checking"]
 
-STEP_ENTRIES: Final = 5_000
-"""Looked at in one turn of the loop: ten milliseconds of the entries of edges."""
+STEP_ENTRIES: Final = 2_500
+"""Looked at in one turn of the loop: some ten milliseconds of the entries of edges."""
 STEP_BYTES: Final = 128 << 10
 """And as long of records, whose properties may have to be read."""
 

@@ -23,8 +23,8 @@ __all__ = ["Gathering"]
 ENTRY_BYTES: Final = 256 << 10
 """Keys and values in one entry of a log, and one more piece: some milliseconds to apply."""
 
-ENTRIES_MAX: Final = 3
-"""Under way from this node."""
+ENTRIES_MAX: Final = 8
+"""Under way from this node. With fewer there are more syncs; with more, less is gathered."""
 
 
 @dataclass(slots=True)

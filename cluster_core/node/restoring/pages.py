@@ -40,8 +40,8 @@ from cluster_core.types import ID_BYTES, Digest, NodeId, Timestamp, group_of
 
 __all__ = ["Pages", "in_turns", "pairs_of"]
 
-BYTES_PER_TURN: Final = 128 << 10
-"""Of blocks between two pauses: 700 usual rows take 4 ms, and so many links 30."""
+BYTES_PER_TURN: Final = 64 << 10
+"""Of blocks between two pauses: 400 usual rows take 3 ms, and so many links 15."""
 
 
 class _Fetch(msgspec.Struct, array_like=True, frozen=True):
