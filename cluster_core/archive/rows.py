@@ -191,11 +191,13 @@ def _plain(block: bytes) -> Content | None:
     return content if written == block and all(map(is_label, content.labels)) else None
 
 
-def usual_edge(row: Row) -> tuple[bytes, str, Digest, Digest] | None:
-    """Record, label, source and target of a row that is the first version of an edge, and passes
-    :func:`_plain`: most rows of a large graph, in a third of the time. None says nothing."""
-    is_small = row.version == row.entity and len(row.block) <= _PLAIN_BYTES_MAX
-    parts = split_edge(row.block) if is_small else None
+def usual_edge(row: Row, limits: LimitConfig) -> tuple[bytes, str, Digest, Digest] | None:
+    """Record, label, source and target of the first version of an edge that is plain, and so small
+    that :func:`bounded_content_of` would look no further: most rows of a large graph, in a third of
+    the time. None says nothing."""
+    size = len(row.block)
+    is_small = size <= limits.label_bytes_max and size <= limits.entity_bytes_max
+    parts = split_edge(row.block) if is_small and row.version == row.entity else None
     if parts is None:
         return None
     record, label, source, target, encoded = parts

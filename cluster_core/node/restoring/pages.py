@@ -73,7 +73,7 @@ async def in_turns(rows: list[Row]) -> AsyncIterator[Row]:
 
 def pairs_of(row: Row, partition_count: int, limits: LimitConfig) -> list[Pair]:
     """The keys that follow from ``row`` alone, in whichever partitions. Raises BackupDamaged."""
-    if usual := usual_edge(row):
+    if usual := usual_edge(row, limits):
         record, label, source, target = usual
         out, back = edge_keys(row.entity, label, source, target, partition_count)
         time = versioned(b"", row.written)

@@ -36,6 +36,7 @@ def test_an_edge_has_the_same_keys_or_is_refused_whichever_way_it_is_read(
     block = first_edge_block("A", ADA, BOB, {"a": 1, "b": "x", "cc": 0.5, "d": True}, bytes(16))
     places = range(len(block))
     blocks = [block, block + b"\0", *(block[:at] for at in places)]
+    blocks.append(first_edge_block("A", ADA, BOB, {"n" * 257: 1}, bytes(16)))
     blocks += [
         block[:at] + bytes([block[at] ^ bits]) + block[at + 1 :]
         for at in places
@@ -48,7 +49,7 @@ def test_an_edge_has_the_same_keys_or_is_refused_whichever_way_it_is_read(
         return None
 
     quickly = list(map(read, blocks))
-    monkeypatch.setattr(pages, "usual_edge", lambda row: None)
+    monkeypatch.setattr(pages, "usual_edge", lambda *_: None)
     assert list(map(read, blocks)) == quickly
     assert quickly[0] is not None
 
