@@ -77,16 +77,15 @@ def _seconds_until(is_so: Callable[[], bool], began: float | None = None) -> flo
 
 
 def _whole_again(cluster: LocalCluster, began: float) -> str:
-    """Nothing is wrong, and nothing moves."""
+    """Each node finds nothing wrong, and sees nothing move."""
+
+    def is_whole(url: str) -> bool:
+        issues, status = (httpx.get(f"{url}/v1/{path}").json() for path in ("issues", "status"))
+        partitions = status["partitions"]
+        return not (issues["issues"] or partitions["moving"] or partitions["under_replicated"])
+
     cluster.wait_ready(READY_S)
-    with Client(*cluster.urls) as client:
-        took = _seconds_until(
-            lambda: (
-                not client.request("GET", "/v1/issues")["issues"]
-                and not client.request("GET", "/v1/rebalance")["moving"]
-            ),
-            began,
-        )
+    took = _seconds_until(lambda: all(map(is_whole, cluster.urls)), began)
     return f"three copies again after {took:.1f} s"
 
 
