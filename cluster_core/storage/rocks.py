@@ -108,6 +108,8 @@ class RocksBatch:
         batch.set_default_column_family(self._handles[family])
         for at, key in enumerate(keys):
             batch[key] = values[at]
+        # A handle keeps the folder locked, and a batch that was refused lives on in a traceback.
+        batch.set_default_column_family(None)
 
     def delete(self, family: int, key: bytes) -> None:
         self._delete(key, self._handles[family])

@@ -308,6 +308,16 @@ def test_closing_lets_go_of_everything(tmp_path: Path) -> None:
         gc.collect()
 
 
+def test_a_batch_that_was_never_written_does_not_keep_the_folder(tmp_path: Path) -> None:
+    """The error of a full disk has it in its traceback, while the store is opened again."""
+    engine = RocksEngine(tmp_path / "store")
+    batch = engine.batch()
+    batch.put_all(DATA, [b"a"], [b"v"])
+    engine.close()
+    RocksEngine(tmp_path / "store").close()
+    assert len(batch) == 1
+
+
 def test_a_range_delete_is_respected_by_reads_within_a_prefix(engine: RocksEngine) -> None:
     prefix = b"p" * 35
     for n in range(50):
