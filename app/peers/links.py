@@ -137,7 +137,8 @@ class Inbound:
         """Have its handler return; what it has read and not delivered is dropped."""
         if not self.ended:
             self.ended = True
-            self._task.cancel()
+            if self._task is not asyncio.current_task():  # which looks before it waits again
+                self._task.cancel()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,7 +19,7 @@ import asyncio
 import logging
 import math
 import secrets
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Mapping
 from functools import partial
 from types import MappingProxyType
 from typing import Final
@@ -31,7 +31,7 @@ from app.peers.calls import Calls
 from app.peers.duplex import CONNECT_TIMEOUT_S, DuplexTransport, socket_options
 from app.peers.framing import FRAME_BYTES_MAX
 from app.peers.handshake import NODE_HEADER, decode_hello, encode, problem_of
-from app.peers.links import HELLO, STREAM, LinkContext, PeerLink
+from app.peers.links import HELLO, STREAM, Inbound, LinkContext, PeerLink
 from app.peers.proofs import CHALLENGE_HEADER, PROOF_HEADER, Asked, ClusterSecret, Door
 from app.peers.server import ASGIApp, EmbeddedServer, Receive, Reception, Scope, Send
 from app.tls import NodeTls
@@ -383,7 +383,7 @@ class HttpTransport:
         if lasts := scope.get("lasts"):
             lasts()
         try:
-            await _receive_body(partial(link.take, inbound), scope, receive)
+            await _receive_body(link, inbound, scope, receive)
         except asyncio.CancelledError:
             if not inbound.ended:
                 raise
@@ -394,11 +394,12 @@ class HttpTransport:
             raise inbound.refusal
 
 
-async def _receive_body(take: Callable[[bytes], None], scope: Scope, receive: Receive) -> None:
-    """Each piece to ``take``: by the server itself where it can, behind what it has had for us."""
+async def _receive_body(link: PeerLink, inbound: Inbound, scope: Scope, receive: Receive) -> None:
+    """Each piece to ``link``: by the server itself where it can, behind what it has had for us."""
+    take = partial(link.take, inbound)
     while (message := await receive())["type"] != "http.disconnect":
         take(message["body"])
-        if not message["more_body"]:
+        if inbound.ended or not message["more_body"]:
             return
         if pours := scope.get("pours"):
             pours(take)
