@@ -86,7 +86,7 @@ def test_a_bucket_gets_whole_backups_though_the_leader_is_killed(
         assert kotoba(url, "backup", bucket) == 0
         assert "3 rows" in capsys.readouterr().out
         assert kotoba(url, "backup", "s3://missing") == 1
-        assert "s3://missing cannot be written: 404 Not Found, NoSuchBucket" in (
+        assert "s3://missing cannot be listed: 404 Not Found, NoSuchBucket" in (
             capsys.readouterr().err
         )
     assert kotoba("verify", bucket, "--json") == 0

@@ -41,10 +41,11 @@ class Site:
         return printed
 
     def refuses(self, *arguments: object) -> str:
-        """The sentence."""
+        """The sentence; before it, a command that takes long tells how far it is."""
         code, _, complaint = self._run(arguments)
-        assert (code, complaint.count("\n")) == (1, 1), complaint
-        return complaint
+        sentence = complaint.partition("kotoba: ")[2]
+        assert (code, sentence.count("\n")) == (1, 1), complaint
+        return sentence
 
     def add(self, size: int = 8) -> None:
         self.client.create_node("Thing", {"data": os.urandom(size)})
@@ -134,7 +135,7 @@ def test_what_cannot_be_restored_is_named(sites: tuple[Site, Site], tmp_path: Pa
 
     (page,) = full.glob("*.car.zst")
     whole = page.read_bytes()
-    page.write_bytes(whole[:-9] + bytes([whole[-9] ^ 1]) + whole[-8:])
+    page.write_bytes(bytes([whole[0] ^ 1]) + whole[1:])
     for command in ("verify", "restore"):
         assert f"{page.name.partition('.')[0]} is damaged" in new.refuses(command, target)
     page.write_bytes(whole)
