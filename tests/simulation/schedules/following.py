@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import pytest
@@ -213,12 +214,10 @@ class Clients:
         """A retry of what was answered by then gets the same answer from ``world``."""
         some = [one for one in self.acknowledged if one[3].timestamp <= upto]
         for _, key, steps, result in some[:2] + some[-8:]:
-            again = await insist(
-                world,
-                lambda cluster, key=key, steps=steps: cluster.execute_transaction(  # type: ignore[misc]
-                    steps, idempotency_key=key
-                ),
+            retry = partial(
+                KotobaCluster.execute_transaction, operations=steps, idempotency_key=key
             )
+            (again,) = await asyncio.gather(insist(world, retry), return_exceptions=True)
             assert again == result, "a retry is executed once more"
 
 
