@@ -69,9 +69,10 @@ class Running:
     def __init__(self, composed: Composed, folder: Path) -> None:
         self._composed = composed
         self._folder = folder
-        self._ports = dict(zip(composed.nodes, free_ports(len(composed.nodes)), strict=True))
-        self._peer_ports = dict(zip(composed.nodes, free_ports(len(composed.nodes)), strict=True))
-        self._bolt_ports = dict(zip(composed.nodes, free_ports(len(composed.nodes)), strict=True))
+        ports = free_ports(3 * len(composed.nodes))  # at one go, or one may be drawn twice
+        self._ports, self._peer_ports, self._bolt_ports = (
+            dict(zip(composed.nodes, ports[first::3], strict=True)) for first in range(3)
+        )
         self._nodes: dict[str, subprocess.Popen[bytes]] = {}
 
     def path(self, volume: str) -> Path:

@@ -68,7 +68,8 @@ def test_a_first_load_is_exported_and_deleted(shell: Shell, port: int, tmp_path:
     shell.do(to_files.text)
     (edge,) = map(json.loads, (tmp_path / "edges.ndjson").read_text().splitlines())
     assert edge["properties"] == {"since": 2020}
-    assert {'"Alice"', '"Bob"'} <= set(shell.do(to_pipe.text).split())
+    shell.do(f"{to_pipe.text} > names")  # on the terminal the summary may come amid a line
+    assert {'"Alice"', '"Bob"'} <= set((tmp_path / "names").read_text().split())
     shell.do(to_archive.text)
     assert b"kotoba-export" in (tmp_path / "graph.car").read_bytes()
 
