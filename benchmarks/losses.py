@@ -41,7 +41,7 @@ class Writer:
         self._stops = threading.Event()
         self._thread = threading.Thread(target=self._write, daemon=True)
         self._thread.start()
-        time.sleep(2)
+        time.sleep(2)  # a loss is to meet writes that are in full flow
 
     def _write(self) -> None:
         with httpx.Client(timeout=ATTEMPT_S, trust_env=False) as http:
@@ -99,7 +99,7 @@ def _beside(cluster: LocalCluster, **options: object) -> Iterator[LocalCluster]:
 def node(cluster: LocalCluster) -> str:
     writer = Writer(cluster.urls)
     cluster.kill("node3")
-    time.sleep(5)
+    time.sleep(5)  # it is down for so long, and has writes to catch up with
     began = time.monotonic()
     cluster.start("node3")
     return f"{_whole_again(cluster, began)} from its start; {writer.end()}"
