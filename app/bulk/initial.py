@@ -8,16 +8,17 @@ page, and changes nothing.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from hashlib import sha256
-from typing import Any, Final
+from itertools import chain, repeat
+from typing import Any, Final, cast
 
 from app.bulk.creations import Creations, unknown
 from app.bulk.ledger import Ledger, Place, RowError
 from app.bulk.loader import Arrived
 from app.bulk.progress import Meter
 from app.bulk.restoring import last_restore, require_done, watch
-from app.bulk.sources import BadRow, EdgeRow, Key, NodeRow, Row
+from app.bulk.sources import BadRow, EdgeRow, NodeRow, Row
 from app.client.api import Api
 from cluster_core.archive import rows as archived
 from cluster_core.archive.pages import PAGE_ROWS_MAX, encode_page, paged
@@ -33,14 +34,14 @@ __all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "FirstLoad"]
 
 CHUNK_ROWS: Final = PAGE_ROWS_MAX
 """A page costs a request to each partition, however many rows it has."""
-PAGES_AT_ONCE: Final = 12
-"""Or a share of one: leaders gather the keys of those that are under way."""
+PAGES_AT_ONCE: Final = 16
+"""Or a share of one: leaders gather the keys of half as many."""
 
 _LIMITS: Final = LimitConfig()
 _LINE_BYTES: Final = 6
 """The end of a nonce."""
 
-_Shape = tuple[object, ...]
+_Shape = tuple[object, tuple[str, ...]]
 """The labels of a row, and the names of its properties."""
 _SHAPES_MAX: Final = 256
 
@@ -87,9 +88,10 @@ class FirstLoad:
         require_done(status)
         self._ledger.finish_first_load()
 
-    async def carry(self, file: int, key: str | None, rows: Sequence[Row]) -> Arrived:
+    async def carry(self, file: int, key: str | None, rows: list[Row]) -> Arrived:
         """All rows are judged before the first pause: so in the order of the chunks."""
         pages, arrived = self._pages_of(file, key, rows)
+        rows.clear()  # objects that wait make all others slow
         for page in pages:
             path = f"{self._path}/pages"
             await self._api.request("PUT", path, body=page, content_type="application/zstd")
@@ -99,29 +101,78 @@ class FirstLoad:
         self, file: int, key: str | None, rows: Sequence[Row]
     ) -> tuple[list[bytes], Arrived]:
         stem = sha256(f"{key}".encode()).digest()[: NONCE_BYTES - _LINE_BYTES]
-        names = [name for row in rows if type(row) is EdgeRow for name in (row.source, row.target)]
-        ends = iter(self._ledger.digests(names))
-        nodes: list[tuple[Key, bytes]] = []
+        nonces = [stem + row.line.to_bytes(_LINE_BYTES, "big") for row in rows]
         errors: list[RowError] = []
-        made: list[archived.Row] = []
-        for row in rows:
-            nonce = stem + row.line.to_bytes(_LINE_BYTES, "big")
-            try:
-                if isinstance(row, EdgeRow):
-                    block = self._edge(row, next(ends), next(ends), nonce)
-                else:
-                    block = self._node(file, row, nonce)
-            except RequestError as error:
-                block = RowError(row.line, error.code, error.detail)
-            if not isinstance(block, bytes):
-                errors.append(block)
-                continue
-            digest = sha256(block).digest()
-            if type(row) is NodeRow and row.key is not None:
-                nodes.append((row.key, digest))
-            made.append(archived.Row(digest, digest, self._as_of, self._as_of, block))
+        blocks = self._usual(file, rows, nonces)
+        if blocks is None:
+            judged = list(self._judged(file, rows, nonces))
+            errors = [one for one in judged if isinstance(one, RowError)]
+            blocks = [one for one in judged if isinstance(one, bytes)]
+            rows = [row for row, one in zip(rows, judged, strict=True) if isinstance(one, bytes)]
+        digests = [sha256(block).digest() for block in blocks]
+        nodes = [
+            (row.key, digest)
+            for row, digest in zip(rows, digests, strict=True)
+            if type(row) is NodeRow and row.key is not None
+        ]
+        at = repeat(self._as_of)
+        made = list(map(archived.Row, digests, digests, at, at, blocks))
         pages = [encode_page(page)[1] for page in paged(made)]
         return pages, Arrived(nodes, errors, created=len(made), total=archived.sum_of(made))
+
+    # A whole chunk at a time, in a third of the time: where no row can fail.
+
+    def _usual(self, file: int, rows: Sequence[Row], nonces: list[bytes]) -> list[bytes] | None:
+        kinds, blocks = set(map(type, rows)), None
+        if kinds == {EdgeRow}:
+            blocks = self._usual_edges(cast("list[EdgeRow]", rows), nonces)
+        elif kinds == {NodeRow} and not self._unique:
+            blocks = self._usual_nodes(file, cast("list[NodeRow]", rows), nonces)
+        return blocks if blocks and max(map(len, blocks)) <= _LIMITS.entity_bytes_max else None
+
+    def _usual_edges(self, rows: list[EdgeRow], nonces: list[bytes]) -> list[bytes] | None:
+        labels, properties = [row.label for row in rows], [row.properties for row in rows]
+        if set(map(type, labels)) != {str} or not self._have_passed(labels, properties):
+            return None
+        sources = self._ledger.digests([row.source for row in rows])
+        targets = self._ledger.digests([row.target for row in rows])
+        if not (all(sources) and all(targets)):
+            return None
+        ends = cast("list[list[bytes]]", [sources, targets])
+        return list(map(first_edge_block, labels, ends[0], ends[1], properties, nonces))
+
+    def _usual_nodes(
+        self, file: int, rows: list[NodeRow], nonces: list[bytes]
+    ) -> list[bytes] | None:
+        labels, properties = [tuple(row.labels) for row in rows], [row.properties for row in rows]
+        are_texts = set(map(type, chain.from_iterable(labels))) <= {str}
+        if not (are_texts and self._have_passed(labels, properties)):
+            return None
+        names = [row.key for row in rows if row.key is not None]
+        lines = [row.line for row in rows if row.key is not None]
+        if not self._ledger.claim_all(names, file, lines):
+            return None
+        return list(map(first_node_block, labels, properties, nonces))
+
+    def _have_passed(self, labels: Sequence[object], properties: list[dict[str, Any]]) -> bool:
+        shapes = zip(labels, map(tuple, properties), strict=True)
+        return self._shapes.issuperset(shapes) and all(map(are_simple, properties))
+
+    # Row by row.
+
+    def _judged(
+        self, file: int, rows: Sequence[Row], nonces: list[bytes]
+    ) -> Iterator[bytes | RowError]:
+        names = [name for row in rows if type(row) is EdgeRow for name in (row.source, row.target)]
+        ends = iter(self._ledger.digests(names))
+        for row, nonce in zip(rows, nonces, strict=True):
+            try:
+                if isinstance(row, EdgeRow):
+                    yield self._edge(row, next(ends), next(ends), nonce)
+                else:
+                    yield self._node(file, row, nonce)
+            except RequestError as error:
+                yield RowError(row.line, error.code, error.detail)
 
     def _node(self, file: int, row: NodeRow | BadRow, nonce: bytes) -> bytes | RowError:
         """Checked as the operation would be that creates it; so is an edge."""
@@ -132,7 +183,7 @@ class FirstLoad:
         if not all(type(label) is str for label in row.labels):
             return RowError(row.line, "invalid_request", "labels: must be strings")
         properties = row.properties
-        shape = (tuple(row.labels), *properties)
+        shape = (tuple(row.labels), tuple(properties))
         if shape not in self._shapes or not are_simple(properties):
             properties = self._checked(
                 shape, CreateNode(tuple(row.labels), properties_from_json(properties))
@@ -154,7 +205,7 @@ class FirstLoad:
         label, properties = row.label, row.properties
         if type(label) is not str:
             return RowError(row.line, "invalid_request", "label: must be a string")
-        shape = (label, *properties)
+        shape = (label, tuple(properties))
         if shape not in self._shapes or not are_simple(properties):
             creation = CreateEdge(label, source, target, properties_from_json(properties))
             properties = self._checked(shape, creation)

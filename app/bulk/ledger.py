@@ -12,6 +12,7 @@ from __future__ import annotations
 import secrets
 import sqlite3
 from collections.abc import Iterator, Sequence
+from itertools import repeat
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -47,6 +48,9 @@ _VARIABLES_MAX: Final = 999
 """Of a statement, in any build of sqlite."""
 _CACHE_KIB: Final = 65_536
 """What sqlite may keep of the file in memory."""
+_RECENT_MAX: Final = 500_000
+"""Nodes of this run whose digests are at hand too, in some 80 MB: a look-up in the file takes as
+long as all else that is done for one end of an edge."""
 
 
 class LedgerFailed(Exception):
@@ -95,6 +99,7 @@ class Ledger:
 
     def __init__(self, path: Path) -> None:
         self.path = path
+        self._recent: dict[str, bytes] = {}
         try:
             self._db = sqlite3.connect(path, timeout=0.5, isolation_level=None)
             self._db.execute("PRAGMA locking_mode = EXCLUSIVE")
@@ -121,6 +126,7 @@ class Ledger:
 
     def forget(self) -> None:
         """Be as new: what is imported now is imported once more."""
+        self._recent.clear()
         for table in _TABLES:
             self._db.execute(f"DELETE FROM {table}")
         self._begin()
@@ -290,10 +296,10 @@ class Ledger:
             self._db.execute(
                 "INSERT OR REPLACE INTO sums VALUES (?, ?, ?)", (file, chunk, f"{total:x}")
             )
-        self._db.executemany(
-            "UPDATE nodes SET digest = ? WHERE key = ?",
-            [(digest, _text(key)) for key, digest in nodes],
-        )
+        digests = {_text(key): digest for key, digest in nodes}
+        self._db.executemany("UPDATE nodes SET digest = ?2 WHERE key = ?1", digests.items())
+        if len(self._recent) < _RECENT_MAX:
+            self._recent.update(digests)
         self._db.executemany(
             "INSERT OR REPLACE INTO errors VALUES (?, ?, ?, ?)",
             [(file, *error) for error in errors],
@@ -326,6 +332,12 @@ class Ledger:
             return True
         found = self._db.execute("SELECT file, line FROM nodes WHERE key = ?", (text,)).fetchone()
         return bool(found == (file, line))
+
+    def claim_all(self, keys: Sequence[Key], file: int, lines: Sequence[int]) -> bool:
+        """Whether no row had any of these names; else :meth:`claim` tells of each."""
+        rows = zip(map("\0".join, keys), repeat(file), lines)
+        made = self._db.executemany("INSERT OR IGNORE INTO nodes VALUES (?, ?, ?, NULL)", rows)
+        return made.rowcount == len(keys)
 
     def holder(self, key: Key) -> Place:
         """The row that has this name."""
@@ -363,13 +375,18 @@ class Ledger:
 
     def digest(self, key: Key) -> bytes | None:
         """The node that ``key`` names, once it is written."""
-        found = self._db.execute("SELECT digest FROM nodes WHERE key = ?", (_text(key),)).fetchone()
+        if (recent := self._recent.get(text := _text(key))) is not None:
+            return recent
+        found = self._db.execute("SELECT digest FROM nodes WHERE key = ?", (text,)).fetchone()
         return None if found is None else found[0]
 
     def digests(self, keys: Sequence[Key]) -> list[bytes | None]:
         """:meth:`digest` of each, in half the time."""
         texts = list(map("\0".join, keys))
-        wanted = sorted(texts)
+        recent = list(map(self._recent.get, texts))
+        if all(recent):
+            return recent
+        wanted = sorted(text for text, digest in zip(texts, recent, strict=True) if not digest)
         found: dict[str, bytes | None] = {}
         for at in range(0, len(wanted), _VARIABLES_MAX):
             some = wanted[at : at + _VARIABLES_MAX]
@@ -377,7 +394,7 @@ class Ledger:
             found.update(
                 self._db.execute(f"SELECT key, digest FROM nodes WHERE key IN ({marks})", some)
             )
-        return list(map(found.get, texts))
+        return list(map(found.get, texts, recent))
 
     def error_count(self) -> int:
         count: int = self._db.execute("SELECT count(*) FROM errors").fetchone()[0]

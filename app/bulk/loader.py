@@ -125,14 +125,16 @@ class Arrived(NamedTuple):
     """Of a first load: their sum."""
 
 
-Carry = Callable[[int, str | None, Sequence[Row]], Awaitable[Arrived]]
-"""Brings rows of a file into the cluster; the key is that file's, in every attempt."""
+Carry = Callable[[int, str | None, list[Row]], Awaitable[Arrived]]
+"""Brings rows of a file into the cluster, and may empty their list. The key is that file's, in
+every attempt."""
 
 
 @dataclass(slots=True)
 class _Chunk:
     number: int
     rows: list[Row]
+    count: int
     position: int
 
 
@@ -236,13 +238,12 @@ class Loader:
                         continue
                     await free.acquire()
                     sending.create_task(self._send(source, file, chunk, key, free))
+                    await asyncio.sleep(0)  # It is begun while its rows are in the caches.
         except BaseExceptionGroup as group:
             raise group.exceptions[0] from None
 
     def _report(self, source: Source, chunk: _Chunk, *, skipped: bool) -> None:
-        self._watcher.advanced(
-            source, position=chunk.position, rows=len(chunk.rows), skipped=skipped
-        )
+        self._watcher.advanced(source, position=chunk.position, rows=chunk.count, skipped=skipped)
 
     async def _send(
         self,
@@ -254,8 +255,7 @@ class Loader:
     ) -> None:
         try:
             nodes, errors, created, changed, total = await self._carry(file, key, chunk.rows)
-            rows = len(chunk.rows)
-            counts = Counts(rows, rows - len(errors), created, changed)
+            counts = Counts(chunk.count, chunk.count - len(errors), created, changed)
             self._ledger.finish_chunk(file, chunk.number, counts, nodes, errors, total)
             self._count_errors(errors)
             self._report(source, chunk, skipped=False)
@@ -367,9 +367,9 @@ def _chunks(source: Source, chunk_rows: int) -> Iterator[_Chunk]:
         for row in reading:
             rows.append(row)
             if len(rows) == chunk_rows or reading.text_bytes - began >= _CHUNK_BYTES:
-                yield _Chunk(number, rows, reading.position)
+                yield _Chunk(number, rows, len(rows), reading.position)
                 number, rows, began = number + 1, [], reading.text_bytes
         if rows:
-            yield _Chunk(number, rows, reading.position)
+            yield _Chunk(number, rows, len(rows), reading.position)
     finally:
         reading.close()

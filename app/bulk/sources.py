@@ -14,12 +14,14 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
+from itertools import repeat
 from pathlib import Path
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, Literal
 
+import msgspec
 import orjson
 
-from app.bulk.columns import BadColumn, BadValue, Column, Role, parse_column, reader_of, value_of
+from app.bulk.columns import BadColumn, BadValue, Column, Role, parse_column, value_of, values_of
 from app.client.json_input import BadJson, read_json
 
 __all__ = [
@@ -45,6 +47,8 @@ ROW_BYTES_MAX: Final = 8 << 20
 nothing but control characters."""
 _PIECE_BYTES: Final = 1 << 20
 """So much of a file is hashed at once: a millisecond's work."""
+_AHEAD_BYTES: Final = 32 << 10
+"""So many bytes of lines are made rows together."""
 _SUFFIXES: Final[dict[str, tuple[Format, str]]] = {
     ".csv": ("csv", ","),
     ".tsv": ("csv", "\t"),
@@ -60,14 +64,14 @@ class BadSource(Exception):
     """A file that cannot be read at all, or a header that makes no rows of it."""
 
 
-class NodeRow(NamedTuple):
+class NodeRow(msgspec.Struct, frozen=True, gc=False):
     line: int
     key: Key | None
     labels: list[str]
     properties: dict[str, Any]
 
 
-class EdgeRow(NamedTuple):
+class EdgeRow(msgspec.Struct, frozen=True, gc=False):
     line: int
     source: Key
     target: Key
@@ -75,7 +79,7 @@ class EdgeRow(NamedTuple):
     properties: dict[str, Any]
 
 
-class BadRow(NamedTuple):
+class BadRow(msgspec.Struct, frozen=True):
     line: int
     why: str
     key: Key | None = None
@@ -155,7 +159,7 @@ class Reading:
 
     def __init__(self, source: Source) -> None:
         self._source = source
-        self._raw = source.path.open("rb")
+        self._raw = io.BufferedReader(io.FileIO(source.path), _AHEAD_BYTES)
         self._lines = _Lines(self._raw)
         self._rows = self._csv() if source.format == "csv" else self._ndjson()
 
@@ -182,8 +186,14 @@ class Reading:
         csv.field_size_limit(ROW_BYTES_MAX)
         reader = csv.reader(self._lines, delimiter=source.delimiter, strict=True)
         build = _RowBuilder(source, _csv_columns(source, self._csv_header(reader)))
+        unusual = 1  # up to this line; the first may begin with a mark of byte order
         while True:
             line = self._lines.number + 1
+            if line > unusual and (ahead := self._lines.ahead()):
+                if rows := build.usual(line, ahead):
+                    yield from self._lines.passed(ahead, rows)
+                    continue
+                unusual = line + len(ahead)
             try:
                 fields = next(reader, None)
             except csv.Error as error:
@@ -229,7 +239,7 @@ class _Lines:
     """The lines of a file as text, unpacked where it is packed; counts them, and remembers when one
     was no UTF-8."""
 
-    def __init__(self, raw: io.BufferedReader) -> None:
+    def __init__(self, raw: io.BufferedReader[io.FileIO]) -> None:
         self.number = 0
         self.bytes = 0
         self._broken = False
@@ -257,6 +267,21 @@ class _Lines:
         except UnicodeDecodeError:
             self._broken = True
             return str(raw, "utf-8", "replace")
+
+    def ahead(self) -> list[bytes]:
+        """The next whole lines, as far as they are at hand, without their ends. They stay."""
+        try:
+            return self._stream.peek(_AHEAD_BYTES).split(b"\n")[:-1]
+        except (OSError, EOFError):
+            return []  # who reads them is told
+
+    def passed(self, lines: list[bytes], rows: list[Row]) -> Iterator[Row]:
+        """``rows``, one for each of ``lines``, which were ahead, and count as read with it."""
+        self._stream.read(sum(map(len, lines)) + len(lines))
+        self.number += len(lines)
+        for line, row in zip(lines, rows, strict=True):
+            self.bytes += len(line) + 1
+            yield row
 
     def was_broken(self) -> bool:
         """Whether a line since the last question was no UTF-8."""
@@ -341,50 +366,62 @@ class _RowBuilder:
     def __init__(self, source: Source, columns: Sequence[Column]) -> None:
         self._source = source
         self._columns = columns
-        self._readers = [
-            (column.name, place, reader_of(column, source.list_delimiter))
-            for place, column in enumerate(columns)
-            if column.name is not None and column.role != "ignore"
-        ]
-        self._labels = [place for place, column in enumerate(columns) if column.role == "label"]
-        self._names = {column.role: (column.space, place) for place, column in enumerate(columns)}
+        self._places = {column.role: place for place, column in enumerate(columns)}
 
     def row(self, line: int, fields: Sequence[str]) -> Row:
         columns = self._columns
         if len(fields) != len(columns):
             return BadRow(line, f"has {len(fields)} fields, the header has {len(columns)}")
-        try:
-            usual = self._usual(line, fields)
-        except BadValue:
-            usual = None
-        return usual or _assemble(self._source, line, zip(columns, fields, strict=True))
+        return _assemble(self._source, line, zip(columns, fields, strict=True))
 
-    def _usual(self, line: int, fields: Sequence[str]) -> Row | None:
-        """What :func:`_assemble` makes of a row that lacks no name, in a third of the time."""
-        source, names = self._source, self._names
-        properties: dict[str, Any] = {}
-        for name, place, read in self._readers:
-            if text := fields[place]:
-                properties[name] = read(text)
-            elif source.empty_is_null:
-                properties[name] = None
-        if source.kind == "nodes":
-            labels = list(source.labels)
-            for place in self._labels:
-                labels += fields[place].split(source.list_delimiter) if fields[place] else ()
-            if "id" not in names:
-                return NodeRow(line, None, labels, properties)
-            space, place = names["id"]
-            return (
-                NodeRow(line, (space, fields[place]), labels, properties) if fields[place] else None
+    def usual(self, first: int, lines: list[bytes]) -> list[Row] | None:
+        """What :meth:`row` makes of these lines, column by column in a sixth of the time; None
+        unless each is a whole row that lacks no name."""
+        try:
+            reader = csv.reader(
+                map(bytes.decode, lines), delimiter=self._source.delimiter, strict=True
             )
-        (start_space, start), (end_space, end) = names["start"], names["end"]
-        label = fields[names["type"][1]] if "type" in names else source.labels[0]
-        if not (label and fields[start] and fields[end]):
+            texts = list(zip(*reader, strict=True))
+            if len(texts) != len(self._columns) or len(texts[0]) != len(lines):
+                return None
+            if not all(all(texts[self._places[role]]) for role in _NAMING & self._places.keys()):
+                return None
+            return self._rows(range(first, first + len(lines)), texts)
+        except (csv.Error, ValueError, BadValue):
             return None
-        return EdgeRow(
-            line, (start_space, fields[start]), (end_space, fields[end]), label, properties
-        )
+
+    def _rows(self, lines: range, texts: list[tuple[str, ...]]) -> list[Row]:
+        source, properties = self._source, self._properties(texts)
+        if source.kind == "edges":
+            place = self._places.get("type")
+            label = repeat(source.labels[0]) if place is None else texts[place]
+            ends = (self._keys("start", texts), self._keys("end", texts))
+            return list(map(EdgeRow, lines, *ends, label, properties))
+        labels = [list(source.labels) for _ in lines]
+        for column, own in zip(self._columns, texts, strict=True):
+            if column.role == "label":
+                for found, text in zip(labels, own, strict=True):
+                    found.extend(text.split(source.list_delimiter) if text else ())
+        names = self._keys("id", texts) if "id" in self._places else repeat(None)
+        return list(map(NodeRow, lines, names, labels, properties))
+
+    def _keys(self, role: Role, texts: list[tuple[str, ...]]) -> Iterator[Key]:
+        place = self._places[role]
+        return zip(repeat(self._columns[place].space), texts[place])
+
+    def _properties(self, texts: list[tuple[str, ...]]) -> list[dict[str, Any]]:
+        source = self._source
+        properties: list[dict[str, Any]] = [{} for _ in texts[0]]
+        for column, own in zip(self._columns, texts, strict=True):
+            if (name := column.name) is not None and column.role != "ignore":
+                values = values_of(column, own, source.list_delimiter)
+                for found, value in zip(properties, values, strict=True):
+                    if value is not None or source.empty_is_null:
+                        found[name] = value
+        return properties
+
+
+_NAMING: Final[frozenset[Role]] = frozenset({"id", "start", "end", "type"})
 
 
 class _DocumentRows:

@@ -1,12 +1,15 @@
 from __future__ import annotations
 
 import gzip
-from itertools import product
+from contextlib import closing
+from itertools import accumulate, product
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
+from app.bulk import sources
 from app.bulk.sources import (
     ROW_BYTES_MAX,
     BadRow,
@@ -66,12 +69,28 @@ def test_edges_of_csv(tmp_path: Path) -> None:
 def test_a_usual_row_is_what_it_would_be_field_by_field(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, header: str, empty_is_null: bool
 ) -> None:
-    fields = ("", " 1", "1;0", "9" * 19, "\N{ARABIC-INDIC DIGIT ONE}")
-    text = "\n".join([header, *map(",".join, product(fields, repeat=4))])
+    fields = ("", " 1", "1", "1;0", "9" * 19, "\N{ARABIC-INDIC DIGIT ONE}", '"1"', '"1\n1"')
+    lines = [header, *map(",".join, product(fields, repeat=4)), "", "1,1,1,1\r", '"1', "1,1,1,1"]
+    text = "\n".join(lines).encode().replace(b"1;0,1;0,1;0", b"1,\xff,1")
     how: dict[str, Any] = {"kind": kind, "labels": ("L",), "empty_is_null": empty_is_null}
-    quickly = rows(tmp_path, text, **how)
-    monkeypatch.setattr("app.bulk.sources._RowBuilder._usual", lambda *_: None)
+    monkeypatch.setattr(sources, "_AHEAD_BYTES", 32)
+    passed = sources._Lines.passed
+    with patch.object(sources._Lines, "passed", autospec=True, side_effect=passed) as spy:
+        quickly = rows(tmp_path, text, **how)
+    assert spy.call_count > 50
+    monkeypatch.setattr(sources._RowBuilder, "usual", lambda *_: None)
     assert rows(tmp_path, text, **how) == quickly
+
+
+@pytest.mark.parametrize("name", ["a.csv", "a.csv.gz"])
+def test_rows_that_are_made_together_are_counted_one_by_one(tmp_path: Path, name: str) -> None:
+    """Chunks are cut by it, and must be the same in every attempt."""
+    lines = [b"n:int\n", *(b"%d\r\n" % number for number in range(20_000))]
+    path, text = tmp_path / name, b"".join(lines)
+    path.write_bytes(gzip.compress(text) if name.endswith(".gz") else text)
+    with closing(Source(path=path, kind="nodes", format="csv").rows()) as reading:
+        found = [(row.line, reading.text_bytes) for row in reading]
+    assert found == list(enumerate(accumulate(map(len, lines)), 1))[1:]
 
 
 def test_a_row_that_spans_lines_is_named_by_its_first(tmp_path: Path) -> None:

@@ -49,6 +49,27 @@ def found(url: str, kind: str) -> list[dict[str, Any]]:
     return rows
 
 
+def test_a_row_fails_by_itself_among_chunks_that_are_judged_as_a_whole(
+    url: str, tmp_path: Path
+) -> None:
+    people, knows = tmp_path / "people.csv", tmp_path / "knows.csv"
+    names = [f"p{number}" for number in range(40)]
+    names[25] = "p2"
+    texts = ["x" * (2 << 20) if number == 33 else "x" for number in range(40)]
+    people.write_text("\n".join([":ID,text", *map(",".join, zip(names, texts, strict=True)), ""]))
+    knows.write_text(":START_ID,:END_ID\n" + "".join(f"p0,p{number}\n" for number in range(40)))
+    load = ["import", "--initial", f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]
+    assert kotoba(url, *load, "--chunk=4") == 3
+    errors = (tmp_path / "people.csv.kotoba-state.errors.ndjson").read_text().splitlines()
+    assert [(error["line"], error["code"]) for error in map(json.loads, errors)] == [
+        (27, "repeated_key"),
+        (35, "too_large"),
+        (27, "unknown_key"),
+        (35, "unknown_key"),
+    ]
+    assert [len(found(url, kind)) for kind in ("find_nodes", "find_edges")] == [38, 38]
+
+
 def test_a_first_load_is_interrupted_given_up_and_done(
     url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
