@@ -7,7 +7,8 @@ networks, and the same seed gives the same run.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager
 from typing import Final, Literal, NamedTuple, Protocol
 
 import msgspec
@@ -18,6 +19,10 @@ RAFT: Final = 0
 """Column family of logs, votes and everything else that Raft must remember."""
 DATA: Final = 1
 """Column family of the replicated state: entities, adjacency, locks, records."""
+GATHERED: Final = 2
+"""Column family of what a restore has brought and not sorted yet: replicated too, written once,
+read once, and never merged."""
+FAMILIES: Final = (RAFT, DATA, GATHERED)
 
 
 class Clock(Protocol):
@@ -43,7 +48,7 @@ class Random(Protocol):
 
 
 class Batch(Protocol):
-    """Writes that reach the disk together or not at all. Used once."""
+    """Writes that reach the disk together or not at all, unless a table parts them. Used once."""
 
     def put(self, family: int, key: bytes, value: bytes) -> None: ...
     def put_all(self, family: int, keys: list[bytes], values: list[bytes]) -> None: ...
@@ -52,7 +57,25 @@ class Batch(Protocol):
         """Delete every key in ``[begin, end)``."""
         ...
 
+    def ingest(self, table: bytes) -> None:
+        """Put the pairs of a table into DATA, all or none. What was written before it is durable
+        before they are, and they are durable before anything behind it is written."""
+        ...
+
     def __len__(self) -> int: ...
+
+
+class TableDraft(Protocol):
+    """A table in the making, which any engine of the same kind can ingest. Raises StorageFailed,
+    which is not final."""
+
+    def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
+        """Each key is above all before it."""
+        ...
+
+    def finish(self) -> bytes:
+        """It has at least one pair."""
+        ...
 
 
 class Scan(Iterator[tuple[bytes, bytes]], Protocol):
@@ -93,6 +116,12 @@ class Engine(Protocol):
         ...
 
     async def sync(self) -> None: ...
+
+    def table(self) -> AbstractContextManager[TableDraft]: ...
+
+    def is_crowded(self) -> bool:
+        """Whether some more tables would make writes wait until those before them are merged."""
+        ...
 
     def get(self, family: int, key: bytes) -> bytes | None: ...
 

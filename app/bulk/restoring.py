@@ -50,6 +50,9 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
         before, status = status, (await api.request("GET", PATH)).json()
         is_same = status["state"] == before["state"]
         pause_s = min(1.2 * pause_s, _POLL_S_MAX) if is_same else _POLL_S
+        if status["state"] == "checking" and status["done"] > before["done"]:
+            left = (status["count"] - status["done"]) / (status["done"] - before["done"])
+            pause_s = _POLL_S if left <= 2 else pause_s  # The end is near.
         if status["opens_at"] not in (None, rfc3339(parse_timestamp(status["as_of"]))):
             meter.waiting(
                 f"it opens at {status['opens_at']}, when no retry can be executed twice; kotoba "

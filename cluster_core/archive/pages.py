@@ -48,6 +48,7 @@ __all__ = [
     "decode_page",
     "encode_page",
     "paged",
+    "zstd",
 ]
 
 FORMAT: Final = 1

@@ -8,14 +8,13 @@ names the hash of the one that it replaces, so a sum is carried forward by the n
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import lru_cache
 from hashlib import sha256
 from struct import Struct
 from typing import Any, Final, NamedTuple, NoReturn
 
 import msgspec
 from cbor2 import loads
-from libipld import decode_dag_cbor, encode_dag_cbor
+from libipld import decode_dag_cbor
 
 from cluster_core.config import LimitConfig
 from cluster_core.errors import BackupDamaged, InvalidRequest, TooLarge
@@ -40,7 +39,6 @@ from cluster_core.graph.records import (
     record_entity,
     record_labels,
     record_version,
-    split_edge,
 )
 from cluster_core.graph.values import Link, Value, are_simple, problem_of
 from cluster_core.types import Digest, EntityId, Timestamp, partition_of
@@ -59,7 +57,6 @@ __all__ = [
     "require_tame",
     "row_of",
     "sum_of",
-    "usual_edge",
 ]
 
 _MODULUS: Final = 1 << 256
@@ -191,33 +188,6 @@ def _plain(block: bytes) -> Content | None:
     return content if written == block and all(map(is_label, content.labels)) else None
 
 
-def usual_edge(row: Row, limits: LimitConfig) -> tuple[bytes, str, Digest, Digest] | None:
-    """Record, label, source and target of the first version of an edge that is plain, and so small
-    that :func:`bounded_content_of` would look no further: most rows of a large graph, in a third of
-    the time. None says nothing."""
-    size = len(row.block)
-    is_small = size <= limits.label_bytes_max and size <= limits.entity_bytes_max
-    parts = split_edge(row.block) if is_small and row.version == row.entity else None
-    if parts is None:
-        return None
-    record, label, source, target, encoded = parts
-    try:
-        properties = decode_dag_cbor(encoded)
-        if are_simple(properties) and encode_dag_cbor(properties) == encoded:
-            return record, _label_in(label), source, target
-    except Exception:  # as in content_of
-        return None
-    return None
-
-
-@lru_cache(maxsize=256)
-def _label_in(encoded: bytes) -> str:
-    label: str = decode_dag_cbor(encoded)
-    if not is_label(label) or encode_dag_cbor(label) != encoded:
-        raise ValueError("no label")
-    return label
-
-
 def require_tame(encoded: bytes) -> None:
     """Raises CBORDecodeError for what other decoders may take long for, or much memory."""
     loads(encoded, semantic_decoders=_REFUSED_TAGS, max_depth=8, allow_indefinite=False)
@@ -291,8 +261,9 @@ def sum_of(rows: Iterable[Row]) -> int:
     """What ``rows`` add to a sum: those that live, less those that they replace."""
     total = 0
     for row in rows:
-        if row.version is not None:
-            total += int.from_bytes(hash_of(row), "big")
+        if row.version is not None:  # as hash_of, whose call would add a fifth
+            named = row.entity + row.version + _times(row.written, row.created)
+            total += int.from_bytes(sha256(named).digest())
         if row.replaced is not None:
             total -= int.from_bytes(row.replaced, "big")
     return total % _MODULUS

@@ -14,9 +14,6 @@ edge, are seldom of the partition that has the record.
 
 from __future__ import annotations
 
-from struct import Struct
-from typing import Final
-
 from cluster_core.graph.indexes import PRESENT, Indexes, entry_keys
 from cluster_core.graph.records import (
     VERTEX,
@@ -35,14 +32,12 @@ from cluster_core.types import (
     Timestamp,
     group_of,
     id_of,
+    partition_of,
 )
 
 __all__ = ["Pair", "edge_keys", "edge_pairs", "entries_of", "version_pairs"]
 
 Pair = tuple[bytes, bytes]
-
-_read_id: Final = Struct(">Q").unpack_from
-_FIRST_GROUP: Final = group_of(0)
 
 
 def version_pairs(
@@ -74,10 +69,12 @@ def edge_pairs(
 def edge_keys(
     edge: Name, label: str, source: Name, target: Name, partition_count: int
 ) -> tuple[bytes, bytes]:
-    """Of those entries, without a time. As ``group_of(partition_of(…))``, which takes as long as
-    the keys do."""
-    near, far = _read_id(source)[0] % partition_count, _read_id(target)[0] % partition_count
-    return keys.both_ends(near + _FIRST_GROUP, far + _FIRST_GROUP, source, label, target, edge)
+    """Of those entries, without a time."""
+    near, far = (group_of(partition_of(end, partition_count)) for end in (source, target))
+    return (
+        keys.out_edge(near, source, label, target, edge),
+        keys.in_edge(far, target, label, source, edge),
+    )
 
 
 def entries_of(

@@ -44,10 +44,13 @@ from cluster_core.types import ID_BYTES, Digest, EntityId, Name, Timestamp, id_o
 
 __all__ = [
     "EDGE",
+    "EDGE_BLOCK",
+    "EDGE_PARTS",
     "VERTEX",
+    "VERTEX_BLOCK",
     "decode_record",
     "edge_ends",
-    "first_edge",
+    "edge_form",
     "first_record",
     "is_first_version",
     "is_named",
@@ -59,7 +62,6 @@ __all__ = [
     "record_labels",
     "record_properties",
     "record_version",
-    "split_edge",
 ]
 
 VERTEX: Final = 1
@@ -83,8 +85,8 @@ _REST: Final = (0, _DIGEST_REST.stop + NONCE_BYTES, 1 + NONCE_BYTES + 64)
 """Where the length of the labels stands, by kind."""
 _SOURCE: Final = slice(1 + NONCE_BYTES, 33 + NONCE_BYTES)
 _TARGET: Final = slice(33 + NONCE_BYTES, 65 + NONCE_BYTES)
-_EDGE_PARTS: Final = Struct(f">B{NONCE_BYTES}s32s32sH")
-_EDGE_LABEL: Final = _EDGE_PARTS.size
+EDGE_PARTS: Final = Struct(f">B{NONCE_BYTES}s32s32sH")
+_EDGE_LABEL: Final = EDGE_PARTS.size
 
 _LABELS_BYTES_MAX: Final = (1 << 16) - 1
 _SHORT_LIST_MAX: Final = 0x98
@@ -115,11 +117,18 @@ def _constants() -> tuple[bytes, ...]:
 ) = _constants()
 _NODE_PLACES: Final = (NODE_NONCE.start, NODE_NONCE.stop, NODE_NONCE.stop + len(_LABELS_NAME))
 _EDGE_NAMES: Final = (_NONCE_NAME, _SOURCE_NAME, _TARGET_NAME, _PROPERTIES_NAME)
-_EDGE_BLOCK: Final = re.compile(
+EDGE_BLOCK: Final = re.compile(
     b"%b(.{2,258}?)%b(.{16})%b(.{32})%b(.{32})%b(.*)"
     % (*map(re.escape, (_EDGE_HEAD, *_EDGE_NAMES)),),
     re.DOTALL,
 ).match
+VERTEX_BLOCK: Final = re.compile(
+    b"%b(.{16})%b(.{1,258}?)%b(.*)"
+    % (*map(re.escape, (_NODE_HEAD, _LABELS_NAME, _PROPERTIES_NAME)),),
+    re.DOTALL,
+).match
+"""The parts of any bytes that look like a first block. They are one if labels and properties,
+which are not decoded, are that."""
 
 
 # Writing
@@ -139,15 +148,11 @@ def next_record(
     return _WHOLE_HEAD.pack(_WHOLE | kind, version, entity, created_at) + block
 
 
-def split_edge(block: bytes) -> tuple[bytes, bytes, Digest, Digest, bytes] | None:
-    """Of any bytes that look like the first block of an edge: record, label, source, target and
-    properties. They are such a block if label and properties, which are not decoded, are that."""
-    found = _EDGE_BLOCK(block)
-    if found is None:
-        return None
-    label, nonce, source, target, properties = found.groups()
-    record = _EDGE_PARTS.pack(EDGE, nonce, source, target, len(label)) + label + properties
-    return record, label, source, target, properties
+def edge_form(label: bytes) -> bytes:
+    """The first block of edges with this encoded label, for ``%`` with nonce, source, target and
+    encoded properties."""
+    fixed = (_EDGE_HEAD + label + _NONCE_NAME, _SOURCE_NAME, _TARGET_NAME, _PROPERTIES_NAME, b"")
+    return b"%b".join(part.replace(b"%", b"%%") for part in fixed)
 
 
 def _cut_node(digest: Digest, block: bytes) -> bytes:
@@ -287,7 +292,7 @@ def record_block(record: bytes) -> bytes:
         nonce = record[_DIGEST_REST.stop : _REST[VERTEX]]
         parts = (_NODE_HEAD, nonce, _LABELS_NAME, labels, _PROPERTIES_NAME, properties)
         return b"".join(parts)
-    _, nonce, source, target, size = _EDGE_PARTS.unpack_from(record)
+    _, nonce, source, target, size = EDGE_PARTS.unpack_from(record)
     return b"".join(
         (
             _EDGE_HEAD,
@@ -341,14 +346,6 @@ def edge_ends(record: bytes) -> tuple[Digest, ...]:
         return record[_SOURCE], record[_TARGET]
     content = decode_block(record[_BLOCK:])
     return linked_digest(content["source"]), linked_digest(content["target"])
-
-
-def first_edge(record: bytes) -> tuple[str, Digest, Digest] | None:
-    """Label, source and target at one look, of the usual record of an edge's first version."""
-    if record[0] != EDGE:
-        return None
-    _, _, source, target, size = _EDGE_PARTS.unpack_from(record)
-    return _decoded_labels(record[_EDGE_LABEL : _EDGE_LABEL + size])[0], source, target
 
 
 def decode_record(entity: EntityId, timestamp: Timestamp, record: bytes) -> Entity:

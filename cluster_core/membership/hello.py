@@ -32,13 +32,14 @@ __all__ = ["SESSION_BYTES", "SPOKEN", "Welcome", "judge", "too_old"]
 SESSION_BYTES: Final = 16
 
 
-SPOKEN: Final = Protocols(5, 5)
+SPOKEN: Final = Protocols(6, 6)
 """A protocol is what may be said in frames and calls. Its number grows where an older program would
 not understand, or misunderstand, what a newer one says (``docs/architecture.md``, *Formats*).
 
 4: unique keys. Who speaks 3 would write past them.
 5: premises in intents, and temporal values. Who speaks 4 would write past the one, and fail at
 the other.
+6: table files in entries. Who speaks 5 would pass over them, and lack what was restored.
 """
 
 

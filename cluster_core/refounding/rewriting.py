@@ -9,7 +9,7 @@ from cluster_core.node.identity import Identity, founded_records
 from cluster_core.node.meta.founding_tables import partition_table
 from cluster_core.node.placing.residence import Resident, read_resident, resident_record
 from cluster_core.placement.table import GroupTable
-from cluster_core.ports import DATA, RAFT, Batch, Engine
+from cluster_core.ports import DATA, FAMILIES, RAFT, Batch, Engine
 from cluster_core.raft import Configuration, encode_configuration
 from cluster_core.refounding.inspection import FORMAT, inspect
 from cluster_core.refounding.planning import Refounding
@@ -67,7 +67,7 @@ def _put_node(batch: Batch, refounding: Refounding) -> None:
 def _begin_meta_group(batch: Batch, refounding: Refounding) -> None:
     """All founders have the same, so that it is committed and applied from the beginning."""
     prefix = keys.group_prefix(META_GROUP)
-    for family in (DATA, RAFT):
+    for family in FAMILIES:
         batch.delete_range(family, prefix, keys.after(prefix))
     command = Command(refounding.ceiling, puts=[*chain.from_iterable(refounding.decided)])
     term = refounding.terms[META_GROUP]

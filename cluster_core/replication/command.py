@@ -37,6 +37,10 @@ class Command(msgspec.Struct, array_like=True, gc=False):
     cleared: list[tuple[bytes, bytes]] = []
     """Ranges of keys that go, each up to below its end. Replicas collect old versions in their own
     time, so a leader cannot name all that the others have there."""
+    gathered: list[bytes] = []
+    """As ``puts``, for the family GATHERED. They stay as long as the partition's mode does."""
+    table: bytes = b""
+    """A table file of the engine, which comes before all else."""
 
 
 encode_command = msgspec.msgpack.Encoder().encode

@@ -287,10 +287,12 @@ class Draft:
         "_cleared",
         "_deletes",
         "_evaluation",
+        "_gathered",
         "_horizon",
         "_prepared",
         "_puts",
         "_resolved",
+        "_table",
         "index",
         "oldest",
         "plain",
@@ -313,9 +315,11 @@ class Draft:
         self._resolved: list[tuple[bytes, Timestamp]] = []
         self._carried_out: list[tuple[bytes, Timestamp]] = []
         self._horizon: Timestamp = 0
+        self._gathered: list[bytes] = []
+        self._table = b""
 
     def __bool__(self) -> bool:
-        return bool(self._puts or self._deletes or self._cleared)
+        return bool(self._puts or self._deletes or self._cleared or self._gathered or self._table)
 
     def advance(self, timestamp: Timestamp) -> None:
         """What is written next happens at ``timestamp``."""
@@ -397,6 +401,17 @@ class Draft:
         assert self._evaluation.mode.name != "open"
         self._puts += puts
 
+    def gather(self, chunks: list[bytes]) -> None:
+        """Keys and values in turn, for GATHERED."""
+        assert self._evaluation.mode.name == "restoring"
+        self._gathered += chunks
+
+    def ingest(self, table: bytes) -> None:
+        """As :meth:`load`, of a table file."""
+        assert self._evaluation.mode.name == "restoring"
+        assert not self._table
+        self._table = table
+
     def prepare(self, intent: Intent) -> None:
         """Add ``intent``, and hold its locks from now on."""
         key = keys.intent(self._evaluation.group, intent.transaction)
@@ -447,6 +462,8 @@ class Draft:
                 self._carried_out,
                 self._horizon,
                 self._cleared,
+                self._gathered,
+                self._table,
             )
         )
 

@@ -16,7 +16,7 @@ from typing import Final, Literal
 from cluster_core.config import RaftConfig
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Overloaded, StorageFull
 from cluster_core.hlc import HybridClock
-from cluster_core.ports import DATA, RAFT, Batch, Engine, Random, Scan
+from cluster_core.ports import DATA, GATHERED, RAFT, Batch, Engine, Random, Scan
 from cluster_core.raft import (
     Change,
     Configuration,
@@ -486,10 +486,19 @@ class Replica:
                 self.checkpoint = entry.index
             elif entry.data:
                 command = decode_command(entry.data)
+                if command.table:
+                    self._ingest(batch, command.table)
                 self._apply_command(batch, command)
                 self.applied_timestamp = max(self.applied_timestamp, command.timestamp)
             self._settle_proposal(entry)
         batch.put(DATA, self._applied_key, _APPLIED.pack(self.applied, self.applied_timestamp))
+
+    def _ingest(self, batch: Batch, table: bytes) -> None:
+        """A table parts the batch, and a crash may keep only what is before it: that has to say how
+        far it goes."""
+        batch.put(DATA, *applied_state(self.group, self.applied - 1, self.applied_timestamp))
+        batch.ingest(table)
+        self._warm.begin(self.group)
 
     def _apply_configuration(self, batch: Batch, data: bytes) -> None:
         batch.put(DATA, self._configuration_key, data)
@@ -506,7 +515,9 @@ class Replica:
             if key[2] == _RECORD:
                 self.records[key] = values[at]
         if command.puts and command.puts[0] == self._mode_key:
-            self.mode = decode_mode(command.puts[1])
+            self._enter(batch, decode_mode(command.puts[1]))
+        if command.gathered:
+            batch.put_all(GATHERED, command.gathered[::2], command.gathered[1::2])
         for key in command.deletes:
             batch.delete(DATA, key)
             if key[2] == _RECORD:
@@ -522,6 +533,12 @@ class Replica:
             assert command.horizon > self.horizon
             self.horizon = command.horizon
         self.commands_applied += 1
+
+    def _enter(self, batch: Batch, mode: Mode) -> None:
+        if self.mode.name == "restoring":
+            prefix = keys.group_prefix(self.group)
+            batch.delete_range(GATHERED, prefix, keys.after(prefix))
+        self.mode = mode
 
     def _carry_out(self, batch: Batch, transaction: bytes, commit: Timestamp) -> None:
         """Only times are added to what the intent has: all replicas write the same, also those of

@@ -1,4 +1,4 @@
-"""Where everything lives: the keys of both column families.
+"""Where everything lives: the keys of all column families.
 
 Every key of a replica starts with its 2-byte group id, so a replica is one contiguous range per
 family: a snapshot is a range scan, a removal one range delete. After the group comes one byte for
@@ -95,6 +95,10 @@ DISTRUSTED: Final = b"Q"
 """Raft family: the checkpoint at which this replica differed from the others, ``group · Q``, until
 it is replaced. Not replicated."""
 
+GATHERED: Final = b"Z"
+"""The only table of the family of that name, and the last of a group: chunks of sorted pairs,
+``group · Z · first key without its group · index of the entry · number in it``."""
+
 NODE_SCOPE: Final = b"\xff\xff"
 """Raft family: what belongs to the node and to no group (store id, founding, clock ceiling)."""
 
@@ -151,20 +155,6 @@ def out_edge(group: GroupId, source: Name, label: str, target: Name, edge: Name)
 
 def in_edge(group: GroupId, target: Name, label: str, source: Name, edge: Name) -> bytes:
     return in_prefix(group, target, label) + source[:ID_BYTES] + edge[:ID_BYTES]
-
-
-def both_ends(
-    near: GroupId, far: GroupId, source: Name, label: str, target: Name, edge: Name
-) -> tuple[bytes, bytes]:
-    """:func:`out_edge` and :func:`in_edge`, in a third of the time."""
-    named = label.encode()
-    pack = _adjacency(len(named)).pack
-    return pack(near, OUT, source, named, target, edge), pack(far, IN, target, named, source, edge)
-
-
-@lru_cache(maxsize=256)
-def _adjacency(label_bytes: int) -> Struct:
-    return Struct(f">Hc{ID_BYTES}s{label_bytes}sx{ID_BYTES}s{ID_BYTES}s")
 
 
 def between(group: GroupId, source: Name, label: str, target: Name) -> bytes:
@@ -301,6 +291,15 @@ def staged_transfer(group: GroupId) -> bytes:
 
 def staged_chunk(group: GroupId, number: int) -> bytes:
     return _GROUP(group) + STAGED + b"\1" + _U64(number)
+
+
+def gathered(group: GroupId, first: bytes, index: int, number: int) -> bytes:
+    return _GROUP(group) + GATHERED + first[2:] + _U64(index) + _U32(number)
+
+
+def first_gathered(key: bytes) -> bytes:
+    """The first key in the chunk that lies under ``key``."""
+    return key[:2] + key[3:-12]
 
 
 def resident(group: GroupId) -> bytes:

@@ -9,15 +9,17 @@ disk to restart the node.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import nullcontext
 from itertools import islice
 from typing import Final, NoReturn
 from weakref import WeakSet
 
+import msgspec
 from sortedcontainers import SortedDict
 
 from cluster_core.errors import KotobaError, StorageFailed, StorageFull
-from cluster_core.ports import DATA, RAFT, Batch, Random, StorageState
+from cluster_core.ports import DATA, FAMILIES, Batch, Random, StorageState
 from cluster_core.storage.reserve import Reserve
 
 __all__ = ["MemoryBatch", "MemoryDisk", "MemoryEngine"]
@@ -27,7 +29,6 @@ _Change = tuple[int, bytes, bytes | None, bytes]
 """Family, key, value, end: a put; a delete where the value is None; a range where there is an
 end."""
 
-_FAMILIES: Final = (RAFT, DATA)
 _FETCH_MAX: Final = 64
 """Pairs that a scan hands over at once; enough that the loop around them costs nothing."""
 
@@ -39,10 +40,12 @@ def _no_delay() -> float:
 class MemoryBatch:
     """Changes in the order in which they were given."""
 
-    __slots__ = ("changes", "written")
+    __slots__ = ("changes", "parts", "written")
 
     def __init__(self) -> None:
         self.changes: list[_Change] = []
+        self.parts: list[tuple[MemoryBatch, MemoryBatch]] = []
+        """Before these changes: others, and a table behind them."""
         self.written = False
 
     def put(self, family: int, key: bytes, value: bytes) -> None:
@@ -59,8 +62,29 @@ class MemoryBatch:
         if begin < end:
             self.changes.append((family, begin, None, end))
 
+    def ingest(self, table: bytes) -> None:
+        before, ingested = MemoryBatch(), MemoryBatch()
+        before.changes, self.changes = self.changes, []
+        for key, value in msgspec.msgpack.decode(table, type=list[_Pair]):
+            ingested.put(DATA, key, value)
+        self.parts.append((before, ingested))
+
     def __len__(self) -> int:
-        return len(self.changes)
+        return len(self.changes) + len(self.parts)
+
+
+class _MemoryTable:
+    def __init__(self) -> None:
+        self._pairs: list[_Pair] = []
+
+    def add(self, pairs: Iterable[_Pair]) -> None:
+        for pair in pairs:
+            assert not self._pairs or self._pairs[-1][0] < pair[0], "keys ascend"
+            self._pairs.append(pair)
+
+    def finish(self) -> bytes:
+        assert self._pairs, "no table is empty"
+        return msgspec.msgpack.encode(self._pairs)
 
 
 class _Families:
@@ -70,7 +94,7 @@ class _Families:
 
     def __init__(self, source: _Families | None = None) -> None:
         self.maps: tuple[SortedDict, ...] = tuple(
-            SortedDict() if source is None else source.maps[family].copy() for family in _FAMILIES
+            SortedDict() if source is None else source.maps[family].copy() for family in FAMILIES
         )
         self.size: int = 0 if source is None else source.size
         """Bytes of all keys and values."""
@@ -172,6 +196,10 @@ class MemoryEngine:
     def write(self, batch: Batch) -> None:
         assert isinstance(batch, MemoryBatch)
         assert not batch.written, "a batch is used once"
+        for before, ingested in batch.parts:
+            self.write(before)
+            self.write(ingested)
+            self._to_disk(len(self._journal))
         self._check_writable()
         batch.written = True
         self._journal.append(batch)  # also if it fails: then nobody knows whether it is on disk
@@ -190,6 +218,12 @@ class MemoryEngine:
             self._fail(StorageFailed)
         if target > self._synced:
             self._to_disk(target - self._synced)
+
+    def table(self) -> nullcontext[_MemoryTable]:
+        return nullcontext(_MemoryTable())
+
+    def is_crowded(self) -> bool:
+        return False
 
     def get(self, family: int, key: bytes) -> bytes | None:
         self._check_open()

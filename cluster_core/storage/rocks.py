@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from time import monotonic
 from typing import Final
@@ -44,9 +44,10 @@ from rocksdict import (
 from cluster_core import descriptors
 from cluster_core.data_format import begin_folder
 from cluster_core.errors import KotobaError, StorageFailed, StorageFull
-from cluster_core.ports import DATA, RAFT, Batch, StorageState
+from cluster_core.ports import DATA, GATHERED, RAFT, Batch, StorageState
 from cluster_core.storage.reserve import Reserve
 from cluster_core.storage.syncing import SyncThread
+from cluster_core.storage.tables import RocksTable, TableFiles
 from cluster_core.storage.tidying import LOOK_EVERY_S, Tidying
 from cluster_core.types import ID_BYTES
 
@@ -54,7 +55,7 @@ __all__ = ["RocksBatch", "RocksEngine"]
 
 _Pair = tuple[bytes, bytes]
 
-_NAMES: Final = {RAFT: "raft", DATA: "data"}
+_NAMES: Final = {RAFT: "raft", DATA: "data", GATHERED: "gathered"}
 _PREFIX: Final = 3 + ID_BYTES
 """Group, table and id: what all versions of an entity, and all edges of a vertex, share. DATA
 has Bloom filters on it, so a look-up opens only the files that know the entity."""
@@ -79,6 +80,9 @@ _DATA_BLOCK_BYTES: Final = 4 << 10
 """Larger ones would spare 4 % of the disk, and hold less of what is read in the same cache."""
 _RAFT_BLOCK_BYTES: Final = 16 << 10
 """Log entries have a kilobyte or two, resemble each other, and are read in order."""
+_GATHERED_BLOCK_BYTES: Final = 64 << 10
+_CROWDED_FILES: Final = 12
+"""That are not sorted in yet. From 20 on RocksDB slows down who writes."""
 _DELETED_SHARE: Final = 0.5
 """A table file in which more of the entries than this delete others is merged with what lies below
 it although nobody writes: collected history leaves the disk. Each write deletes a few keys too."""
@@ -90,14 +94,19 @@ _NO_SPACE: Final = ("No space left", "Disk quota exceeded", "Max allowed space")
 class RocksBatch:
     """A WriteBatch. It holds the engine's list of handles, not the handles: closing empties it."""
 
-    __slots__ = ("_batch", "_delete", "_handles", "_put", "_tidying")
+    __slots__ = ("_batch", "_delete", "_handles", "_parts", "_put", "_tidying")
 
     def __init__(self, handles: list[ColumnFamily], tidying: Tidying) -> None:
+        self._handles = handles
+        self._tidying = tidying
+        self._parts: tuple[tuple[WriteBatch, bytes], ...] = ()
+        """Before these writes: others, and a table behind them."""
+        self._begin()
+
+    def _begin(self) -> None:
         self._batch = WriteBatch(raw_mode=True)
         self._put = self._batch.put
         self._delete = self._batch.delete
-        self._handles = handles
-        self._tidying = tidying
 
     def put(self, family: int, key: bytes, value: bytes) -> None:
         self._put(key, value, self._handles[family])
@@ -110,6 +119,8 @@ class RocksBatch:
             batch[key] = values[at]
         # A handle keeps the folder locked, and a batch that was refused lives on in a traceback.
         batch.set_default_column_family(None)
+        if family == GATHERED:
+            self._tidying.are_tables_coming = True
 
     def delete(self, family: int, key: bytes) -> None:
         self._delete(key, self._handles[family])
@@ -119,8 +130,12 @@ class RocksBatch:
             self._batch.delete_range(begin, end, self._handles[family])
             self._tidying.deleted(family, begin, end)
 
+    def ingest(self, table: bytes) -> None:
+        self._parts += ((self._batch, table),)
+        self._begin()
+
     def __len__(self) -> int:
-        return len(self._batch)
+        return len(self._batch) + len(self._parts)
 
 
 class RocksEngine:
@@ -164,6 +179,7 @@ class RocksEngine:
         self._scans: WeakSet[_Scan] = WeakSet()
         self._thread = SyncThread()
         self._tidying = Tidying(self._families)
+        self._tables = TableFiles(self._path, _table_options())
         self._looked_at = -LOOK_EVERY_S
         self._state: StorageState = "ok"
         self._measured_at = -_MEASURE_INTERVAL_S
@@ -192,9 +208,21 @@ class RocksEngine:
         db = self._writable()
         self._cursor = None
         try:
+            for before, table in batch._parts:
+                db.write(before)
+                self._sync_at_once(db)  # a table is in no log, and would overtake what is
+                self._tables.ingest(self._families[DATA], table)
             db.write(batch._batch)
+        except StorageFailed:
+            raise
         except Exception as error:
             raise self._failure(error) from error
+
+    def _sync_at_once(self, db: Rdict) -> None:
+        try:
+            db.flush_wal(True)
+        except Exception as error:
+            raise self._sync_failure(error) from error
 
     async def sync(self) -> None:
         """See the port. The loop goes on meanwhile: 0.2 ms on a fast disk, half of it threads."""
@@ -202,9 +230,16 @@ class RocksEngine:
         try:
             await self._thread.run(partial(db.flush_wal, True))
         except Exception as error:
-            self._state = "failed"  # whatever the reason: what was to be synced may be gone
-            raise StorageFailed("a sync failed", private=f"{self._path}: {error}") from error
+            raise self._sync_failure(error) from error
         self._writable()  # another sync may have failed first, and then ours proves nothing
+
+    def table(self) -> AbstractContextManager[RocksTable]:
+        return self._tables.draft()
+
+    def is_crowded(self) -> bool:
+        self._writable()
+        files = self._families[DATA].property_int_value("rocksdb.num-files-at-level0")
+        return (files or 0) >= _CROWDED_FILES
 
     def get(self, family: int, key: bytes) -> bytes | None:
         try:
@@ -252,11 +287,14 @@ class RocksEngine:
         return self._measure()[1]
 
     def tidy(self) -> None:
-        now = monotonic()
-        if now - self._looked_at >= LOOK_EVERY_S and self.state == "ok" and self._db is not None:
-            self._looked_at = now
+        now, tidying = monotonic(), self._tidying
+        is_time = now - self._looked_at >= LOOK_EVERY_S
+        if (is_time or tidying.are_tables_coming) and self.state == "ok" and self._db is not None:
             room = _free_bytes(self._path) - self.reserve_bytes
-            self._tidying.look(now, _log_bytes(self._path), room)
+            tidying.make_way(room)
+            if is_time:
+                self._looked_at = now
+                tidying.look(now, _log_bytes(self._path), room)
 
     def flush(self) -> None:
         """Move what is in memory to table files. Never needed; slow; for tests and benchmarks."""
@@ -265,7 +303,7 @@ class RocksEngine:
             family.flush()
 
     def table_bytes(self, family: int) -> int:
-        """Of the table files of ``family``. For benchmarks, as the next three."""
+        """Of the table files of ``family``. For benchmarks, as the next."""
         return self._families[family].property_int_value("rocksdb.live-sst-files-size") or 0
 
     def table_writer(self, family: int, path: str) -> SstFileWriter:
@@ -273,16 +311,6 @@ class RocksEngine:
         writer = SstFileWriter(_FAMILY_OPTIONS[family](Cache(1 << 20), 1 << 20))
         writer.open(path)
         return writer
-
-    def ingest(self, family: int, path: str) -> None:
-        """Take in a copy of such a file. It waits for flushes and merges."""
-        self._cursor = None
-        self._families[family].ingest_external_file([path])
-
-    def is_merging(self, family: int) -> bool:
-        """Whether a flush or a compaction is due, or under way."""
-        works = ("compaction-pending", "num-running-compactions", "num-immutable-mem-table")
-        return any(self._families[family].property_int_value(f"rocksdb.{one}") for one in works)
 
     def close(self) -> None:
         """Wait for the sync under way, then let go of the folder. Again is harmless."""
@@ -370,6 +398,10 @@ class RocksEngine:
             return StorageFull("no space is left on the disk of this node", private=self._path)
         self._state = "failed"
         return StorageFailed("a write failed", private=f"{self._path}: {text}")
+
+    def _sync_failure(self, error: Exception) -> StorageFailed:
+        self._state = "failed"  # whatever the reason: what was to be synced may be gone
+        return StorageFailed("a sync failed", private=f"{self._path}: {error}")
 
     def _read_failure(self, error: Exception) -> StorageFailed:
         if self._db is None:
@@ -666,6 +698,28 @@ def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
     options.set_prefix_extractor(SliceTransform.create_fixed_prefix(_PREFIX))
     options.set_memtable_prefix_bloom_ratio(0.05)
     options.set_memtable_whole_key_filtering(True)
+    # Merged files then begin at the top, and leave the last levels to tables that are ingested. A
+    # small store would else have one file at the very bottom that reaches across all partitions.
+    options.set_level_compaction_dynamic_level_bytes(False)
+    return options
+
+
+def _table_options() -> Options:
+    options = _data_options(Cache(0), _WRITE_BUFFER_BYTES_MAX)
+    options.set_bottommost_compression_options(-14, 1, 0, 0, True)  # of zstd's levels the first
+    return options
+
+
+def _gathered_options(cache: Cache, write_buffer_bytes: int) -> Options:
+    blocks = BlockBasedOptions()
+    blocks.set_block_size(_GATHERED_BLOCK_BYTES)
+    blocks.disable_cache()
+    options = Options(raw_mode=True)
+    options.set_block_based_table_factory(blocks)
+    options.set_write_buffer_size(write_buffer_bytes // 4)
+    options.set_max_write_buffer_number(4)
+    options.set_compression_type(DBCompressionType.none())
+    options.set_disable_auto_compactions(True)
     return options
 
 
@@ -681,7 +735,7 @@ def _folder_bytes(path: str) -> int:
     return total
 
 
-_FAMILY_OPTIONS: Final = {RAFT: _raft_options, DATA: _data_options}
+_FAMILY_OPTIONS: Final = {RAFT: _raft_options, DATA: _data_options, GATHERED: _gathered_options}
 
 
 def _log_bytes(path: str) -> int:

@@ -6,8 +6,9 @@ So what is in memory is moved to table files then, which lets go of the log, and
 compacted. Files in which much was deleted key by key are found by RocksDB itself
 (``storage/rocks.py``).
 
-Where much is written nothing is done here: memtables fill, logs end and files are merged by
-themselves.
+Where much is written memtables fill, logs end and files are merged by themselves. Two things do not
+wait for rest, both of a restore: deleted ranges are in the way of its tables
+(``storage/tables.py``), and nobody else ever merges what it has gathered.
 
 Merging writes the new files before it removes the old ones. What there is no room for waits: a disk
 that is filled to the last byte, if only for a moment, costs a node its replicas.
@@ -21,7 +22,9 @@ from contextlib import suppress
 from time import monotonic
 from typing import Any, Final
 
-from rocksdict import CompactOptions, Rdict
+from rocksdict import BottommostLevelCompaction, CompactOptions, Rdict
+
+from cluster_core.ports import DATA, GATHERED, RAFT
 
 __all__ = ["LOOK_EVERY_S", "Tidying"]
 
@@ -42,6 +45,7 @@ _SMALL_BYTES: Final = 256 << 20
 that begins with all files that are not sorted in yet."""
 
 _Range = tuple[bytes, bytes]
+_EVERYTHING: Final = (b"", b"\xff" * 3)
 
 
 class Tidying:
@@ -49,6 +53,7 @@ class Tidying:
     GIL while it flushes and compacts."""
 
     def __init__(self, families: Sequence[Rdict]) -> None:
+        self.are_tables_coming = False
         self._families = families
         self._deleted: list[dict[bytes, _Range]] = [{} for _ in families]
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="tidying")
@@ -66,18 +71,30 @@ class Tidying:
         ranges, table = self._deleted[family], begin[:_TABLE]
         ranges[table] = _span((ranges.get(table, (begin, end)), (begin, end)))
 
+    def make_way(self, room_bytes: int) -> None:
+        """Begin to merge what was deleted of DATA, if tables are coming."""
+        if self.are_tables_coming and not self.is_at_work:
+            self.are_tables_coming = False
+            if ranges := self._take(DATA, room_bytes):
+                self._work = self._thread.submit(self._tidy, {DATA: ranges})
+
     def look(self, now: float, log_bytes: int, room_bytes: int) -> None:
         """Begin to tidy up if it is time. ``log_bytes``: of the write-ahead log; ``room_bytes``:
         what the work may take of the disk."""
         grown, self._log_bytes = log_bytes - self._log_bytes, log_bytes
-        if not 0 <= grown < _QUIET_BYTES or self.is_at_work:
+        if self.is_at_work:
+            return
+        if log_bytes <= room_bytes and _is_spent(self._families[GATHERED]):
+            self._work = self._thread.submit(self._tidy, {GATHERED: [_EVERYTHING]})
+            return
+        if not 0 <= grown < _QUIET_BYTES:
             return
         if now - self._began_at < max(_PAUSE_S, _PAUSE_FACTOR * self._took_s):
             return
         if log_bytes > room_bytes:
             return
-        due = [self._take(family, room_bytes) for family in range(len(self._families))]
-        if log_bytes < _LOG_BYTES and not any(due):
+        due = {family: self._take(family, room_bytes) for family in (RAFT, DATA)}
+        if log_bytes < _LOG_BYTES and not any(due.values()):
             return
         self._began_at = now
         self._work = self._thread.submit(self._tidy, due)
@@ -102,20 +119,31 @@ class Tidying:
         """Wait for the work under way."""
         self._thread.shutdown(wait=True)
 
-    def _tidy(self, due: list[list[_Range]]) -> None:
+    def _tidy(self, due: dict[int, list[_Range]]) -> None:
         began = monotonic()
         with suppress(Exception):  # who writes next is told of a broken or full disk
-            for family in self._families:
-                family.flush()
-            for family, ranges in zip(self._families, due, strict=True):
+            for rdict in self._families:
+                rdict.flush()
+            for family, ranges in due.items():
                 for begin, end in ranges:
-                    family.compact_range(begin, end, _beside())
+                    self._families[family].compact_range(begin, end, _beside())
         self._took_s = monotonic() - began
+
+
+def _is_spent(family: Rdict) -> bool:
+    """Whether it has files, and all in them is deleted."""
+    if not family.property_int_value("rocksdb.live-sst-files-size"):
+        return False
+    keys = family.iter()
+    keys.seek_to_first()
+    return not keys.valid()
 
 
 def _beside() -> CompactOptions:
     options = CompactOptions()
     options.set_exclusive_manual_compaction(False)  # who writes much again needs his own
+    # Else a file that is only moved down keeps its deletions.
+    options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
     return options
 
 

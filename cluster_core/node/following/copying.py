@@ -19,6 +19,7 @@ from cluster_core.hlc import AHEAD_MS_MAX, HybridClock, wall_of
 from cluster_core.node.following.link import Link
 from cluster_core.node.following.tie import Copy, Tie, Ties
 from cluster_core.node.meta.group import MetaGroup
+from cluster_core.node.restoring.gathering import PAGES_GATHERED
 from cluster_core.node.restoring.job import JOB, JOB_KEY, Job, decode_job, encode_job, sum_bytes
 from cluster_core.node.restoring.pages import Pages
 from cluster_core.node.restoring.partitions import all_of
@@ -26,7 +27,7 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 
 __all__ = ["Copying"]
 
-AT_ONCE: Final = 4
+AT_ONCE: Final = PAGES_GATHERED
 """Pages between two entries that say how far it is."""
 
 WAIT_S: Final = 0.1

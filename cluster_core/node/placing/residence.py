@@ -28,7 +28,7 @@ from cluster_core.membership.forming import Founding
 from cluster_core.node.meta.founding_tables import founding_entry, partition_table
 from cluster_core.node.meta.placements import Placements
 from cluster_core.placement.table import GroupTable
-from cluster_core.ports import DATA, RAFT, Batch, Engine
+from cluster_core.ports import FAMILIES, RAFT, Batch, Engine
 from cluster_core.raft import UNKNOWN, Configuration
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
@@ -192,7 +192,7 @@ class Residence:
         self._host.remove(replica)
         batch = self._engine.batch()
         prefix = keys.group_prefix(replica.group)
-        for family in (DATA, RAFT):
+        for family in FAMILIES:
             batch.delete_range(family, prefix, keys.after(prefix))
         self._record(batch, replica.group, Resident(removed=replica.id))
         self._host.write(batch)

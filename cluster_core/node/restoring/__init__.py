@@ -4,7 +4,10 @@
 ``restores.py``    what operators ask for
 ``driver.py``      the leader of the meta group takes it from step to step
 ``pages.py``       any node makes keys of a page
+``usual.py``       the short way for most rows, there and when they are counted
 ``partitions.py``  the leader of each partition puts them into its log, and enters modes
 ``gathering.py``   it makes few and large entries of them
+``runs.py``        each is a sorted run, and all are merged in the end
+``tables.py``      it writes them as table files, which each replica takes in as a whole
 ``checking.py``    it indexes what it has got, and counts it
 """

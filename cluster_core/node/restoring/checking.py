@@ -1,4 +1,4 @@
-"""When all pages are in, the leader of each partition walks once over what its store has.
+"""When all pages are in, each partition gets its tables, and its leader walks once over them.
 
 Of each record that lives it writes the labels, values and unique keys, and adds it to the sum. Sums
 know only records, so edges are counted as well: the entries that their records call for must be
@@ -10,6 +10,7 @@ The walk goes in steps, of which a leader remembers nothing: any other can do th
 from __future__ import annotations
 
 from collections import Counter
+from operator import itemgetter
 from typing import Final
 from zlib import crc32
 
@@ -17,12 +18,9 @@ import msgspec
 
 from cluster_core.archive.rows import Row, hash_of
 from cluster_core.graph.derived import Pair, edge_keys, entries_of
-from cluster_core.graph.indexes import PRESENT
 from cluster_core.graph.records import (
-    EDGE,
     VERTEX,
     edge_ends,
-    first_edge,
     is_first_version,
     record_created_at,
     record_entity,
@@ -31,8 +29,11 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.node.restoring.job import Job, Tally, sum_bytes
-from cluster_core.node.restoring.partitions import DataGroup, Partitions
-from cluster_core.ports import Engine
+from cluster_core.node.restoring.partitions import DataGroup, Partitions, Piece, pieces_of
+from cluster_core.node.restoring.runs import STRETCHES, packed
+from cluster_core.node.restoring.tables import Tables
+from cluster_core.node.restoring.usual import count_usual
+from cluster_core.ports import DATA, Engine, Scan
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.mesh import decoded
 from cluster_core.replication.router import confirm
@@ -41,14 +42,15 @@ from cluster_core.types import Digest, EntityId, GroupId, NodeId, Timestamp
 
 __all__ = ["Checking"]
 
-STEP_ENTRIES: Final = 2_500
-"""Looked at in one turn of the loop: some ten milliseconds of the entries of edges."""
-STEP_BYTES: Final = 128 << 10
-"""And as long of records, whose properties may have to be read."""
+STEP_BYTES: Final = 384 << 10
+"""Looked at in one turn of the loop: 3,000 usual records, in some fifteen milliseconds."""
+FEW_BYTES: Final = 32 << 10
+KEY_BYTES: Final = 40
+"""What a key counts as."""
 
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
+_VALUE: Final = itemgetter(1)
 
-_Version = tuple[bytes, Timestamp, bytes]
 _Ends = tuple[str, Digest, Digest]
 
 
@@ -79,18 +81,27 @@ class Checking:
     def __init__(self, partitions: Partitions, engine: Engine) -> None:
         self._partitions = partitions
         self._engine = engine
+        self._tables = Tables(partitions, engine)
         partitions.serve("restore.check", self._serve_step)
 
     async def walk(self, job: Job, group: GroupId) -> Tally:
-        """Over all of a partition."""
+        """Over all of a partition, each stretch as soon as its tables are written. Records come
+        first: labels and values follow from them, and are of the next."""
         tally = Tally()
-        for table in _TABLES:
-            rest = table
-            while rest:
-                step = _Step(group, job.turn, job.as_of, rest)
-                answer = await self._partitions.ask(group, "restore.check", step)
-                found: _Found = decoded(answer, _decode_found)
-                tally, rest = tally + found.tally, found.rest
+        for stretch in STRETCHES:
+            await self._tables.write(group, job.turn, stretch)
+            for table in _TABLES:
+                if stretch[0] <= table < stretch[1]:
+                    tally += await self._walk_table(job, group, table)
+        return tally
+
+    async def _walk_table(self, job: Job, group: GroupId, table: bytes) -> Tally:
+        tally, rest = Tally(), table
+        while rest:
+            step = _Step(group, job.turn, job.as_of, rest)
+            answer = await self._partitions.ask(group, "restore.check", step)
+            found: _Found = decoded(answer, _decode_found)
+            tally, rest = tally + found.tally, found.rest
         return tally
 
     async def _serve_step(self, peer: NodeId, body: bytes) -> bytes:
@@ -99,68 +110,76 @@ class Checking:
         table, confirmed = step.begin[:1], confirm(replica)
         if table not in _TABLES:
             raise ValueError("no table that is checked")
-        versions, rest = self._read(step.group, step.begin)
-        living = [version for version in versions if version[2]]
-        pairs: list[Pair] = []
-        if table == keys.ENTITY:
-            tally, pairs = self._of_records(evaluation, living, step.as_of)
-        else:
-            tally = self._of_entries(step.group, living)
+        tally, pieces, rest = self._count(evaluation, step)
         await confirmed  # a leader that is deposed may lack pages
-        twins = await self._partitions.put(step.turn, pairs)
+        twins = await self._partitions.put(pieces)
         return _encode(_Found(tally + Tally(twins=twins), rest))
 
-    def _read(self, group: GroupId, begin: bytes) -> tuple[list[_Version], bytes]:
-        """The next newest versions, deletions too, and what remains."""
-        prefix, size = keys.group_prefix(group), 0
-        versions: list[_Version] = []
-        end = keys.after(prefix + begin[:1])
-        for version in mvcc.scan_newest(self._engine, prefix + begin, end, dead=True):
-            if len(versions) == STEP_ENTRIES or size >= STEP_BYTES:
-                return versions, version[0][len(prefix) :]
-            versions.append(version)
-            size += len(version[2])
-        return versions, b""
+    def _count(self, evaluation: Evaluation, step: _Step) -> tuple[Tally, list[Piece], bytes]:
+        """A few at a time, which stay in the processor's cache."""
+        prefix, table = keys.group_prefix(step.group), step.begin[:1]
+        scan = self._engine.scan(DATA, prefix + step.begin, keys.after(prefix + table))
+        tally, size, behind = Tally(), 0, b""
+        pairs: list[bytes] = []
+        while size < STEP_BYTES:
+            living, read_bytes, behind = _next_newest(scan)
+            if table == keys.ENTITY:
+                tally += self._of_records(evaluation, living, step.as_of, pairs)
+            else:
+                tally += self._of_entries(step.group, living)
+            if not behind:
+                break
+            size += read_bytes
+        return tally, pieces_of(pairs, step.turn, lingers=False), behind[len(prefix) :]
 
     def _of_records(
-        self, evaluation: Evaluation, records: list[_Version], as_of: Timestamp
-    ) -> tuple[Tally, list[Pair]]:
-        """Their tally, and the entries by which they are found. All unique keys have one time, so
-        that two vertices with the same meet."""
-        group, count, indexes = evaluation.group, self._partitions.count, evaluation.indexes
+        self, evaluation: Evaluation, records: list[Pair], as_of: Timestamp, pairs: list[bytes]
+    ) -> Tally:
+        """The entries by which they are found are added to ``pairs``. All unique keys have one
+        time, so that two vertices with the same meet."""
+        group, count = evaluation.group, self._partitions.count
+        indexes, unique = evaluation.indexes, evaluation.unique_indexes
+        usual, others = count_usual(group, records, count, {*indexes, *unique}, pairs)
         total = edges = balance = 0
-        pairs: list[Pair] = []
-        ends: _Ends | None
-        for user_key, written, record in records:
-            name, usual = keys.entity_id(user_key), first_edge(record)
-            if usual and usual[0] not in indexes:  # most rows of a large graph, in half the time
-                entity, ends = record_entity(name, record), usual
-                row = Row(entity, entity, written, written)
-                pairs.append(
-                    (keys.versioned(keys.labelled(group, EDGE, usual[0], name), written), PRESENT)
-                )
-            else:
-                row, ends = _row_and_ends(name, written, record)
-                found = entries_of(group, name, record, indexes, evaluation.unique_indexes, count)
-                for key, value in found:
-                    time = as_of if key[2:3] == keys.UNIQUE else written
-                    pairs.append((keys.versioned(key, time), value))
+        for stored, record in others:
+            name, written = keys.entity_id(stored), keys.split_version(stored)[1]
+            for key, value in entries_of(group, name, record, indexes, unique, count):
+                time = as_of if key[2:3] == keys.UNIQUE else written
+                pairs.append(packed(keys.versioned(key, time), value))
+            row, ends = _row_and_ends(name, written, record)
             total += int.from_bytes(hash_of(row), "big")
             if ends:
                 out, back = edge_keys(name, *ends, count)
                 edges, balance = edges + 1, balance + crc32(out) + crc32(back)
-        vertices = len(records) - edges
-        return Tally(total=sum_bytes(total), vertices=vertices, edges=edges, balance=balance), pairs
+        vertices = len(others) - edges
+        return usual + Tally(
+            total=sum_bytes(total), vertices=vertices, edges=edges, balance=balance
+        )
 
-    def _of_entries(self, group: GroupId, entries: list[_Version]) -> Tally:
-        user_keys = [entry[0] for entry in entries]
-        ends = Counter(map(keys.entity_id, user_keys))
+    def _of_entries(self, group: GroupId, entries: list[Pair]) -> Tally:
+        user_keys = [key[:-8] for key, _ in entries]
+        ends = Counter([key[3 : keys.ADJACENCY_PREFIX] for key in user_keys])
         dangling = sum(count for near, count in ends.items() if not self._has_vertex(group, near))
         return Tally(balance=-sum(map(crc32, user_keys)), dangling=dangling)
 
     def _has_vertex(self, group: GroupId, vertex: EntityId) -> bool:
         found = mvcc.newest(self._engine, keys.entity(group, vertex))
         return found is not None and bool(found[1]) and record_kind(found[1]) == VERTEX
+
+
+def _next_newest(scan: Scan) -> tuple[list[Pair], int, bytes]:
+    """Of the next keys the newest versions that live; what it took to read them, in bytes; and the
+    key behind all their versions, where ``scan`` is now, or none at its end."""
+    versions: list[Pair] = []
+    size, behind = 0, b""
+    while not behind and (fetched := scan.fetch()):
+        versions += fetched
+        size += sum(map(len, map(_VALUE, fetched))) + KEY_BYTES * len(fetched)
+        if size >= FEW_BYTES:
+            behind = versions[-1][0][:-8] + keys.ALL_VERSIONS
+            scan.seek(behind)
+    newest = {version[0][:-8]: version for version in reversed(versions)}
+    return list(filter(_VALUE, newest.values())), size, behind
 
 
 def _row_and_ends(name: EntityId, written: Timestamp, record: bytes) -> tuple[Row, _Ends | None]:

@@ -38,6 +38,7 @@ from cluster_core.node.meta.api_keys import ApiKeys
 from cluster_core.node.meta.group import MetaGroup
 from cluster_core.node.meta.index_table import declare_in, drop_in
 from cluster_core.node.restoring.checking import Checking
+from cluster_core.node.restoring.gathering import PAGES_GATHERED
 from cluster_core.node.restoring.job import (
     JOB,
     JOB_KEY,
@@ -71,8 +72,9 @@ PASSING_S: Final = 10.0
 LISTED_S: Final = 60.0
 """A target may have thousands of manifests: not every try reads them again."""
 
-WORKS_PER_NODE: Final = 3
-"""Pages or partitions at a time: one is worked on while the others wait for disks."""
+WORKS_PER_NODE: Final = 6
+"""Partitions at a time: whoever leads them, each node has one to work on while others wait
+for disks."""
 
 _PASSING: Final = (NoLeader, OutcomeUnknown, Unavailable, Conflict)
 
@@ -231,7 +233,7 @@ class Driver:
             total = sum_bytes(sum(sums_of(backups)))
             anew = replace(job, chain=chain, total=total, done=0, count=len(pages), tally=Tally())
             job = await self._note(job, replace(anew, base=backups[0].span.upto))
-        job = await self._work_off(job, partial(self._fetch, job, pages))
+        job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED)
         await self._note(job, replace(job, state="checking", done=0, count=self._partitions.count))
 
     async def _backups_of(self, job: Job) -> tuple[Manifest, ...]:
@@ -252,13 +254,19 @@ class Driver:
             return Tally(passed_over=1)
 
     async def _check(self, job: Job) -> None:
-        job = await self._work_off(job, lambda number: self._checking.walk(job, group_of(number)))
+        job = await self._work_off(
+            job,
+            lambda number: self._checking.walk(job, group_of(number)),
+            WORKS_PER_NODE * len(self._pages.nodes),
+        )
         differences = job.tally.differences(job.total)
         state = "differs" if differences else "waiting"
         await self._note(job, replace(job, state=state, problem=differences))
 
-    async def _work_off(self, job: Job, work: Callable[[int], Coroutine[Any, Any, Tally]]) -> Job:
-        """Do those of its ``count`` that are not done, several at a time; the job as noted then."""
+    async def _work_off(
+        self, job: Job, work: Callable[[int], Coroutine[Any, Any, Tally]], at_once: int
+    ) -> Job:
+        """Do those of its ``count`` that are not done; the job as noted then."""
         loop = asyncio.get_running_loop()
         done, tally, noted_at = job.done, job.tally, loop.time()
         under_way: deque[asyncio.Task[Tally]] = deque()
@@ -271,7 +279,7 @@ class Driver:
 
         try:
             while done < job.count:
-                most = min(WORKS_PER_NODE * len(self._pages.nodes), job.count - done)
+                most = min(at_once, job.count - done)
                 while len(under_way) < most:
                     under_way.append(loop.create_task(work(done + len(under_way))))
                 tally += await under_way[0]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from itertools import starmap
 from typing import Final
 
 import msgspec
@@ -20,7 +21,6 @@ from cluster_core.archive.rows import (
     home_of,
     record_of,
     sum_of,
-    usual_edge,
 )
 from cluster_core.archive.shelf import Shelf
 from cluster_core.archive.targets import Targets
@@ -28,20 +28,22 @@ from cluster_core.config import ClusterConfig, LimitConfig
 from cluster_core.deadlines import within
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.derived import Pair, edge_keys, edge_pairs, version_pairs
-from cluster_core.graph.indexes import PRESENT
+from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
 from cluster_core.hlc import first_of_ms
 from cluster_core.node.restoring.job import Job, Tally, sum_bytes
-from cluster_core.node.restoring.partitions import TIMEOUT_S, Partitions
+from cluster_core.node.restoring.partitions import TIMEOUT_S, Partitions, Piece, pieces_of
+from cluster_core.node.restoring.runs import packed
+from cluster_core.node.restoring.usual import Packing
 from cluster_core.replication.mesh import Mesh, decoded
-from cluster_core.storage.keys import ENTITY, versioned
 from cluster_core.txn.memory import Remembered, decode_remembered, encode_remembered, remembered_key
-from cluster_core.types import ID_BYTES, Digest, NodeId, Timestamp, group_of
+from cluster_core.types import Digest, NodeId, Timestamp, group_of
 
 __all__ = ["Pages", "in_turns", "pairs_of"]
 
 BYTES_PER_TURN: Final = 64 << 10
-"""Of blocks between two pauses: 400 usual rows take 3 ms, and so many links 15."""
+"""Of blocks between two pauses: 400 small rows take 6 ms, and so many links 15."""
+USUAL_PER_TURN: Final = 1_000
+"""Rows that go the short way: 3 ms, and ten times as long with the most properties."""
 
 
 class _Fetch(msgspec.Struct, array_like=True, frozen=True):
@@ -73,12 +75,6 @@ async def in_turns(rows: list[Row]) -> AsyncIterator[Row]:
 
 def pairs_of(row: Row, partition_count: int, limits: LimitConfig) -> list[Pair]:
     """The keys that follow from ``row`` alone, in whichever partitions. Raises BackupDamaged."""
-    if usual := usual_edge(row, limits):
-        record, label, source, target = usual
-        out, back = edge_keys(row.entity, label, source, target, partition_count)
-        time = versioned(b"", row.written)
-        key = out[:2] + ENTITY + row.entity[:ID_BYTES] + time  # it lives with its source
-        return [(key, record), (out + time, PRESENT), (back + time, PRESENT)]
     record, ends, lives = b"", row.ends, row.version is not None
     if lives:
         content = bounded_content_of(row, limits)
@@ -151,13 +147,25 @@ class Pages:
     async def load(self, page: Page, turn: int, as_of: Timestamp, *, keeps_keys: bool) -> Tally:
         """Return when the partitions have all of ``page`` up to ``as_of``. Raises BackupDamaged
         before they get anything of it."""
+        pieces, tally = await self._cut(page, turn, as_of, keeps_keys=keeps_keys)
+        del page  # it has tens of thousands of objects, and its pieces will wait
+        await self._partitions.put(pieces)
+        return tally
+
+    async def _cut(
+        self, page: Page, turn: int, as_of: Timestamp, *, keeps_keys: bool
+    ) -> tuple[list[Piece], Tally]:
         rows, count = [row for row in page.rows if row.written <= as_of], self._partitions.count
-        pairs: list[Pair] = []
-        async for row in in_turns(rows):
-            pairs += pairs_of(row, count, self._limits)
+        packing, others = Packing(count, self._limits), []
+        for first in range(0, len(rows), USUAL_PER_TURN):
+            await asyncio.sleep(0)
+            others += packing.add(rows[first : first + USUAL_PER_TURN])
+        pairs = packing.pairs
+        async for row in in_turns(others):
+            pairs += starmap(packed, pairs_of(row, count, self._limits))
         keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
         if keeps_keys:
-            pairs += [pair for key in keys for pair in _remembered(key, count)]
-        await self._partitions.put(turn, pairs)
-        later = sum_of(row for row in page.rows if row.written > as_of)
-        return Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))
+            pairs += [packed(*pair) for key in keys for pair in _remembered(key, count)]
+        later = sum_of([row for row in page.rows if row.written > as_of])
+        tally = Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))
+        return pieces_of(pairs, turn, lingers=True), tally

@@ -9,18 +9,25 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Iterator
-from contextlib import nullcontext
+from collections.abc import Awaitable, Callable, Iterable
+from itertools import chain
 from typing import Annotated, Final, TypeVar
 
 import msgspec
 
 from cluster_core.deadlines import within
 from cluster_core.errors import AlreadyExists, Conflict, InvalidRequest
-from cluster_core.graph.derived import Pair
 from cluster_core.graph.unique import index_of
 from cluster_core.hlc import HybridClock
 from cluster_core.node.restoring.gathering import Gathering
+from cluster_core.node.restoring.runs import (
+    by_table,
+    chunks_of,
+    decode_run,
+    encode_run,
+    parts,
+    unpacked,
+)
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.history import VERSIONED
 from cluster_core.replication.mesh import decoded
@@ -31,7 +38,7 @@ from cluster_core.storage import keys
 from cluster_core.txn.memory import decode_remembered
 from cluster_core.types import GroupId, NodeId, group_of
 
-__all__ = ["TIMEOUT_S", "DataGroup", "Partitions", "all_of"]
+__all__ = ["TIMEOUT_S", "DataGroup", "Partitions", "Piece", "all_of", "pieces_of"]
 
 TIMEOUT_S: Final = 20.0
 """Of one request. All are busy, and nobody waits but the restore."""
@@ -39,14 +46,14 @@ TIMEOUT_S: Final = 20.0
 PIECE_BYTES: Final = 64 << 10
 """Keys and values in one request, unless it is a single pair."""
 
-PIECES_MAX: Final = 256
-LARGE_PIECES_MAX: Final = 8
-"""On their way from this node, and among them such pairs: less than the queue to a peer holds."""
+BYTES_UNDER_WAY_MAX: Final = 24 << 20
+"""From this node: less than the queue to a peer holds."""
 
 _GRAPH: Final = (*VERSIONED, keys.VERSION)
 _REQUESTS: Final = (keys.DEDUPE, keys.ANSWER)
 _CONTESTED: Final = b"".join((keys.UNIQUE, *_REQUESTS))
 """Tables in which one key may come with several values."""
+_SORTED: Final = b"".join(table for table in _GRAPH if table not in _CONTESTED)
 
 _T = TypeVar("_T")
 
@@ -63,19 +70,20 @@ class _Enter(msgspec.Struct, array_like=True, frozen=True):
     forgets: bool = False
 
 
-class _Piece(msgspec.Struct, array_like=True, frozen=True):
-    """``puts`` is flat, as in a command."""
+class Piece(msgspec.Struct, array_like=True, frozen=True):
+    """``run`` is encoded (``runs.py``): many wait, and objects that wait make all others slow."""
 
     group: DataGroup
     turn: int
-    puts: list[bytes]
-    contested: list[Pair]
+    run: bytes
+    is_contested: bool
+    lingers: bool
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_group: Final = msgspec.msgpack.Decoder(DataGroup).decode
 _decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
-_decode_piece: Final = msgspec.msgpack.Decoder(_Piece).decode
+_decode_piece: Final = msgspec.msgpack.Decoder(Piece).decode
 _decode_twins: Final = msgspec.msgpack.Decoder(list[int]).decode
 
 
@@ -99,8 +107,8 @@ class Partitions:
         self._clock = clock
         self._groups = [group_of(partition) for partition in range(partition_count)]
         self._served: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {}
-        self._pieces = asyncio.Semaphore(PIECES_MAX)
-        self._large_pieces = asyncio.Semaphore(LARGE_PIECES_MAX)
+        self._under_way_bytes = 0
+        self._answered = asyncio.Event()
         self._gathering = Gathering(self._load)
         self.serve("restore.empty", self._serve_empty)
         self.serve("restore.enter", self._serve_enter)
@@ -166,6 +174,14 @@ class Partitions:
             raise Conflict("this restore is over")
         return replica, evaluation
 
+    async def propose(self, group: GroupId, turn: int, fill: Callable[[Draft], None]) -> None:
+        """Return when an entry is applied that was filled while the log was at this ``turn``."""
+        replica, _ = self.restoring(group, turn)
+        replica.require_room()
+        draft = self._draft(replica)
+        fill(draft)
+        await (replica.propose(draft, within(TIMEOUT_S)) if draft else confirm(replica))
+
     def _draft(self, replica: Replica) -> Draft:
         draft = replica.draft()
         draft.advance(self._clock.now())
@@ -173,38 +189,48 @@ class Partitions:
 
     # Keys.
 
-    async def put(self, turn: int, pairs: Iterable[Pair]) -> tuple[int, ...]:
-        """Return when each of ``pairs`` is applied in the group that its key begins with. The
+    async def put(self, pieces: list[Piece]) -> tuple[int, ...]:
+        """Return when their groups have them: gathered, or what is contested in its place. The
         answer has the unique indexes in which another vertex has one of these keys."""
-        answers = await all_of(self._put(piece) for piece in _pieces(turn, pairs))
+        answers = await all_of(map(self._put, pieces))
         return tuple(sorted({index for twins in answers for index in twins}))
 
-    async def _put(self, piece: _Piece) -> list[int]:
-        is_large = len(piece.puts) == 2 and len(piece.puts[1]) > PIECE_BYTES
-        async with self._large_pieces if is_large else nullcontext(), self._pieces:
+    async def _put(self, piece: Piece) -> list[int]:
+        size = len(piece.run)
+        while self._under_way_bytes + size > BYTES_UNDER_WAY_MAX and self._under_way_bytes:
+            self._answered.clear()
+            await self._answered.wait()
+        self._under_way_bytes += size
+        try:
             answer = await self.ask(piece.group, "restore.piece", piece)
+        finally:
+            self._under_way_bytes -= size
+            self._answered.set()
         twins: list[int] = decoded(answer, _decode_twins)
         return twins
 
     async def _serve_piece(self, peer: NodeId, body: bytes) -> bytes:
         piece = _decode_piece(body)
-        _require_own(piece)
         self.restoring(piece.group, piece.turn)[0].require_room()
-        if piece.puts:
-            await self._gathering.add(piece.group, piece.turn, piece.puts)
-        return _encode(await self._contest(piece) if piece.contested else [])
+        if piece.is_contested:
+            return _encode(await self._contest(piece))
+        await self._gathering.add(piece.group, piece.turn, piece.run, lingers=piece.lingers)
+        return _encode([])
 
-    async def _load(self, group: GroupId, turn: int, puts: list[bytes]) -> None:
-        replica, _ = self.restoring(group, turn)  # anew: they have waited
-        replica.require_room()
-        draft = self._draft(replica)
-        draft.load(puts)
-        await replica.propose(draft, within(TIMEOUT_S))
+    async def _load(self, group: GroupId, turn: int, runs: list[bytes]) -> None:
+        def gather(draft: Draft) -> None:
+            run = sorted(chain.from_iterable(map(decode_run, runs)))
+            _require_own(group, {table for table, _ in by_table(run)}, _SORTED)
+            draft.gather(chunks_of(group, run, draft.index))
 
-    async def _contest(self, piece: _Piece) -> list[int]:
+        await self.propose(group, turn, gather)
+
+    async def _contest(self, piece: Piece) -> list[int]:
+        pairs = list(map(unpacked, decode_run(piece.run)))
+        _require_own(piece.group, {key[:3] for key, _ in pairs}, _CONTESTED)
         replica, evaluation = self.restoring(piece.group, piece.turn)
         draft, twins = self._draft(replica), set()
-        for key, value in piece.contested:
+        for key, value in pairs:
             there = evaluation.plain(key)
             if key[2:3] == keys.UNIQUE and there not in (None, value):
                 twins.add(index_of(key[3:]))
@@ -225,34 +251,22 @@ def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
         )
 
 
-def _pieces(turn: int, pairs: Iterable[Pair]) -> Iterator[_Piece]:
-    of_groups: defaultdict[bytes, list[bytes]] = defaultdict(list)
-    contested: defaultdict[bytes, list[bytes]] = defaultdict(list)
-    for pair in pairs:
-        key = pair[0]
-        (contested if key[2] in _CONTESTED else of_groups)[key[:2]] += pair
-    for prefix, flat in sorted(of_groups.items()):
-        for part in _parts(flat):
-            yield _Piece(int.from_bytes(prefix, "big"), turn, part, [])
-    for prefix, flat in sorted(contested.items()):
-        for part in _parts(flat):
-            together = list(zip(part[::2], part[1::2], strict=True))
-            yield _Piece(int.from_bytes(prefix, "big"), turn, [], together)
+def pieces_of(pairs: list[bytes], turn: int, *, lingers: bool) -> list[Piece]:
+    """Of packed pairs, for the groups that their keys begin with. ``lingers``: as in
+    ``gathering.py``."""
+    found: defaultdict[tuple[GroupId, bool], list[bytes]] = defaultdict(list)
+    for table, own in by_table(sorted(pairs)):
+        found[int.from_bytes(table[:2]), table[2] in _CONTESTED] += own
+    return [
+        Piece(group, turn, encode_run(part), is_contested, lingers)
+        for (group, is_contested), own in found.items()
+        for part in parts(own, PIECE_BYTES)
+    ]
 
 
-def _parts(flat: list[bytes]) -> list[list[bytes]]:
-    """Of keys and values in turn: each within ``PIECE_BYTES``, or one pair."""
-    half = len(flat) // 4 * 2
-    if not half or sum(map(len, flat)) <= PIECE_BYTES:
-        return [flat]
-    return _parts(flat[:half]) + _parts(flat[half:])
-
-
-def _require_own(piece: _Piece) -> None:
+def _require_own(group: GroupId, found: set[bytes], tables: bytes) -> None:
     """Raise InvalidRequest for what would harm the replica, or another one."""
-    tables = {key[:3] for key in piece.puts[::2]} | {key[:3] for key, _ in piece.contested}
-    own = {keys.table_prefix(piece.group, table) for table in (*_GRAPH, *_REQUESTS)}
-    if len(piece.puts) % 2 or not tables <= own:
+    if not found <= {keys.table_prefix(group, bytes((table,))) for table in tables}:
         raise InvalidRequest("these are no keys of this partition")
 
 

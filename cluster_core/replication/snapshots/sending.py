@@ -22,7 +22,7 @@ from typing import Final
 from cluster_core.config import ReplicationConfig
 from cluster_core.errors import KotobaError, Overloaded, StorageFull, Unavailable, Unreachable
 from cluster_core.hlc import HybridClock
-from cluster_core.ports import DATA, Engine, Random, Scan, Transport
+from cluster_core.ports import DATA, GATHERED, Engine, Random, Scan, Transport
 from cluster_core.raft import NotLeading, SnapshotNeeded
 from cluster_core.raft.membership import encode_configuration
 from cluster_core.replication.host import ReplicationHost
@@ -159,7 +159,7 @@ class Sender:
         """The view, the offer and the configuration belong together: all of one turn."""
         offer = replica.raft.snapshot_offer(target)
         prefix = keys.group_prefix(replica.group)
-        frozen = self._engine.scan(DATA, prefix, keys.after(prefix))
+        frozen = [self._engine.scan(one, prefix, keys.after(prefix)) for one in (DATA, GATHERED)]
         configuration = encode_configuration(replica.raft.applied_configuration)
         self.frozen += 1
         header = Header(
@@ -238,12 +238,12 @@ class _Outgoing:
             raise NotLeading
 
 
-def _chunks(frozen: Scan, bytes_max: int) -> Iterator[bytes]:
+def _chunks(frozen: list[Scan], bytes_max: int) -> Iterator[bytes]:
     """The pairs of a frozen view, encoded, in portions of ``bytes_max`` or a pair more."""
     pairs: list[bytes] = []
     size = 0
-    while found := frozen.fetch():
-        for key, value in found:
+    for scan in frozen:
+        for key, value in scan:
             pairs += (key, value)
             size += len(key) + len(value)
             if size >= bytes_max:

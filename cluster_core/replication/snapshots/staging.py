@@ -21,7 +21,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.errors import StorageFailed
-from cluster_core.ports import DATA, RAFT, Batch, Engine
+from cluster_core.ports import DATA, GATHERED, RAFT, Batch, Engine
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.snapshots.messages import decode_pairs, is_intact
 from cluster_core.storage import keys
@@ -138,7 +138,8 @@ class Staging:
         self.manifest = msgspec.structs.replace(self.manifest, replacing=True, keeps_log=keeps_log)
         batch = self._engine.batch()
         batch.put(RAFT, keys.staged_transfer(self.group), _encode(self.manifest))
-        batch.delete_range(DATA, prefix, keys.after(prefix))
+        for family in (DATA, GATHERED):
+            batch.delete_range(family, prefix, keys.after(prefix))
         self._write(batch)
 
     def _put_chunk(self, batch: Batch, number: int, prefix: bytes) -> None:
@@ -148,7 +149,7 @@ class Staging:
         pairs = iter(decode_pairs(encoded))
         for key, value in zip(pairs, pairs, strict=True):
             assert key.startswith(prefix), "a snapshot holds its own group"
-            batch.put(DATA, key, value)
+            batch.put(GATHERED if key[2:3] == keys.GATHERED else DATA, key, value)
 
     def _chunk(self, number: int) -> tuple[bytes, bytes]:
         value = self._engine.get(RAFT, keys.staged_chunk(self.group, number))

@@ -177,7 +177,7 @@ def test_ranges_are_compacted_together_where_there_is_little(
     size: int, compacted: list[tuple[bytes, bytes]]
 ) -> None:
     family = Family(size)
-    work = tidying.Tidying([cast("Rdict", family)])
+    work = tidying.Tidying([cast("Rdict", one) for one in (family, Family(0), Family(0))])
     for begin, end in ((b"\0\2C8", b"\0\2C9"), (b"\0\1C1", b"\0\1C2"), (b"\0\1C2", b"\0\1C4")):
         work.deleted(0, begin, end)
     work.look(0.0, 0, ROOM)
@@ -187,7 +187,7 @@ def test_ranges_are_compacted_together_where_there_is_little(
 
 def test_what_there_is_no_room_for_waits() -> None:
     family = Family(100 * MIB)
-    work = tidying.Tidying([cast("Rdict", family)])
+    work = tidying.Tidying([cast("Rdict", one) for one in (family, Family(0), Family(0))])
     work.deleted(0, b"\0\1C1", b"\0\1C2")
     work.deleted(0, b"\0\2C1", b"\0\2C2")
     compacted = []

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any
 
 import pytest
 
-from cluster_core.node.restoring import pages, partitions
+from cluster_core.node.restoring import pages, partitions, tables
 from cluster_core.node.restoring.checking import Checking
 from cluster_core.node.restoring.gathering import Gathering
 from cluster_core.node.restoring.job import Job, Tally
 from cluster_core.node.restoring.partitions import Partitions
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
+from cluster_core.replication.snapshots import sending
 from cluster_core.replication.waiters import unheeded
 from cluster_core.types import GroupId
 from tests.simulation.mutants.hunt import Everywhere, Mutant
@@ -45,8 +47,8 @@ def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
     """Keys count as loaded when the leader has them in its memory."""
     add = Gathering.add
 
-    async def hastily(self: Gathering, group: GroupId, turn: int, puts: list[bytes]) -> None:
-        unheeded(asyncio.ensure_future(add(self, group, turn, puts)))
+    async def hastily(self: Gathering, *piece: Any, lingers: bool) -> None:
+        unheeded(asyncio.ensure_future(add(self, *piece, lingers=lingers)))
 
     patch.setattr(Gathering, "add", hastily)
 
@@ -55,10 +57,26 @@ def trusts_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
     """Keys are asked for their turn only when they come."""
     load = Partitions._load
 
-    async def in_any(self: Partitions, group: GroupId, turn: int, puts: list[bytes]) -> None:
-        await load(self, group, self._router.leading(group)[1].mode.turn, puts)
+    async def in_any(self: Partitions, group: GroupId, turn: int, runs: list[bytes]) -> None:
+        await load(self, group, self._router.leading(group)[1].mode.turn, runs)
 
     patch.setattr(Partitions, "_load", in_any)
+
+
+def keeps_what_was_gathered(patch: pytest.MonkeyPatch) -> None:
+    """The keys of a load that was given up stay for the next."""
+    patch.setattr(Replica, "_enter", lambda self, batch, mode: setattr(self, "mode", mode))
+
+
+def sends_only_what_is_sorted(patch: pytest.MonkeyPatch) -> None:
+    """A snapshot is of DATA alone."""
+    chunks = sending._chunks
+    patch.setattr(sending, "_chunks", lambda frozen, bytes_max: chunks(frozen[:1], bytes_max))
+
+
+def merges_across_terms(patch: pytest.MonkeyPatch) -> None:
+    """A table is proposed by whoever leads when it is written."""
+    patch.setattr(tables, "_require_same", lambda *_: None)
 
 
 def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
@@ -129,6 +147,21 @@ MUTANTS = [
             trusts_what_is_gathered,
             "keys that have waited are asked for their turn when they are proposed",
             Everywhere(restoring.give_up_with_gathered_keys),
+        ),
+        (
+            keeps_what_was_gathered,
+            "what a partition has gathered goes with its mode",
+            Everywhere(restoring.give_up_with_pages_answered),
+        ),
+        (
+            sends_only_what_is_sorted,
+            "a snapshot has what its partition has gathered",
+            Everywhere(restoring.lead_by_a_snapshot, config=restoring.SHORT_LOGS),
+        ),
+        (
+            merges_across_terms,
+            "a table is proposed in the leadership in which its keys were read",
+            Everywhere(restoring.lead_again_with_a_table),
         ),
         (
             collects_while_restoring,

@@ -17,6 +17,7 @@ from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, No
 from cluster_core.graph.blocks import first_node_block
 from cluster_core.graph.operations import CreateEdge
 from cluster_core.hlc import first_of_ms
+from cluster_core.node.restoring import runs, tables
 from tests.cluster_core.archive.examples import created
 from tests.simulation.harness.world import SIM_CONFIG, World, play
 from tests.simulation.schedules import restoring, successors
@@ -54,6 +55,8 @@ def test_a_restore_goes_on_whoever_crashes_at_whichever_step(seed: int, nodes: i
         restoring.bring_a_page_late,
         restoring.crash_with_gathered_keys,
         restoring.give_up_with_gathered_keys,
+        restoring.give_up_with_pages_answered,
+        restoring.lead_again_with_a_table,
         restoring.bring_half_edges,
         restoring.bring_the_future,
         restoring.look_into_the_gap,
@@ -68,6 +71,22 @@ def test_a_restore_keeps_its_rules(schedule: Schedule) -> None:
 )
 def test_a_retry_is_not_executed_again_by_a_restored_cluster(schedule: Schedule) -> None:
     play(0, schedule, config=successors.REMEMBERS_A_MINUTE)
+
+
+def test_a_snapshot_has_what_was_gathered() -> None:
+    play(0, restoring.lead_by_a_snapshot, config=restoring.SHORT_LOGS)
+
+
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.operations) for seed in (1, 2, 3))]
+)
+def test_tables_go_on_behind_the_last_whoever_leads(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(runs, "CHUNK_BYTES", 200)
+    monkeypatch.setattr(runs, "TURN_BYTES", 60)
+    monkeypatch.setattr(tables, "TABLE_BYTES", 100)
+    play(seed, restoring.crash_between_tables)
 
 
 def test_nothing_is_collected_before_all_is_there() -> None:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -31,10 +32,15 @@ from cluster_core.events import Change
 from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.graph.operations import DeleteEdge
 from cluster_core.hlc import first_of_ms
+from cluster_core.node.restoring import runs, tables
 from cluster_core.node.restoring.job import JOB, Job, decode_job
+from cluster_core.node.restoring.partitions import Partitions
+from cluster_core.node.restoring.runs import STRETCHES
+from cluster_core.ports import GATHERED
 from cluster_core.query.plan import FindEdges, FindNodes, Traverse
 from cluster_core.query.plan import History as Versions
-from cluster_core.types import META_GROUP, Digest, Timestamp, group_of
+from cluster_core.storage import keys
+from cluster_core.types import META_GROUP, Digest, GroupId, Timestamp, group_of
 from tests.cluster_core.archive.examples import edge, vertex
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
@@ -56,6 +62,7 @@ from tests.simulation.schedules.steps import (
 
 __all__ = [
     "FORGETFUL",
+    "SHORT_LOGS",
     "backed_up",
     "begin",
     "bring_a_deletion_first",
@@ -64,9 +71,13 @@ __all__ = [
     "bring_the_future",
     "come_to",
     "crash_at_each_step",
+    "crash_between_tables",
     "crash_with_gathered_keys",
     "give_up_with_gathered_keys",
+    "give_up_with_pages_answered",
     "job_of",
+    "lead_again_with_a_table",
+    "lead_by_a_snapshot",
     "look_into_the_gap",
     "require_graph",
     "write_before_it_begins",
@@ -76,6 +87,10 @@ FORGETFUL: Final = replace(
     SIM_CONFIG, replication=replace(SIM_CONFIG.replication, history_retention_ms=1_000)
 )
 """All that is restored is below the horizon."""
+
+SHORT_LOGS: Final = replace(
+    SIM_CONFIG, raft=replace(SIM_CONFIG.raft, log_keep_bytes=64, log_bytes_max=256)
+)
 
 STEPS: Final = ("preparing", "indexing", "loading", "checking", "waiting", "opening")
 
@@ -261,6 +276,33 @@ async def _begin_load(world: World, name: str) -> list[Row]:
     return ring + [edge(ring[number - 1], ring[number], at) for number in range(len(ring))]
 
 
+async def _insist(
+    world: World, asking: Callable[[KotobaCluster], Coroutine[Any, Any, object]]
+) -> None:
+    """As a client does: at any node, until it is answered."""
+    while True:
+        with suppress(*_LOST):
+            await world.random.choice(world.nodes).ask(asking)
+            return
+        await asyncio.sleep(0.1)
+
+
+async def _send(world: World, name: str, rows: list[Row]) -> None:
+    await _insist(world, lambda cluster: cluster.load_page(name, encode_page(Page(rows))[1]))
+
+
+async def _finish(world: World, name: str, rows: list[Row], why_not: str) -> None:
+    """The cluster opens with ``rows``, and with nothing else."""
+    await _insist(world, lambda cluster: cluster.finish_load(name, sum_of(rows)))
+    job = await come_to(world, "done", "differs")
+    assert job.state == "done", why_not
+
+
+async def _hand_over(world: World, to: SimNode) -> None:
+    await _insist(world, lambda cluster: cluster.transfer_leadership(0, to.name))
+    await world.until(lambda: leading(world, group_of(0))[0] is to, 5, f"{to.name} leads")
+
+
 def _hold_gathered_keys(world: World) -> tuple[SimNode, HeldUp]:
     """The first entry of a leader stands still between gathering and proposing."""
     node, _ = leading(world, group_of(0))
@@ -275,17 +317,7 @@ async def crash_with_gathered_keys(world: World) -> None:
     rows = await _begin_load(world, "first")
     leader, held = _hold_gathered_keys(world)
 
-    async def insist(asking: Callable[[KotobaCluster], Coroutine[Any, Any, object]]) -> None:
-        while True:
-            with suppress(*_LOST):
-                await world.random.choice(world.nodes).ask(asking)
-                return
-            await asyncio.sleep(0.1)
-
-    async def send(some: list[Row]) -> None:
-        await insist(lambda cluster: cluster.load_page("first", encode_page(Page(some))[1]))
-
-    sending = asyncio.gather(*(send(rows[first::8]) for first in range(8)))
+    sending = asyncio.gather(*(_send(world, "first", rows[first::8]) for first in range(8)))
     await held.begun()
     await asyncio.sleep(0.5)
     await leader.crash()
@@ -293,9 +325,7 @@ async def crash_with_gathered_keys(world: World) -> None:
     await asyncio.sleep(world.random.uniform(0, 1.0))
     await _fail_power(world)
     await sending
-    await insist(lambda cluster: cluster.finish_load("first", sum_of(rows)))
-    job = await come_to(world, "done", "differs")
-    assert job.state == "done", "a page that was answered is lost"
+    await _finish(world, "first", rows, "a page that was answered is lost")
     await at_rest(world, watch, History())
     await require_graph(leader, {row.entity: row for row in rows})
 
@@ -312,27 +342,99 @@ async def give_up_with_gathered_keys(world: World) -> None:
     await _begin_load(world, "next")
     held.release()
     await asyncio.gather(sending, return_exceptions=True)
-    await leader.ask(lambda cluster: cluster.finish_load("next", 0))
-    job = await come_to(world, "done", "differs")
-    assert job.state == "done", "keys of another load are taken"
+    await _finish(world, "next", [], "keys of another load are taken")
+
+
+async def give_up_with_pages_answered(world: World) -> None:
+    """The logs have all keys of a load when it is given up; then another brings others."""
+    await settle(world, AT_HOME_S)
+    await _send(world, "first", await _begin_load(world, "first"))
+    await world.nodes[0].ask(KotobaCluster.give_up_restore)
+    await come_to(world, "given_up")
+    rows = await _begin_load(world, "next")
+    await _send(world, "next", rows)
+    await _finish(world, "next", rows, "keys of another load are taken")
+
+
+async def lead_by_a_snapshot(world: World) -> None:
+    """A node is away while the pages come, gets them by a snapshot, and writes the tables; with
+    ``SHORT_LOGS``."""
+    watch = Watch(world)
+    await settle(world, AT_HOME_S)
+    rows = await _begin_load(world, "first")
+    away, _ = leading(world, group_of(0))
+    await away.crash()
+    for first in range(12):
+        await _send(world, "first", rows[first::12])
+    world.start_all()
+    await settle(world, AT_HOME_S)
+    assert away.cluster.node.incoming.installed, "its logs were enough"
+    await _hand_over(world, away)
+    await _finish(world, "first", rows, "a snapshot lacks pages")
+    await at_rest(world, watch, History())
+
+
+async def lead_again_with_a_table(world: World) -> None:
+    """A leader has begun to read for a table, and lacks what another takes meanwhile, as one would
+    that was deposed before. When the table is written it leads again."""
+    await settle(world, AT_HOME_S)
+    rows = await _begin_load(world, "first")
+    turn, group = (await come_to(world, "loading")).turn, group_of(0)
+    leader, replica = leading(world, group)
+    writer = leader.cluster.node.restores.driver._checking._tables
+    held = HeldUp(writer, "_next_table")
+    writing = asyncio.ensure_future(leader.ask(lambda _: writer.write(group, turn, STRETCHES[0])))
+    await held.begun()
+    await _hand_over(world, next(node for node in world.nodes if node is not leader))
+    await _send(world, "first", rows)
+    await _hand_over(world, leader)
+    held.release()
+    await writing
+    assert next(replica.scan(keys.ENTITY), None), "a table lacks a page that its log has"
+
+
+async def crash_between_tables(world: World) -> None:
+    """Where partitions get many tables: the power fails again and again while they are written."""
+    watch = Watch(world)
+    await settle(world, AT_HOME_S)
+    rows = await _begin_load(world, "first")
+    for some in (rows[::3], rows[1::3], rows[2::3], rows[::2]):
+        await _send(world, "first", some)
+    await _insist(world, lambda cluster: cluster.finish_load("first", sum_of(rows)))
+    for _ in range(4):
+        await asyncio.sleep(world.random.uniform(0.1, 0.3))
+        await _fail_power(world)
+        await settle(world, 0)
+    await _finish(world, "first", rows, "tables lack keys")
+    await at_rest(world, watch, History())
+    for node in world.nodes:
+        await require_graph(node, {row.entity: row for row in rows})
+        assert node.cluster.node.engine.first(GATHERED, b"", b"\xff") is None
 
 
 async def bring_a_deletion_first(world: World) -> None:
-    """A vertex's deletion is there long before the version that it ends; with ``FORGETFUL``."""
+    """A table ends with a deletion, and that with the version which it ends comes much later;
+    with ``FORGETFUL``."""
     watch = Watch(world)
     await settle(world, AT_HOME_S)
     past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - 10_000), changes=40)
     deletion = next(row for row in past.rows if row.version is None)
     await past.back_up(Shelf(world.target), [deletion.written - 1, deletion.written])
-    get = world.target.get
+    ask_leader = Partitions.ask
 
-    async def slowly(name: str, bytes_max: int) -> bytes | None:
-        await asyncio.sleep(4.0 if "full/bafy" in name else 0.0)
-        return await get(name, bytes_max)
+    async def slowly(self: Partitions, group: GroupId, method: str, request: object) -> bytes:
+        answer = await ask_leader(self, group, method, request)
+        if answer == keys.versioned(keys.entity(group, deletion.entity), deletion.written):
+            await asyncio.sleep(4.0)
+        return answer
 
-    world.target.get = slowly  # type: ignore[method-assign]
-    await begin(world.nodes[0])
-    job = await come_to(world, "done", "differs")
+    with (
+        patch.object(Partitions, "ask", slowly),
+        patch.object(runs, "TURN_BYTES", 1),
+        patch.object(tables, "TABLE_BYTES", 1),
+    ):
+        await begin(world.nodes[0])
+        job = await come_to(world, "done", "differs")
     assert job.state == "done", "what was deleted is back"
     await asyncio.sleep(2.0)
     await require_graph(world.nodes[0], past.graph(deletion.written))

@@ -3,82 +3,127 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from collections.abc import Iterator
+from itertools import starmap
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
 from cluster_core.config import LimitConfig
-from cluster_core.errors import BackupDamaged, Conflict
-from cluster_core.graph.blocks import first_edge_block
-from cluster_core.graph.derived import Pair, edge_keys
-from cluster_core.node.restoring import gathering, pages, partitions
-from cluster_core.node.restoring.gathering import Gathering
+from cluster_core.errors import Conflict
+from cluster_core.graph.blocks import first_edge_block, first_node_block
+from cluster_core.node.restoring import checking, gathering, partitions
+from cluster_core.node.restoring.checking import Checking
+from cluster_core.node.restoring.gathering import LINGER_S, PAGES_GATHERED, Gathering
+from cluster_core.node.restoring.job import Tally
+from cluster_core.node.restoring.pages import pairs_of
+from cluster_core.node.restoring.runs import decode_run, packed
+from cluster_core.node.restoring.usual import Packing
 from cluster_core.storage import keys
-from cluster_core.types import GroupId, group_of, partition_of
+from cluster_core.types import GroupId
 from tests.cluster_core.archive.examples import created, vertex
+from tests.simulation.harness.world import World, play
 
 ADA, BOB = vertex("Ada", 1).entity, vertex("Bob", 1).entity
+SIMPLE: dict[str, Any] = {"a": 1, "b": "x", "cc": 0.5, "d": True}
+LIMITS = LimitConfig()
+
+USUAL = [
+    first_edge_block("A", ADA, BOB, SIMPLE, bytes(16)),
+    first_node_block(["A", "B"], SIMPLE, bytes(16)),
+    first_node_block([], {}, bytes(16)),
+    first_node_block(["A"], {"text": "x" * 900}, bytes(16)),
+    *(first_edge_block(label, BOB, ADA, {}, bytes(16)) for label in ("é" * 12, "100%b", "L" * 250)),
+]
+UNUSUAL = [
+    first_edge_block("A", ADA, BOB, {"n" * 257: 1}, bytes(16)),
+    first_edge_block("L" * 257, ADA, BOB, {}, bytes(16)),
+    first_edge_block("A", ADA, BOB, {"list": [1]}, bytes(16)),
+    first_node_block(["A"], {"é" * 129: 1}, bytes(16)),
+    first_node_block(["jproperties"], {}, bytes(16)),
+    first_node_block([chr(letter) for letter in range(1, 102)], {}, bytes(16)),
+]
 
 
-@pytest.mark.parametrize("label", ["K", "KNOWS", "é" * 12, "L" * 256])
-def test_both_keys_of_an_edge_are_those_of_each_end(label: str) -> None:
-    near, far = (group_of(partition_of(end, 7)) for end in (ADA, BOB))
-    edge = bytes(range(32))
-    assert edge_keys(edge, label, ADA, BOB, 7) == (
-        keys.out_edge(near, ADA, label, BOB, edge),
-        keys.in_edge(far, BOB, label, ADA, edge),
-    )
+def damaged(block: bytes) -> Iterator[bytes]:
+    yield block + b"\0"
+    for at in range(len(block)):
+        yield block[:at]
+        for bits in (0x01, 0x20, 0x41, 0x80):
+            yield block[:at] + bytes([block[at] ^ bits]) + block[at + 1 :]
 
 
-def test_an_edge_has_the_same_keys_or_is_refused_whichever_way_it_is_read(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    block = first_edge_block("A", ADA, BOB, {"a": 1, "b": "x", "cc": 0.5, "d": True}, bytes(16))
-    places = range(len(block))
-    blocks = [block, block + b"\0", *(block[:at] for at in places)]
-    blocks.append(first_edge_block("A", ADA, BOB, {"n" * 257: 1}, bytes(16)))
-    blocks += [
-        block[:at] + bytes([block[at] ^ bits]) + block[at + 1 :]
-        for at in places
-        for bits in (0x01, 0x20, 0x41, 0x80)
-    ]
+def test_what_goes_the_short_way_has_the_keys_that_the_long_one_gives_it() -> None:
+    for block in (*USUAL, *UNUSUAL, *damaged(USUAL[0]), *damaged(USUAL[1])):
+        row, packing = created(block, 5), Packing(7, LIMITS)
+        if packing.add([row]):
+            assert block not in USUAL
+            assert not packing.pairs
+        else:
+            assert block not in UNUSUAL
+            assert packing.pairs == list(starmap(packed, pairs_of(row, 7, LIMITS)))
 
-    def read(block: bytes) -> list[Pair] | None:
-        with suppress(BackupDamaged):
-            return pages.pairs_of(created(block, 5), 7, LimitConfig())
-        return None
 
-    quickly = list(map(read, blocks))
-    monkeypatch.setattr(pages, "usual_edge", lambda *_: None)
-    assert list(map(read, blocks)) == quickly
-    assert quickly[0] is not None
+@pytest.mark.parametrize("indexes", [{}, {"A": (("a", 1),)}])
+def test_records_count_the_same_either_way(indexes: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    records = [pairs_of(created(block, 5), 1, LIMITS)[0] for block in (*USUAL, *UNUSUAL[2:5:2])]
+    stand_in: Any = SimpleNamespace(_partitions=SimpleNamespace(count=1))
+    evaluation: Any = SimpleNamespace(group=1, indexes=indexes, unique_indexes={})
+
+    def count() -> tuple[Tally, list[bytes]]:
+        pairs: list[bytes] = []
+        return Checking._of_records(stand_in, evaluation, records, 9, pairs), sorted(pairs)
+
+    quickly = count()
+    monkeypatch.setattr(checking, "count_usual", lambda group, all_, *_: (Tally(), all_))
+    assert count() == quickly
+    assert (quickly[0].vertices, quickly[0].edges) == (4, 5)
 
 
 def test_pieces_are_small_and_have_all_pairs() -> None:
     sizes = [10, 1 << 20, *[1_000] * 500]
-    pairs = [(keys.entity(1 + n % 2, n.to_bytes(8)), bytes(size)) for n, size in enumerate(sizes)]
-    found: list[Pair] = []
-    for piece in partitions._pieces(1, pairs):
-        partitions._require_own(piece)
-        assert len(piece.puts) == 2 or sum(map(len, piece.puts)) <= partitions.PIECE_BYTES
-        found += zip(piece.puts[::2], piece.puts[1::2], strict=True)
+    pairs = [packed(keys.entity(1 + n % 2, n.to_bytes(8)), bytes(s)) for n, s in enumerate(sizes)]
+    pairs.append(packed(keys.unique(1, b"key"), ADA))
+    found: list[bytes] = []
+    for piece in partitions.pieces_of(pairs, 1, lingers=False):
+        run = decode_run(piece.run)
+        assert len(run) == 1 or sum(map(len, run)) <= partitions.PIECE_BYTES
+        assert {pair[:2] for pair in run} == {keys.group_prefix(piece.group)}
+        assert piece.is_contested == (run == pairs[-1:])
+        found += run
     assert sorted(found) == sorted(pairs)
 
 
-def test_what_waits_is_gathered_by_turn_and_sorted_and_shares_its_fate() -> None:
+async def test_what_waits_is_gathered_by_turn_and_shares_its_fate() -> None:
     loaded: list[tuple[int, list[bytes]]] = []
     large = bytes(gathering.ENTRY_BYTES)
 
-    async def load(group: GroupId, turn: int, puts: list[bytes]) -> None:
-        loaded.append((turn, puts))
+    async def load(group: GroupId, turn: int, runs: list[bytes]) -> None:
+        loaded.append((turn, runs))
         if turn == 1:
             raise Conflict("this restore is over")
 
-    async def bring() -> list[BaseException | None]:
-        add = Gathering(load).add
-        brought = [(1, b"x", b""), (2, b"b", b""), (1, b"y", b""), (2, b"a", large), (2, b"c", b"")]
-        adding = (add(1, turn, [key, value]) for turn, key, value in brought)
-        return await asyncio.gather(*adding, return_exceptions=True)
+    add = Gathering(load).add
+    brought = [(1, b"x"), (2, b"b"), (1, b"y"), (2, large), (2, b"c")]
+    adding = (add(1, turn, run, lingers=False) for turn, run in brought)
+    errors = await asyncio.gather(*adding, return_exceptions=True)
+    assert [bool(error) for error in errors] == [True, False, True, False, False]
+    assert loaded == [(1, [b"x", b"y"]), (2, [b"b", large]), (2, [b"c"])]
 
-    assert [bool(error) for error in asyncio.run(bring())] == [True, False, True, False, False]
-    assert loaded == [(1, [b"x", b"", b"y", b""]), (2, [b"a", large, b"b", b""]), (2, [b"c", b""])]
+
+def test_pages_wait_for_each_other_as_long_as_they_keep_coming() -> None:
+    loaded: list[int] = []
+
+    async def load(group: GroupId, turn: int, runs: list[bytes]) -> None:
+        loaded.append(len(runs))
+
+    async def bring(_: World) -> None:
+        add, adding = Gathering(load).add, []
+        for pause_s in (*[LINGER_S / 2] * (PAGES_GATHERED + 1), 2 * LINGER_S, 0):
+            adding.append(asyncio.ensure_future(add(1, 1, b"run", lingers=True)))
+            await asyncio.sleep(pause_s)
+        await asyncio.gather(*adding)
+
+    play(0, bring, nodes=1)
+    assert loaded == [PAGES_GATHERED, 2, 1]

@@ -26,7 +26,7 @@ def pairs_of(encoded: bytes) -> list[tuple[bytes, bytes]]:
 
 def test_chunks_hold_everything_in_order_and_little_more_than_they_may() -> None:
     engine = engine_with([100] * 500)
-    chunks = [pairs_of(one) for one in _chunks(engine.scan(DATA, b"", b"\xff"), CHUNK_BYTES)]
+    chunks = [pairs_of(one) for one in _chunks([engine.scan(DATA, b"", b"\xff")], CHUNK_BYTES)]
     assert [pair for chunk in chunks for pair in chunk] == list(engine.scan(DATA, b"", b"\xff"))
     for chunk in chunks:
         assert sum(len(key) + len(value) for key, value in chunk) < CHUNK_BYTES + 104
@@ -35,17 +35,17 @@ def test_chunks_hold_everything_in_order_and_little_more_than_they_may() -> None
 
 def test_a_pair_that_is_larger_than_a_chunk_is_one() -> None:
     engine = engine_with([5_000, 10, 10])
-    chunks = [pairs_of(one) for one in _chunks(engine.scan(DATA, b"", b"\xff"), CHUNK_BYTES)]
+    chunks = [pairs_of(one) for one in _chunks([engine.scan(DATA, b"", b"\xff")], CHUNK_BYTES)]
     assert [len(chunk) for chunk in chunks] == [1, 2]
 
 
 def test_a_partition_without_data_has_no_chunk() -> None:
-    assert list(_chunks(MemoryEngine().scan(DATA, b"", b"\xff"), CHUNK_BYTES)) == []
+    assert list(_chunks([MemoryEngine().scan(DATA, b"", b"\xff")], CHUNK_BYTES)) == []
 
 
 def test_what_is_written_meanwhile_is_in_none() -> None:
     engine = engine_with([600] * 4)
-    chunks = _chunks(engine.scan(DATA, b"", b"\xff"), CHUNK_BYTES)
+    chunks = _chunks([engine.scan(DATA, b"", b"\xff")], CHUNK_BYTES)
     seen = pairs_of(next(chunks))
     batch = engine.batch()
     batch.put(DATA, b"0003x", b"later")

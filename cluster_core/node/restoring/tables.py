@@ -1,0 +1,139 @@
+"""The leader of a partition writes what was gathered as table files, once for all replicas.
+
+Each file is an entry of the log, which a replica takes into its store as a whole when it applies
+it. So a file is where any entry is, and no replica without it wins an election. Files follow each
+other without overlap, and nothing lies in their way: no store has to merge them.
+
+Who asks says behind which key to go on. A leader that has just been there has kept its place; any
+other finds it again. What is written twice is the same.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Annotated, Final, NamedTuple
+
+import msgspec
+
+from cluster_core.errors import NoLeader, Unavailable
+from cluster_core.node.restoring.partitions import TIMEOUT_S, DataGroup, Partitions
+from cluster_core.node.restoring.runs import STRETCHES, Merge, Stretch
+from cluster_core.ports import Engine
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.router import confirm
+from cluster_core.types import GroupId, NodeId
+
+__all__ = ["Tables"]
+
+TABLE_BYTES: Final = 3 << 20
+"""Keys and values in a file, and one turn's more. It has about half of that, and holds up the loop
+of a replica for some milliseconds and four syncs."""
+
+TABLES_MAX: Final = 3
+"""Under way from this node: less than the queue to a peer holds."""
+
+CROWDED_S: Final = 0.1
+"""Between two looks at a store that has to merge before it takes more."""
+
+
+class _Write(msgspec.Struct, array_like=True, frozen=True):
+    """One file of a stretch, with keys behind ``last``. The answer is its own last key; empty
+    where there are no more."""
+
+    group: DataGroup
+    turn: int
+    stretch: Annotated[int, msgspec.Meta(ge=0, lt=len(STRETCHES))]
+    last: bytes = b""
+
+
+class _Place(NamedTuple):
+    """Where a merge goes on, in the leadership that began it."""
+
+    asked: _Write
+    evaluation: Evaluation
+    merge: Merge
+
+
+_decode_write: Final = msgspec.msgpack.Decoder(_Write).decode
+
+
+class Tables:
+    """See the module."""
+
+    def __init__(self, partitions: Partitions, engine: Engine) -> None:
+        self._partitions = partitions
+        self._engine = engine
+        self._under_way = asyncio.Semaphore(TABLES_MAX)
+        self._places: dict[GroupId, tuple[_Place, asyncio.TimerHandle]] = {}
+        partitions.serve("restore.table", self._serve_write)
+
+    async def write(self, group: GroupId, turn: int, stretch: Stretch) -> None:
+        """Return when all that was gathered of ``stretch`` before is in the partition's tables."""
+        asked = _Write(group, turn, STRETCHES.index(stretch))
+        while last := await self._partitions.ask(group, "restore.table", asked):
+            asked = msgspec.structs.replace(asked, last=last)
+
+    async def _serve_write(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_write(body)
+        await self._until_uncrowded()
+        async with self._under_way:
+            place = self._place(asked)
+            table, is_last = await self._next_table(place.merge)
+            replica, evaluation = self._partitions.restoring(asked.group, asked.turn)
+            _require_same(evaluation, place.evaluation)
+            if table:
+                await self._partitions.propose(asked.group, asked.turn, lambda to: to.ingest(table))
+            else:
+                await confirm(replica)
+        if is_last:
+            return b""
+        self._keep(place._replace(asked=msgspec.structs.replace(asked, last=place.merge.last)))
+        return place.merge.last
+
+    async def _until_uncrowded(self) -> None:
+        """A store that gets files faster than it can merge them would hold up the whole node."""
+        for _ in range(int(TIMEOUT_S / 2 / CROWDED_S)):
+            if not self._engine.is_crowded():
+                return
+            await asyncio.sleep(CROWDED_S)
+        raise Unavailable("the store of a node has to merge its files before it takes more")
+
+    def _place(self, asked: _Write) -> _Place:
+        replica, evaluation = self._partitions.restoring(asked.group, asked.turn)
+        replica.require_room()
+        kept = self._take(asked.group)
+        if kept is not None and (kept.asked, kept.evaluation) == (asked, evaluation):
+            return kept
+        merge = Merge(self._engine, asked.group, STRETCHES[asked.stretch], asked.last)
+        return _Place(asked, evaluation, merge)
+
+    def _keep(self, place: _Place) -> None:
+        """For a while: it holds memory, and files of the store."""
+        group = place.asked.group
+        self._take(group)
+        forgetting = asyncio.get_running_loop().call_later(TIMEOUT_S, self._take, group)
+        self._places[group] = (place, forgetting)
+
+    def _take(self, group: GroupId) -> _Place | None:
+        if group not in self._places:
+            return None
+        place, forgetting = self._places.pop(group)
+        forgetting.cancel()
+        return place
+
+    async def _next_table(self, merge: Merge) -> tuple[bytes, bool]:
+        """Empty where nothing is left; and whether nothing is left behind it."""
+        began = merge.taken_bytes
+        with self._engine.table() as draft:
+            while (pairs := merge.take()) is not None:
+                draft.add(pairs)
+                if merge.taken_bytes >= began + TABLE_BYTES:
+                    return draft.finish(), False
+                await asyncio.sleep(0)
+            return draft.finish() if merge.taken_bytes > began else b"", True
+
+
+def _require_same(leading: Evaluation, began: Evaluation) -> None:
+    """A leader that was deposed when it began to read may have lacked pages."""
+    if leading is not began:
+        raise NoLeader("the leader changed while a table file was written; ask again")

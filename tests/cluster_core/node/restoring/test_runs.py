@@ -1,0 +1,64 @@
+"""Runs that were gathered in any order come out as one, from wherever the merge goes on."""
+
+from __future__ import annotations
+
+import random
+from itertools import starmap
+from unittest.mock import patch
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cluster_core.graph.derived import Pair
+from cluster_core.node.restoring import runs
+from cluster_core.node.restoring.runs import STRETCHES, Merge, chunks_of, packed
+from cluster_core.ports import GATHERED
+from cluster_core.storage import MemoryEngine, keys
+
+GROUP = 3
+
+
+def pair_of(table: bytes, number: int) -> Pair:
+    """Keys of several lengths, of which none begins another."""
+    return keys.table_prefix(GROUP, table) + b"%d." % number, b"v" * (number % 9)
+
+
+def gathered(all_: list[list[Pair]]) -> MemoryEngine:
+    engine = MemoryEngine()
+    for index, pairs in enumerate(all_):
+        chunks, batch = chunks_of(GROUP, sorted(starmap(packed, pairs)), index), engine.batch()
+        batch.put_all(GATHERED, chunks[::2], chunks[1::2])
+        engine.write(batch)
+    return engine
+
+
+def turns(merge: Merge) -> list[list[Pair]]:
+    return [list(pairs) for pairs in iter(merge.take, None)]
+
+
+PAIRS = st.builds(pair_of, st.sampled_from([b"E", b"I", b"N", b"O", b"V"]), st.integers(0, 120))
+
+
+@given(st.lists(st.lists(PAIRS, max_size=40), max_size=6), st.none() | PAIRS)
+def test_a_merge_has_each_key_of_its_stretch_once(
+    all_: list[list[Pair]], behind: Pair | None
+) -> None:
+    last = behind[0] if behind else b""
+    with patch.object(runs, "CHUNK_BYTES", 40), patch.object(runs, "TURN_BYTES", 50):
+        engine = gathered(all_)
+        merged = [turns(Merge(engine, GROUP, stretch, last)) for stretch in STRETCHES]
+    found = [pair for of_stretch in merged for pairs in of_stretch for pair in pairs]
+    assert found == sorted({pair for pairs in all_ for pair in pairs if pair[0] > last})
+
+
+def test_a_merge_holds_a_chunk_of_each_run_and_no_more() -> None:
+    numbers = random.Random(0).sample(range(10**6), 40_000)
+    engine = gathered([[pair_of(b"E", n) for n in numbers[run::4]] for run in range(4)])
+    merge = Merge(engine, GROUP, STRETCHES[0], b"")
+    with (
+        patch.object(runs, "TURN_BYTES", runs.CHUNK_BYTES),
+        patch.object(runs, "decode_run", wraps=runs.decode_run) as decode,
+    ):
+        first = next(filter(None, map(list, iter(merge.take, None))))
+    assert first[0] == min(pair_of(b"E", n) for n in numbers)
+    assert decode.call_count <= 6 < len(list(engine.scan(GATHERED, b"", b"\xff"))) / 10
