@@ -21,7 +21,7 @@ DATA: Final = 1
 """Column family of the replicated state: entities, adjacency, locks, records."""
 GATHERED: Final = 2
 """Column family of what a restore has brought and not sorted yet: replicated too, written once,
-read once, and never merged."""
+and read once."""
 FAMILIES: Final = (RAFT, DATA, GATHERED)
 
 

@@ -134,12 +134,11 @@ class FirstLoad:
         labels, properties = [row.label for row in rows], [row.properties for row in rows]
         if set(map(type, labels)) != {str} or not self._have_passed(labels, properties):
             return None
-        sources = self._ledger.digests([row.source for row in rows])
-        targets = self._ledger.digests([row.target for row in rows])
-        if not (all(sources) and all(targets)):
+        sources = list(filter(None, self._ledger.digests([row.source for row in rows])))
+        targets = list(filter(None, self._ledger.digests([row.target for row in rows])))
+        if not len(sources) == len(targets) == len(rows):
             return None
-        ends = cast("list[list[bytes]]", [sources, targets])
-        return list(map(first_edge_block, labels, ends[0], ends[1], properties, nonces))
+        return list(map(first_edge_block, labels, sources, targets, properties, nonces))
 
     def _usual_nodes(
         self, file: int, rows: list[NodeRow], nonces: list[bytes]

@@ -186,14 +186,14 @@ class Reading:
         csv.field_size_limit(ROW_BYTES_MAX)
         reader = csv.reader(self._lines, delimiter=source.delimiter, strict=True)
         build = _RowBuilder(source, _csv_columns(source, self._csv_header(reader)))
-        unusual = 1  # up to this line; the first may begin with a mark of byte order
+        singly_until = 1  # the first line may begin with a mark of byte order
         while True:
             line = self._lines.number + 1
-            if line > unusual and (ahead := self._lines.ahead()):
+            if line > singly_until and (ahead := self._lines.ahead()):
                 if rows := build.usual(line, ahead):
                     yield from self._lines.passed(ahead, rows)
                     continue
-                unusual = line + len(ahead)
+                singly_until = line + len(ahead)
             try:
                 fields = next(reader, None)
             except csv.Error as error:
@@ -360,6 +360,9 @@ def _check_columns(source: Source, columns: Sequence[Column]) -> None:
             raise BadSource(f"{source.path}: two columns are the property {name!r}")
 
 
+_NAMING: Final[frozenset[Role]] = frozenset({"id", "start", "end", "type"})
+
+
 class _RowBuilder:
     """Makes rows of texts that stand in the order of ``columns``."""
 
@@ -419,9 +422,6 @@ class _RowBuilder:
                     if value is not None or source.empty_is_null:
                         found[name] = value
         return properties
-
-
-_NAMING: Final[frozenset[Role]] = frozenset({"id", "start", "end", "type"})
 
 
 class _DocumentRows:

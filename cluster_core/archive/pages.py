@@ -13,7 +13,6 @@ The blocks of the versions follow, in the order of the rows. So the name vouches
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Iterator
 from hashlib import sha256
 from struct import Struct
@@ -24,6 +23,7 @@ from cbor2 import CBORDecodeError, CBORTag, dumps
 from libipld import decode_dag_cbor
 from msgspec import Meta
 
+from cluster_core.archive.compression import zstd
 from cluster_core.archive.rows import Ends, Row, is_label, require_tame
 from cluster_core.errors import BackupDamaged
 from cluster_core.graph.blocks import LINK_TAG, NONCE_BYTES, digest_of
@@ -31,11 +31,6 @@ from cluster_core.graph.car import BadBlock, archive, archived_blocks
 from cluster_core.graph.cid import PREFIX, cid_text
 from cluster_core.txn.memory import decode_remembered
 from cluster_core.types import Digest, Partition, Timestamp
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 __all__ = [
     "FORMAT",
@@ -48,7 +43,6 @@ __all__ = [
     "decode_page",
     "encode_page",
     "paged",
-    "zstd",
 ]
 
 FORMAT: Final = 1

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from itertools import chain
@@ -50,6 +51,10 @@ CEILING_KEY: Final = keys.NODE_SCOPE + b"clock-ceiling"
 
 SYNCS_MEASURED: Final = 32
 """The last ones; by a quarter of them nothing can be said yet."""
+
+TABLES_PER_FLUSH: Final = 4.0
+"""Then the other replicas wait for the next. Each holds up the loop for four syncs, and a node that
+catches up with a restore has thousands to apply."""
 
 COMMIT_NOTICE_S: Final = 0.01
 """How long after a commitment followers are told, when no Append has told them by then. What it
@@ -417,7 +422,7 @@ class ReplicationHost:
 
     # The flush.
 
-    def _flush(self) -> None:
+    def _flush(self, tables_max: float = TABLES_PER_FLUSH) -> None:
         self._scheduled = False
         if self._closed:
             return
@@ -426,7 +431,7 @@ class ReplicationHost:
             return
         began = self._steady_s()
         with self._fatal("a flush"):
-            self._flush_dirty()
+            self._flush_dirty(tables_max)
         self.flushes.add(self._steady_s() - began)
 
     def _discard(self) -> None:
@@ -435,19 +440,24 @@ class ReplicationHost:
         for replica in dirty:
             replica.dirty = False
 
-    def _flush_dirty(self) -> None:
+    def _flush_dirty(self, tables_max: float) -> None:
         dirty, self._dirty = self._dirty, []
         batch = self._engine.batch()
         outbox: dict[NodeId, list[Message]] = {}
         unsynced = self._unsynced
         covered = self._clock.is_covered(self._clock.latest)
         turns = []
+        tables = 0
         for replica in dirty:
+            if tables >= tables_max:
+                self._dirty.append(replica)
+                self._schedule()
+                continue
             replica.dirty = False
             replica.start_reads()
             ready = replica.raft.ready()
             turns.append((replica, ready))
-            self._take(replica, ready, batch)
+            tables += self._take(replica, ready, batch)
             if covered:
                 self._route(replica, ready.messages, outbox)
             else:
@@ -468,16 +478,19 @@ class ReplicationHost:
         if unsynced and self._sync_task is None:
             self._sync_task = asyncio.get_running_loop().create_task(self._sync_all())
 
-    def _take(self, replica: Replica, ready: Ready, batch: Batch) -> None:
-        """Put into ``batch`` what ``ready`` wants written and applied."""
+    def _take(self, replica: Replica, ready: Ready, batch: Batch) -> int:
+        """Put into ``batch`` what ``ready`` wants written and applied; how many tables that is."""
         if ready.hard_state is not None:
             replica.log.save_hard_state(batch, ready.hard_state)
         if ready.entries:
             replica.log.append(batch, ready.entries)
             last = ready.entries[-1]
             self._unsynced.persisted.append((replica, last.index, last.term))
-        if ready.committed:
-            replica.apply(batch, ready.committed)
+        if not ready.committed:
+            return 0
+        before = replica.tables_applied
+        replica.apply(batch, ready.committed)
+        return replica.tables_applied - before
 
     def _finish(self, replica: Replica, ready: Ready) -> None:
         """After the write: whoever waited for it, and what is due next."""
@@ -527,7 +540,7 @@ class ReplicationHost:
 
         Raises what ended this host.
         """
-        self._flush()
+        self._flush(math.inf)
         if self.storage_error is not None:
             raise self.storage_error
         if self._closed:

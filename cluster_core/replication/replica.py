@@ -96,6 +96,8 @@ class Replica:
     holds_writes: bool = False
     """The cluster was down, and another may have taken its place."""
 
+    tables_applied: int = 0
+
     mode: Mode
     """As it is applied; a leader obeys that of its evaluation."""
 
@@ -498,6 +500,7 @@ class Replica:
         far it goes."""
         batch.put(DATA, *applied_state(self.group, self.applied - 1, self.applied_timestamp))
         batch.ingest(table)
+        self.tables_applied += 1
         self._warm.begin(self.group)
 
     def _apply_configuration(self, batch: Batch, data: bytes) -> None:

@@ -81,6 +81,9 @@ _DATA_BLOCK_BYTES: Final = 4 << 10
 _RAFT_BLOCK_BYTES: Final = 16 << 10
 """Log entries have a kilobyte or two, resemble each other, and are read in order."""
 _GATHERED_BLOCK_BYTES: Final = 64 << 10
+_GATHERED_FILES_MAX: Final = 64
+_SOME_BYTES: Final = 256 << 10
+"""For a file without keys, and a few lines about it."""
 _CROWDED_FILES: Final = 12
 """That are not sorted in yet. From 20 on RocksDB slows down who writes."""
 _DELETED_SHARE: Final = 0.5
@@ -287,14 +290,20 @@ class RocksEngine:
         return self._measure()[1]
 
     def tidy(self) -> None:
+        if self._state != "ok" or self._db is None:
+            return
         now, tidying = monotonic(), self._tidying
-        is_time = now - self._looked_at >= LOOK_EVERY_S
-        if (is_time or tidying.are_tables_coming) and self.state == "ok" and self._db is not None:
-            room = _free_bytes(self._path) - self.reserve_bytes
-            tidying.make_way(room)
-            if is_time:
-                self._looked_at = now
-                tidying.look(now, _log_bytes(self._path), room)
+        if tidying.are_tables_coming and self.state == "ok":
+            tidying.make_way(self._room_to_merge())
+        if now - self._looked_at >= LOOK_EVERY_S:
+            self._looked_at = now
+            if _free_bytes(self._path) >= _SOME_BYTES:  # also where a restore has filled the disk
+                tidying.drop_spent()
+            if self.state == "ok":
+                tidying.look(now, _log_bytes(self._path), self._room_to_merge())
+
+    def _room_to_merge(self) -> int:
+        return _free_bytes(self._path) - self.reserve_bytes
 
     def flush(self) -> None:
         """Move what is in memory to table files. Never needed; slow; for tests and benchmarks."""
@@ -719,7 +728,12 @@ def _gathered_options(cache: Cache, write_buffer_bytes: int) -> Options:
     options.set_write_buffer_size(write_buffer_bytes // 4)
     options.set_max_write_buffer_number(4)
     options.set_compression_type(DBCompressionType.none())
-    options.set_disable_auto_compactions(True)
+    # Merged only where a scan, which opens all that are not, would take too many open files.
+    files = min(_GATHERED_FILES_MAX, descriptors.for_tables() // 4)
+    options.set_level_zero_file_num_compaction_trigger(files)
+    options.set_level_zero_slowdown_writes_trigger(3 * files)
+    options.set_level_zero_stop_writes_trigger(4 * files)
+    options.set_max_bytes_for_level_base(_GATHERED_FILES_MAX * write_buffer_bytes // 2)
     return options
 
 

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
+from secrets import token_hex
 from typing import Final
 
 from rocksdict import IngestExternalFileOptions, Options, Rdict, SstFileWriter
@@ -57,7 +58,8 @@ class TableFiles:
     the family that they are for."""
 
     def __init__(self, folder: str, options: Options) -> None:
-        self._paths = (Path(folder, f"{number}{_SUFFIX}") for number in count())
+        own = token_hex(4)  # a draft may outlive its store
+        self._paths = (Path(folder, f"{own}-{number}{_SUFFIX}") for number in count())
         self._options = options
         for left in Path(folder).glob(f"*{_SUFFIX}"):
             _remove(left)

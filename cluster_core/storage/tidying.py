@@ -8,7 +8,7 @@ compacted. Files in which much was deleted key by key are found by RocksDB itsel
 
 Where much is written memtables fill, logs end and files are merged by themselves. Two things do not
 wait for rest, both of a restore: deleted ranges are in the way of its tables
-(``storage/tables.py``), and nobody else ever merges what it has gathered.
+(``storage/tables.py``), and nobody else removes what it has gathered.
 
 Merging writes the new files before it removes the old ones. What there is no room for waits: a disk
 that is filled to the last byte, if only for a moment, costs a node its replicas.
@@ -45,7 +45,6 @@ _SMALL_BYTES: Final = 256 << 20
 that begins with all files that are not sorted in yet."""
 
 _Range = tuple[bytes, bytes]
-_EVERYTHING: Final = (b"", b"\xff" * 3)
 
 
 class Tidying:
@@ -78,16 +77,16 @@ class Tidying:
             if ranges := self._take(DATA, room_bytes):
                 self._work = self._thread.submit(self._tidy, {DATA: ranges})
 
+    def drop_spent(self) -> None:
+        """Begin to remove the files of GATHERED if all in them is deleted. It takes no room."""
+        if not self.is_at_work and _is_spent(self._families[GATHERED]):
+            self._work = self._thread.submit(_drop, self._families[GATHERED])
+
     def look(self, now: float, log_bytes: int, room_bytes: int) -> None:
         """Begin to tidy up if it is time. ``log_bytes``: of the write-ahead log; ``room_bytes``:
         what the work may take of the disk."""
         grown, self._log_bytes = log_bytes - self._log_bytes, log_bytes
-        if self.is_at_work:
-            return
-        if log_bytes <= room_bytes and _is_spent(self._families[GATHERED]):
-            self._work = self._thread.submit(self._tidy, {GATHERED: [_EVERYTHING]})
-            return
-        if not 0 <= grown < _QUIET_BYTES:
+        if not 0 <= grown < _QUIET_BYTES or self.is_at_work:
             return
         if now - self._began_at < max(_PAUSE_S, _PAUSE_FACTOR * self._took_s):
             return
@@ -134,9 +133,19 @@ def _is_spent(family: Rdict) -> bool:
     """Whether it has files, and all in them is deleted."""
     if not family.property_int_value("rocksdb.live-sst-files-size"):
         return False
-    keys = family.iter()
-    keys.seek_to_first()
+    try:
+        keys = family.iter()
+        keys.seek_to_first()
+        keys.status()
+    except Exception:  # who reads it next is told
+        return False
     return not keys.valid()
+
+
+def _drop(family: Rdict) -> None:
+    with suppress(Exception):
+        family.flush()
+        family.compact_range(None, None, _beside())
 
 
 def _beside() -> CompactOptions:

@@ -19,7 +19,6 @@ from cluster_core.hlc import AHEAD_MS_MAX, HybridClock, wall_of
 from cluster_core.node.following.link import Link
 from cluster_core.node.following.tie import Copy, Tie, Ties
 from cluster_core.node.meta.group import MetaGroup
-from cluster_core.node.restoring.gathering import PAGES_GATHERED
 from cluster_core.node.restoring.job import JOB, JOB_KEY, Job, decode_job, encode_job, sum_bytes
 from cluster_core.node.restoring.pages import Pages
 from cluster_core.node.restoring.partitions import all_of
@@ -27,7 +26,7 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 
 __all__ = ["Copying"]
 
-AT_ONCE: Final = PAGES_GATHERED
+AT_ONCE: Final = 4
 """Pages between two entries that say how far it is."""
 
 WAIT_S: Final = 0.1
@@ -86,7 +85,7 @@ class Copying:
             if len(answer.pages) != 1:
                 raise BackupDamaged("the source has not sent the page that was asked for")
             page = decode_page(answer.pages[0])
-            await self._pages.load(page, job.turn, job.as_of, keeps_keys=True)
+            await self._pages.load(page, job.turn, job.as_of, keeps_keys=True, lingers=False)
             cursors[partition] = answer.place and answer.place[1]
             return len(page.rows), sum_of(page.rows)
 

@@ -99,7 +99,7 @@ class Checking:
         tally, rest = Tally(), table
         while rest:
             step = _Step(group, job.turn, job.as_of, rest)
-            answer = await self._partitions.ask(group, "restore.check", step)
+            answer = await self._partitions.insist(group, "restore.check", step)
             found: _Found = decoded(answer, _decode_found)
             tally, rest = tally + found.tally, found.rest
         return tally

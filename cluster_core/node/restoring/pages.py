@@ -31,7 +31,7 @@ from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
 from cluster_core.hlc import first_of_ms
 from cluster_core.node.restoring.job import Job, Tally, sum_bytes
-from cluster_core.node.restoring.partitions import TIMEOUT_S, Partitions, Piece, pieces_of
+from cluster_core.node.restoring.partitions import TIMEOUT_S, Partitions, pieces_of
 from cluster_core.node.restoring.runs import packed
 from cluster_core.node.restoring.usual import Packing
 from cluster_core.replication.mesh import Mesh, decoded
@@ -144,17 +144,20 @@ class Pages:
         page = await Shelf(self._targets.open(asked.target)).page(asked.span, asked.name)
         return _encode(await self.load(page, asked.turn, asked.as_of, keeps_keys=asked.keeps_keys))
 
-    async def load(self, page: Page, turn: int, as_of: Timestamp, *, keeps_keys: bool) -> Tally:
+    async def load(
+        self, page: Page, turn: int, as_of: Timestamp, *, keeps_keys: bool, lingers: bool = True
+    ) -> Tally:
         """Return when the partitions have all of ``page`` up to ``as_of``. Raises BackupDamaged
-        before they get anything of it."""
-        pieces, tally = await self._cut(page, turn, as_of, keeps_keys=keeps_keys)
-        del page  # it has tens of thousands of objects, and its pieces will wait
+        before they get anything of it. ``lingers``: as in ``gathering.py``."""
+        pairs, tally = await self._pairs_of(page, as_of, keeps_keys=keeps_keys)
+        pieces = pieces_of(pairs, turn, lingers=lingers)
+        del page, pairs  # tens of thousands of objects, and the pieces will wait
         await self._partitions.put(pieces)
         return tally
 
-    async def _cut(
-        self, page: Page, turn: int, as_of: Timestamp, *, keeps_keys: bool
-    ) -> tuple[list[Piece], Tally]:
+    async def _pairs_of(
+        self, page: Page, as_of: Timestamp, *, keeps_keys: bool
+    ) -> tuple[list[bytes], Tally]:
         rows, count = [row for row in page.rows if row.written <= as_of], self._partitions.count
         packing, others = Packing(count, self._limits), []
         for first in range(0, len(rows), USUAL_PER_TURN):
@@ -168,4 +171,4 @@ class Pages:
             pairs += [packed(*pair) for key in keys for pair in _remembered(key, count)]
         later = sum_of([row for row in page.rows if row.written > as_of])
         tally = Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))
-        return pieces_of(pairs, turn, lingers=True), tally
+        return pairs, tally

@@ -10,13 +10,21 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from itertools import chain
 from typing import Annotated, Final, TypeVar
 
 import msgspec
 
 from cluster_core.deadlines import within
-from cluster_core.errors import AlreadyExists, Conflict, InvalidRequest
+from cluster_core.errors import (
+    AlreadyExists,
+    Conflict,
+    InvalidRequest,
+    OutcomeUnknown,
+    Overloaded,
+    Unavailable,
+)
 from cluster_core.graph.unique import index_of
 from cluster_core.hlc import HybridClock
 from cluster_core.node.restoring.gathering import Gathering
@@ -42,6 +50,9 @@ __all__ = ["TIMEOUT_S", "DataGroup", "Partitions", "Piece", "all_of", "pieces_of
 
 TIMEOUT_S: Final = 20.0
 """Of one request. All are busy, and nobody waits but the restore."""
+
+TRIES_MAX: Final = 4
+RETRY_S: Final = 0.2
 
 PIECE_BYTES: Final = 64 << 10
 """Keys and values in one request, unless it is a single pair."""
@@ -128,6 +139,14 @@ class Partitions:
             return await self._router.mesh.request(node, method, body, deadline=deadline)
 
         return await self._router.at_leader(group, deadline, ask)
+
+    async def insist(self, group: GroupId, method: str, request: object) -> bytes:
+        """As :meth:`ask`, for a step of much work that a passing error would have begun anew."""
+        for _ in range(TRIES_MAX - 1):
+            with suppress(OutcomeUnknown, Overloaded, Unavailable):
+                return await self.ask(group, method, request)
+            await asyncio.sleep(RETRY_S)
+        return await self.ask(group, method, request)
 
     # Modes.
 

@@ -11,7 +11,7 @@ first. So he keeps no more of a run than one chunk.
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from itertools import pairwise
 from struct import Struct
@@ -20,7 +20,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import Meta
 
-from cluster_core.archive.pages import zstd
+from cluster_core.archive.compression import zstd
 from cluster_core.graph.derived import Pair
 from cluster_core.ports import GATHERED, Engine
 from cluster_core.storage import keys
@@ -40,8 +40,12 @@ __all__ = [
     "unpacked",
 ]
 
-CHUNK_BYTES: Final = 8 << 10
-"""At most, unless it is one pair: some hundred. A chunk costs as much as ten."""
+CHUNKS_MIN: Final = 8
+"""Of each table in a run: who merges holds so small a part of it."""
+CHUNK_BYTES_MIN: Final = 512
+CHUNK_BYTES_MAX: Final = 8 << 10
+"""Unless it is one pair. A chunk costs as much as ten usual ones."""
+LIST_PAIRS: Final = 16_000
 TURN_BYTES: Final = 128 << 10
 """Merged at a time: 2,000 usual pairs, in three milliseconds."""
 
@@ -53,7 +57,9 @@ STRETCHES: Final[tuple[Stretch, ...]] = (
     (keys.IN, keys.after(keys.PROPERTY)),
     (keys.VERSION, keys.after(keys.VERSION)),
 )
-"""No chunk and no table file has keys of two of them."""
+"""No table file has keys of two of them."""
+
+_ABOVE_ALL: Final = b"\xff" * 3
 
 _LEVEL: Final = -1
 """Of zstd. It leaves half, which each replica writes twice."""
@@ -94,14 +100,40 @@ def parts(pairs: list[bytes], bytes_max: int) -> list[list[bytes]]:
 
 def chunks_of(group: GroupId, run: list[bytes], index: int) -> list[bytes]:
     """Keys and values of GATHERED in turn, for the entry at ``index`` of the group's log."""
-    prefix, packer = keys.group_prefix(group), zstd.ZstdCompressor(_LEVEL)
+    packer = zstd.ZstdCompressor(_LEVEL)
     chunks: list[bytes] = []
-    for begin, end in STRETCHES:
-        within = run[bisect_left(run, prefix + begin) : bisect_left(run, prefix + end)]
-        for part in parts(within, CHUNK_BYTES):
+    for _, pairs in by_table(run):
+        share = sum(map(len, pairs)) // CHUNKS_MIN
+        for part in parts(pairs, min(max(share, CHUNK_BYTES_MIN), CHUNK_BYTES_MAX)):
             name = keys.gathered(group, unpacked(part[0])[0], index, len(chunks))
             chunks += (name, packer.compress(encode_run(part), packer.FLUSH_FRAME))
     return chunks
+
+
+class _Waiting:
+    """Pairs that were read, in sorted lists that are short enough to be sorted in a turn."""
+
+    def __init__(self) -> None:
+        self._lists: list[list[bytes]] = []
+
+    def add(self, pairs: list[bytes]) -> None:
+        if not self._lists or len(self._lists[-1]) >= LIST_PAIRS:
+            self._lists.append([])
+        self._lists[-1] += pairs
+        self._lists[-1].sort()
+
+    def take_below(self, end: bytes) -> Iterator[list[bytes]]:
+        """In order, a turn's at a time."""
+        while lists := [one for one in self._lists if one[:1] and one[0] < end]:
+            few = LIST_PAIRS // 8 // len(lists) + 1
+            last = min((one[few] for one in lists if len(one) > few), default=end)
+            taken: list[bytes] = []
+            for one in lists:
+                count = bisect_right(one, last) if last < end else bisect_left(one, end)
+                taken += one[:count]
+                del one[:count]
+            yield from parts(sorted(taken), 2 * TURN_BYTES)
+        self._lists = list(filter(None, self._lists))
 
 
 class Merge:
@@ -131,17 +163,17 @@ class Merge:
             self.taken_bytes += sum(map(len, part))
 
     def _merged(self, chunks: Iterator[Pair]) -> Iterator[list[bytes]]:
-        waiting: list[bytes] = []
-        size = 0
+        waiting, size = _Waiting(), 0
+        read: list[bytes] = []
         for name, chunk in chunks:
             if size >= TURN_BYTES:
-                waiting.sort()
-                below = bisect_left(waiting, keys.first_gathered(name))
-                done, size = waiting[:below], 0
-                del waiting[:below]
-                yield from parts(done, 2 * TURN_BYTES) or [[]]
+                waiting.add(read)
+                read, size = [], 0
+                yield []
+                yield from waiting.take_below(keys.first_gathered(name))
             encoded = zstd.decompress(chunk)
-            waiting += decode_run(encoded)
             size += len(encoded)
-        waiting.sort()
-        yield from parts(waiting, 2 * TURN_BYTES)
+            if (pairs := decode_run(encoded))[-1] > self.last:
+                read += pairs
+        waiting.add(read)
+        yield from waiting.take_below(_ABOVE_ALL)

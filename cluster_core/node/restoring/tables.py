@@ -29,6 +29,9 @@ TABLE_BYTES: Final = 3 << 20
 """Keys and values in a file, and one turn's more. It has about half of that, and holds up the loop
 of a replica for some milliseconds and four syncs."""
 
+TURNS_MAX: Final = 300
+"""For one file. Who has to read far before he comes to a key says that he is still there."""
+
 TABLES_MAX: Final = 3
 """Under way from this node: less than the queue to a peer holds."""
 
@@ -70,7 +73,7 @@ class Tables:
     async def write(self, group: GroupId, turn: int, stretch: Stretch) -> None:
         """Return when all that was gathered of ``stretch`` before is in the partition's tables."""
         asked = _Write(group, turn, STRETCHES.index(stretch))
-        while last := await self._partitions.ask(group, "restore.table", asked):
+        while last := await self._partitions.insist(group, "restore.table", asked):
             asked = msgspec.structs.replace(asked, last=last)
 
     async def _serve_write(self, peer: NodeId, body: bytes) -> bytes:
@@ -122,15 +125,18 @@ class Tables:
         return place
 
     async def _next_table(self, merge: Merge) -> tuple[bytes, bool]:
-        """Empty where nothing is left; and whether nothing is left behind it."""
-        began = merge.taken_bytes
+        """Empty where no key was reached; and whether nothing is left behind it."""
+        began, is_last = merge.taken_bytes, False
         with self._engine.table() as draft:
-            while (pairs := merge.take()) is not None:
+            for _ in range(TURNS_MAX):
+                if (pairs := merge.take()) is None:
+                    is_last = True
+                    break
                 draft.add(pairs)
                 if merge.taken_bytes >= began + TABLE_BYTES:
-                    return draft.finish(), False
+                    break
                 await asyncio.sleep(0)
-            return draft.finish() if merge.taken_bytes > began else b"", True
+            return draft.finish() if merge.taken_bytes > began else b"", is_last
 
 
 def _require_same(leading: Evaluation, began: Evaluation) -> None:

@@ -158,6 +158,8 @@ class Packing:
         properties, limits = _decoded(encoded), self._limits
         if type(properties) is not dict or not are_simple(properties):
             return False
+        if "" in properties or "\0" in "".join(properties):
+            return False
         if len(properties) > limits.property_count_max or (
             len(encoded) > limits.property_name_bytes_max
             and _CHARACTER_BYTES_MAX * max(map(len, properties)) > limits.property_name_bytes_max

@@ -109,7 +109,11 @@ def test_tables_that_overlap_crowd_a_store(store: RocksEngine) -> None:
     assert store.is_crowded()
 
 
-def test_what_was_gathered_leaves_the_disk_when_it_is_deleted(store: RocksEngine) -> None:
+def test_what_was_gathered_leaves_a_full_disk_when_it_is_deleted(
+    store: RocksEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(store._reserve.reserve, "has_room", False)
+    assert store.state == "full"
     gather(store)
     store.flush()
     tidy(store)

@@ -7,11 +7,13 @@ from typing import Any
 
 import pytest
 
+from cluster_core.archive import shelf
 from cluster_core.node.restoring import pages, partitions, tables
 from cluster_core.node.restoring.checking import Checking
 from cluster_core.node.restoring.gathering import Gathering
 from cluster_core.node.restoring.job import Job, Tally
 from cluster_core.node.restoring.partitions import Partitions
+from cluster_core.node.restoring.restores import Restores
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import sending
@@ -105,6 +107,23 @@ def knows_no_gap(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Mode, "kept", lambda self, seen, who: max(seen, self.begins))
 
 
+def expires_by_age_alone(patch: pytest.MonkeyPatch) -> None:
+    """A backup goes when it is old, whatever builds on it."""
+    patch.setattr(
+        shelf, "expired", lambda backups, before: [one for one in backups if one.span.upto < before]
+    )
+
+
+def adopts_keys_unasked(patch: pytest.MonkeyPatch) -> None:
+    """A copy for tests lets in whom production did."""
+    restore = Restores.restore
+
+    async def with_keys(self: Restores, target: str, **how: Any) -> object:
+        return await restore(self, target, **(how | {"with_keys": True}))
+
+    patch.setattr(Restores, "restore", with_keys)
+
+
 def leaves_keys_behind(patch: pytest.MonkeyPatch) -> None:
     """What the old cluster remembered of requests is not loaded."""
     patch.setattr(pages, "_remembered", lambda key, partition_count: [])
@@ -187,6 +206,16 @@ MUTANTS = [
             knows_no_gap,
             "who has seen a time that a restore passed over is told",
             Everywhere(restoring.look_into_the_gap),
+        ),
+        (
+            expires_by_age_alone,
+            "expiry keeps what increments need",
+            Everywhere(restoring.bring_what_has_not_expired),
+        ),
+        (
+            adopts_keys_unasked,
+            "API keys of a backup are valid again only on request",
+            Everywhere(restoring.bring_api_keys),
         ),
         (
             leaves_keys_behind,

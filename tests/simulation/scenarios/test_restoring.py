@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import pytest
@@ -13,9 +14,8 @@ from cluster_core.archive.manifests import ArchivedKey
 from cluster_core.archive.rows import Row
 from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
-from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, NotFound, ReadOnly
+from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, NotFound
 from cluster_core.graph.blocks import first_node_block
-from cluster_core.graph.operations import CreateEdge
 from cluster_core.hlc import first_of_ms
 from cluster_core.node.restoring import runs, tables
 from tests.cluster_core.archive.examples import created
@@ -30,7 +30,7 @@ from tests.simulation.schedules.restoring import (
     job_of,
     require_graph,
 )
-from tests.simulation.schedules.steps import at_home, create, execute, read, settle, update
+from tests.simulation.schedules.steps import create, settle
 
 pytestmark = pytest.mark.simulation
 
@@ -57,6 +57,7 @@ def test_a_restore_goes_on_whoever_crashes_at_whichever_step(seed: int, nodes: i
         restoring.give_up_with_gathered_keys,
         restoring.give_up_with_pages_answered,
         restoring.lead_again_with_a_table,
+        restoring.bring_what_has_not_expired,
         restoring.bring_half_edges,
         restoring.bring_the_future,
         restoring.look_into_the_gap,
@@ -83,7 +84,8 @@ def test_a_snapshot_has_what_was_gathered() -> None:
 def test_tables_go_on_behind_the_last_whoever_leads(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(runs, "CHUNK_BYTES", 200)
+    monkeypatch.setattr(runs, "CHUNK_BYTES_MAX", 200)
+    monkeypatch.setattr(tables, "TURNS_MAX", 3)
     monkeypatch.setattr(runs, "TURN_BYTES", 60)
     monkeypatch.setattr(tables, "TABLE_BYTES", 100)
     play(seed, restoring.crash_between_tables)
@@ -218,46 +220,4 @@ def test_a_unique_index_with_twins_is_conflicted_as_it_was() -> None:
 
 @pytest.mark.parametrize("with_keys", [False, True])
 def test_api_keys_come_back_only_on_request(with_keys: bool) -> None:
-    async def scenario(world: World) -> None:
-        await settle(world)
-        node, own, old = world.nodes[0], b"1" * 32, b"2" * 32
-        await node.ask(lambda cluster: cluster.create_key("own", "admin", own))
-        key = ArchivedKey("old", "admin", old.hex(), "2020-01-01T00:00:00Z")
-        await shelve(Shelf(world.target), None, first_of_ms(node.clock.wall_ms()), [], key)
-        await begin(node, with_keys=with_keys)
-        await come_to(world, "done")
-        names = {one.name for one in await node.ask(KotobaCluster.keys)}
-        assert names == ({"own", "old"} if with_keys else {"own"})
-
-    play(0, scenario, nodes=1)
-
-
-def test_a_schedule_from_before_a_restore_goes_on_with_a_full_backup() -> None:
-    async def scenario(world: World) -> None:
-        past = await backed_up(world)
-        node = world.nodes[0]
-        await node.ask(lambda cluster: cluster.back_up(world.target.url, every_s=1))
-        await asyncio.sleep(2.5)
-        world.target.delay_s = 0.1
-        await begin(node, cluster="past")
-        await come_to(world, "done")
-        await asyncio.sleep(10)
-        own = await Shelf(world.target).catalogue(node.cluster.node.founding.cluster_id)
-        rows = sum(backup.rows for backup in own.chain(None).backups)
-        assert rows >= len(past.graph(past.times[-1]))
-
-    play(0, scenario)
-
-
-def test_a_fenced_cluster_is_read_and_takes_no_write() -> None:
-    async def scenario(world: World) -> None:
-        first, second, *_ = (await at_home(world)).values()
-        node = world.nodes[0]
-        fenced = node.cluster.node.mode().next("fenced")
-        await node.ask(lambda cluster: cluster.node.restores.partitions.enter(fenced))
-        for writing in (update(node, first, n=1), execute(node, CreateEdge("TO", first, second))):
-            with pytest.raises(ReadOnly, match="was fenced"):
-                await writing
-        assert await read(node, first, second) == [0, 0]
-
-    play(0, scenario)
+    play(0, partial(restoring.bring_api_keys, with_keys=with_keys), nodes=1)

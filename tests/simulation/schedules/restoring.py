@@ -16,7 +16,7 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
-from cluster_core.archive.manifests import encode_manifest
+from cluster_core.archive.manifests import ArchivedKey, encode_manifest
 from cluster_core.archive.pages import Page, encode_page
 from cluster_core.archive.rows import Row, content_of, sum_of
 from cluster_core.archive.shelf import Shelf
@@ -67,8 +67,10 @@ __all__ = [
     "begin",
     "bring_a_deletion_first",
     "bring_a_page_late",
+    "bring_api_keys",
     "bring_half_edges",
     "bring_the_future",
+    "bring_what_has_not_expired",
     "come_to",
     "crash_at_each_step",
     "crash_between_tables",
@@ -525,3 +527,27 @@ async def bring_another_sum(world: World) -> None:
     await begin(world.nodes[0])
     job = await come_to(world, "done", "differs")
     assert "the sum of the nodes" in job.problem, "the cluster opens without a part of its graph"
+
+
+async def bring_what_has_not_expired(world: World) -> None:
+    """All is to expire that the last increment does not need, and that needs all."""
+    past, shelf = await backed_up(world), Shelf(world.target)
+    for folder in (await shelf.catalogue()).expired(past.times[-1], past.times[-1]):
+        await shelf.remove(folder)
+    (refused,) = await asyncio.gather(begin(world.nodes[0]), return_exceptions=True)
+    assert refused is None, "a moment that was to be kept is gone"
+    await come_to(world, "done")
+    await require_graph(world.nodes[0], past.graph(past.times[-1]))
+
+
+async def bring_api_keys(world: World, *, with_keys: bool = False) -> None:
+    """The backup has an administrator's key, and the cluster one of its own."""
+    await settle(world)
+    node, own, old = world.nodes[0], b"1" * 32, b"2" * 32
+    await node.ask(lambda cluster: cluster.create_key("own", "admin", own))
+    key = ArchivedKey("old", "admin", old.hex(), "2020-01-01T00:00:00Z")
+    await shelve(Shelf(world.target), None, first_of_ms(node.clock.wall_ms()), [], key)
+    await begin(node, with_keys=with_keys)
+    await come_to(world, "done")
+    names = {one.name for one in await node.ask(KotobaCluster.keys)}
+    assert names == ({"own", "old"} if with_keys else {"own"}), "other keys are let in"

@@ -42,6 +42,7 @@ UNUSUAL = [
     first_edge_block("A", ADA, BOB, {"list": [1]}, bytes(16)),
     first_node_block(["A"], {"é" * 129: 1}, bytes(16)),
     first_node_block(["jproperties"], {}, bytes(16)),
+    *(first_node_block(["A"], {name: "x" * 300}, bytes(16)) for name in ("", "a\0b")),
     first_node_block([chr(letter) for letter in range(1, 102)], {}, bytes(16)),
 ]
 

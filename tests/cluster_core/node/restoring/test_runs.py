@@ -44,7 +44,7 @@ def test_a_merge_has_each_key_of_its_stretch_once(
     all_: list[list[Pair]], behind: Pair | None
 ) -> None:
     last = behind[0] if behind else b""
-    with patch.object(runs, "CHUNK_BYTES", 40), patch.object(runs, "TURN_BYTES", 50):
+    with patch.multiple(runs, CHUNK_BYTES_MAX=40, TURN_BYTES=50, LIST_PAIRS=8):
         engine = gathered(all_)
         merged = [turns(Merge(engine, GROUP, stretch, last)) for stretch in STRETCHES]
     found = [pair for of_stretch in merged for pairs in of_stretch for pair in pairs]
@@ -56,9 +56,18 @@ def test_a_merge_holds_a_chunk_of_each_run_and_no_more() -> None:
     engine = gathered([[pair_of(b"E", n) for n in numbers[run::4]] for run in range(4)])
     merge = Merge(engine, GROUP, STRETCHES[0], b"")
     with (
-        patch.object(runs, "TURN_BYTES", runs.CHUNK_BYTES),
+        patch.object(runs, "TURN_BYTES", runs.CHUNK_BYTES_MAX),
         patch.object(runs, "decode_run", wraps=runs.decode_run) as decode,
     ):
         first = next(filter(None, map(list, iter(merge.take, None))))
     assert first[0] == min(pair_of(b"E", n) for n in numbers)
     assert decode.call_count <= 6 < len(list(engine.scan(GATHERED, b"", b"\xff"))) / 10
+
+
+def test_no_turn_of_a_merge_grows_with_the_number_of_runs() -> None:
+    numbers = random.Random(0).sample(range(10**6), 60_000)
+    engine = gathered([[pair_of(b"I", n) for n in numbers[run::2_000]] for run in range(2_000)])
+    with patch.object(runs, "LIST_PAIRS", 4_000):
+        merged = turns(Merge(engine, GROUP, STRETCHES[1], b""))
+    assert [pair for pairs in merged for pair in pairs] == sorted(pair_of(b"I", n) for n in numbers)
+    assert max(map(len, merged)) < 1_000
