@@ -57,7 +57,8 @@ STEP_PAIRS: Final = 512
 """Pairs that one step looks at: a millisecond or two."""
 
 PAUSE_S: Final = 0.02
-"""Between two steps: a collection takes a tenth of a core at most, for some 25,000 pairs/s."""
+"""Behind a whole step: a collection takes a tenth of a core at most, for some 25,000 pairs/s.
+The first of a new cluster finds nothing, and is over before anybody has written."""
 
 LOOK_EVERY_S: Final = 0.5
 """Between two looks at whether there is anything to do."""
@@ -161,6 +162,8 @@ class Collection:
         self.horizon = horizon
         self.collected = 0
         """Pairs that were given up."""
+        self.looked_at = 0
+        """Pairs, in the last step."""
         self._engine = engine
         self._group = group
         self._tables = list(VERSIONED)
@@ -174,7 +177,7 @@ class Collection:
 
     def step(self) -> bool:
         """Collect a little more; False when the pass is complete."""
-        batch = self._engine.batch()
+        batch, self.looked_at = self._engine.batch(), 0
         if not self._begun:
             self._begun = True
             for table in _BY_TIME:
@@ -195,7 +198,6 @@ class Collection:
         sieve = Sieve(self.horizon, self._done)
         self._above = (b"", frozenset())
         tombstone = b""  # waits for the versions below it to be given up with it
-        looked_at = 0
         begin = self._position
         scan = self._engine.scan(DATA, self._position or prefix, keys.after(prefix))
         while pairs := scan.fetch():
@@ -212,8 +214,8 @@ class Collection:
                     else:
                         self._give_up(batch, table, key, value)
                 self._position = key + _AFTER_VERSION
-            looked_at += len(pairs)
-            if looked_at >= STEP_PAIRS and (tombstone != begin or len(batch)):
+            self.looked_at += len(pairs)
+            if self.looked_at >= STEP_PAIRS and (tombstone != begin or len(batch)):
                 self._done = sieve.done
                 if tombstone:  # not all below it was seen: begin there again
                     self._position, self._done = tombstone, b""
@@ -314,7 +316,7 @@ class Retention:
             if not collection.step():
                 log.debug("group %d: %d pairs collected", replica.group, collection.collected)
                 return
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(PAUSE_S * min(1.0, collection.looked_at / STEP_PAIRS))
 
     def _collected(self, group: GroupId) -> Timestamp:
         value = self._engine.get(RAFT, keys.collected(group))
