@@ -59,6 +59,7 @@ from cluster_core.node.observe import (
     status_of,
 )
 from cluster_core.node.reading.closed_reads import Freshness
+from cluster_core.node.reading.promptly import Tell
 from cluster_core.placement.distribution import DistributionStats
 from cluster_core.placement.zones import is_within
 from cluster_core.ports import Clock, Engine, OtherCluster, Random, Target, Transport
@@ -327,6 +328,14 @@ class KotobaCluster:
             session=session,
             max_staleness_ms=max_staleness_ms,
         )
+
+    def read_promptly(self, digest: Digest, timeout_ms: int, tell: Tell) -> bool:
+        """Try a strong read of one vertex without a task. ``tell`` hears of it, or None where
+        :meth:`execute_query` has to be asked; after False it hears nothing. Never raises."""
+        try:
+            return self.node.queries.promptly(digest, self._deadline(timeout_ms), tell)
+        except KotobaError:
+            return False
 
     async def explain_query(
         self, query: Query | KeyedQuery, *, as_of: Timestamp | None = None

@@ -243,7 +243,7 @@ def _compose(
             *cluster.cautions(),
         ]
 
-    transport.app = create_app(
+    transport.app = gateway = create_app(
         cluster,
         forward_default=settings.forward,
         hosts=settings.hosts,
@@ -251,6 +251,7 @@ def _compose(
         wants_keys=wants_keys,
         certificate_expires_at=lambda: None if tls is None else tls.expires_at,
     )
+    transport.prompt = gateway.prompt
     return cluster
 
 

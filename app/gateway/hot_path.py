@@ -122,6 +122,7 @@ __all__ = [
     "LOAD_FINISH_PATH",
     "LOAD_PAGES_PATH",
     "MEMBER_PATH",
+    "NODE_PATH",
     "NODE_PREFIX",
     "OPERATIONS_PATH",
     "PIN_PATH",
@@ -162,7 +163,7 @@ LOAD_FINISH_PATH: Final = "/v1/loads/{initial}/finish"
 BACKUPS_PATH: Final = "/v1/backups"
 PIN_PATH: Final = "/v1/pins/{name}"
 NODE_PREFIX: Final = "/v1/nodes/"
-_NODE_PATH: Final = NODE_PREFIX + "{cid}"
+NODE_PATH: Final = NODE_PREFIX + "{cid}"
 
 _JSON_ONLY: Final = frozenset({JSON})
 _JSON_OR_LINES: Final = frozenset({JSON, NDJSON})
@@ -216,7 +217,7 @@ class HotPath:
             BLOCKS_PATH: self._blocks,
             INDEXES_PATH: self._index,
         }
-        self.node = self._bare(self._node, counted_as=(_NODE_PATH, "GET"))
+        self.node = self._bare(self._node, counted_as=(NODE_PATH, "GET"))
         self.by_method_and_path: Final[dict[tuple[str, str], Handler]] = {
             ("POST", path): self._bare(answering, counted_as=(path, "POST"))
             for path, answering in hot.items()
@@ -241,7 +242,7 @@ class HotPath:
                 INSIST_PATH: self._insist,
                 LOAD_PAGES_PATH: self._load_page,
                 LOAD_FINISH_PATH: self._finish_load,
-                _NODE_PATH: self._node,
+                NODE_PATH: self._node,
             }.items()
         }
 

@@ -39,6 +39,7 @@ from app.gateway.problems import (
     invalid_framework_request,
     stopped_answer,
 )
+from app.gateway.promptly import PromptNodes
 from app.gateway.rendering import NO_STORE, as_response, json_answer
 from app.gateway.routes import (
     backups,
@@ -244,6 +245,9 @@ class Gateway:
         self.metrics = metrics
         self._browsers = browsers
         self._pages = MemberPages(self._admit, browsers)
+        nodes = PromptNodes(self.database, (browsers, access), metrics, self._admitted)
+        self.prompt: Final = None if is_traced() else nodes.take
+        """For a server that can do without a task."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":
@@ -271,6 +275,9 @@ class Gateway:
             return
         if scope["state"]["need"] is OPEN and (yields := scope.get("yields")):
             yields()
+        await self._admitted(scope, receive, send)
+
+    async def _admitted(self, scope: Scope, receive: Receive, send: Send) -> None:
         send = self.access.audited(scope, send)
         try:
             if "request_id" in scope:

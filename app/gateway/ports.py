@@ -20,6 +20,7 @@ from cluster_core.measures import Measures
 from cluster_core.node.backups.backups import ArchivePage
 from cluster_core.node.clearing import Cleared
 from cluster_core.node.meta.api_keys import ApiKey, Role
+from cluster_core.node.reading.promptly import Tell
 from cluster_core.placement.distribution import DistributionStats
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.query.plan import Query
@@ -65,6 +66,8 @@ class Database(Protocol):
     def node_id(self) -> NodeId: ...
     @property
     def config(self) -> ClusterConfig: ...
+
+    def read_promptly(self, digest: Digest, timeout_ms: int, tell: Tell) -> bool: ...
 
     async def execute_operation(
         self,

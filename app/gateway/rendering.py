@@ -32,6 +32,7 @@ from cluster_core.query.results import (
     PathRow,
     QueryResult,
     Row,
+    ServedConsistency,
     Statistics,
     TraversedEdge,
     TraversedVertex,
@@ -169,13 +170,12 @@ def _batch_result(result: OperationResult | KotobaError) -> dict[str, Any]:
     return {"error": problem_document(presentable(result, doing="executing a batch"))}
 
 
-def entity_answer(entity: Vertex | Edge, result: QueryResult) -> Answer:
-    """One entity of a result, with its version as the entity tag and the read's time as the
-    session."""
+def entity_answer(entity: Vertex | Edge, session: Timestamp, given: ServedConsistency) -> Answer:
+    """One entity, with its version as the entity tag."""
     document = entity_json(entity)
     etag = (b"etag", b'"%b"' % document["version"].encode())
-    given = (b"kotoba-consistency", result.statistics.consistency.encode())
-    return json_answer(document, etag, session_header(result.session), given)
+    consistency = (b"kotoba-consistency", given.encode())
+    return json_answer(document, etag, session_header(session), consistency)
 
 
 async def query_answer(result: QueryResult, pace: Pace) -> Answer:

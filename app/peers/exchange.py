@@ -10,6 +10,7 @@ is left to uvicorn, which knows what it means.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -19,7 +20,7 @@ from uvicorn.protocols.http.httptools_impl import (
     RequestResponseCycle,
 )
 
-__all__ = ["PEERS", "Exchange", "WholeRequest", "read_whole"]
+__all__ = ["PEERS", "Exchange", "Prompt", "WholeRequest", "read_whole"]
 
 PEERS: Final = b"/internal/"
 """What begins so is asked by peers, whose connections have bounds of their own."""
@@ -132,6 +133,30 @@ class Exchange(RequestResponseCycle):
         self.expected_content_length = 0
         self._unread: bytes | None = body
         self._start: Any = None
+        self._start_task: Callable[[Exchange, Any], None] | None = protocol._start_asgi_task
+
+    def answer(self, whole: bytes) -> bool:
+        """Send head and body of an answer, where they may go at once."""
+        if self.flow.write_paused or self.disconnected or not self.keep_alive:
+            return False
+        self.response_started = self.response_complete = True
+        self.transport.write(whole)
+        self.message_event.set()
+        self.on_response()
+        self._start_task = None
+        self.on_response = _nothing  # as uvicorn does, so that no cycle keeps the connection
+        return True
+
+    def pass_to(self, app: Any) -> None:
+        """Have an ASGI application answer."""
+        start_task, self._start_task = self._start_task, None
+        assert start_task is not None
+        start_task(self, app)
+
+    @property
+    def is_prompt(self) -> bool:
+        """Whether its answer is on its way, and no task waits for that."""
+        return self._start_task is not None
 
     async def receive(self) -> Any:
         body, self._unread = self._unread, None
@@ -145,18 +170,14 @@ class Exchange(RequestResponseCycle):
             return
         start, self._start = self._start, None
         if start is not None:
-            if (answer := self._whole(start, message)) is not None:
-                self.response_started = self.response_complete = True
-                self.transport.write(answer)
-                self.message_event.set()
-                self.on_response()
+            if (whole := self._whole(start, message)) is not None and self.answer(whole):
                 return
             await super().send(start)
         await super().send(message)
 
     def _whole(self, start: Any, end: Any) -> bytes | None:
-        """The answer, where it is a plain one and may go at once."""
-        if end.get("more_body") or self.flow.write_paused or self.disconnected:
+        """The answer, where it is a plain one."""
+        if end.get("more_body"):
             return None
         body: bytes = end.get("body", b"")
         parts = [STATUS_LINE[start["status"]]]
@@ -169,8 +190,16 @@ class Exchange(RequestResponseCycle):
             parts += (name, b": ", value, b"\r\n")
         head = b"".join(parts)
         lines = 1 + len(parts) // 4
-        if not self.keep_alive or length != b"%d" % len(body):
+        if length != b"%d" % len(body):
             return None
         if head.translate(None, _TEXT) != b"\r\n" * lines:  # else a value could begin a new line
             return None
         return b"".join((head, b"\r\n", body))
+
+
+def _nothing() -> None:
+    pass
+
+
+Prompt = Callable[[Exchange], bool]
+"""Whether it sees to the answer, which may then need no task."""

@@ -25,7 +25,7 @@ from uvicorn.protocols.utils import ClientDisconnected
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
 from app.peers.connections import HEAD_S_MAX, Connections, Pace
-from app.peers.exchange import PEERS, Exchange, WholeRequest, read_whole
+from app.peers.exchange import PEERS, Exchange, Prompt, WholeRequest, read_whole
 from app.tls import name_in
 from cluster_core.errors import HeadersTooLarge, KotobaError, Overloaded, RetryError
 from cluster_core.types import NodeId
@@ -62,9 +62,12 @@ class BoundedHttp(HttpToolsProtocol):
     _certified: NodeId | None = None
     _sink: Callable[[bytes], None] | None = None
 
-    def __init__(self, connections: Connections, **of_uvicorn: Any) -> None:
+    def __init__(
+        self, connections: Connections, prompt: Prompt | None = None, **of_uvicorn: Any
+    ) -> None:
         super().__init__(**of_uvicorn)
         self._all = connections
+        self._prompt = prompt
         self._sending = Pace()
         self._received = 0
         self._chunk_bytes = 0
@@ -164,8 +167,14 @@ class BoundedHttp(HttpToolsProtocol):
             "yields": self._yield,
             "whole": True,
         }
-        self.cycle = Exchange(scope, request.body, self)
-        self._start_asgi_task(self.cycle, self.app)
+        self.cycle = exchange = Exchange(scope, request.body, self)
+        if self._prompt is None or not self._prompt(exchange):
+            exchange.pass_to(self.app)
+
+    @property
+    def is_prompt(self) -> bool:
+        """Whether it owes an answer for which no task waits."""
+        return isinstance(self.cycle, Exchange) and self.cycle.is_prompt
 
     def _let_others_on(self) -> None:
         """uvloop would read 32 times in a row; small chunks of a body take seconds then."""

@@ -16,6 +16,7 @@ import uvicorn
 from uvicorn.server import ServerState
 
 from app.peers.connections import HEAD_S_MAX, Connections
+from app.peers.exchange import Prompt
 from app.peers.http_protocol import BoundedHttp, BoundedWebSocket
 from app.settings import parse_address
 from cluster_core import descriptors
@@ -74,6 +75,10 @@ class EmbeddedServer:
         """Bound, by their addresses; nobody can connect yet."""
         self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
 
+    def answer_promptly(self, prompt: Prompt | None) -> None:
+        """On connections from now on, ``prompt`` is offered each plain request before the app."""
+        self._server.prompt = prompt
+
     async def bind(self, address: str, reception: Reception | None = None) -> list[str]:
         """Take the port, and let nobody connect yet; the IP addresses that are bound. With
         ``reception`` it is one more port, for another protocol. Raises CannotListen."""
@@ -110,8 +115,14 @@ class EmbeddedServer:
             connection.shutdown()  # an idle one closes, a busy one after its answer
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(GRACE_S):
-                while len(state.tasks) > streams():  # noqa: ASYNC110 (uvicorn has no event for it)
+                while self._is_answering(streams()):  # noqa: ASYNC110 (uvicorn has no event for it)
                     await asyncio.sleep(DRAIN_LOOK_S)
+
+    def _is_answering(self, streams: int) -> bool:
+        state = self._server.server_state
+        return len(state.tasks) > streams or any(
+            isinstance(one, BoundedHttp) and one.is_prompt for one in state.connections
+        )
 
     async def close(self) -> None:
         """Stop accepting, give requests in flight a second, and end. Idempotent."""
@@ -148,9 +159,12 @@ class _Server(uvicorn.Server):
         config.load()
         self.connections = Connections(self.server_state.connections, places)
         self._connecting: set[asyncio.Task[None]] = set()
+        self.prompt: Prompt | None = None
 
     def receive_http(self, connections: Connections, state: ServerState) -> BoundedHttp:
-        return BoundedHttp(connections, config=self.config, server_state=state, app_state={})
+        return BoundedHttp(
+            connections, self.prompt, config=self.config, server_state=state, app_state={}
+        )
 
     async def accept(self, listener: socket.socket, reception: Reception) -> None:
         """Let in who comes to ``listener``, until cancelled."""

@@ -29,6 +29,7 @@ import orjson
 
 from app.peers.calls import Calls
 from app.peers.duplex import CONNECT_TIMEOUT_S, DuplexTransport, socket_options
+from app.peers.exchange import Prompt
 from app.peers.framing import FRAME_BYTES_MAX
 from app.peers.handshake import NODE_HEADER, decode_hello, encode, problem_of
 from app.peers.links import HELLO, STREAM, Inbound, LinkContext, PeerLink
@@ -91,6 +92,8 @@ class HttpTransport:
     ) -> None:
         config = config or RaftConfig()
         self.app = app
+        self.prompt: Prompt | None = None
+        """Is offered plain requests before ``app``, and may be set as long."""
         self._secret = ClusterSecret(secret)
         also = [ClusterSecret(accepted_secret)] if accepted_secret else []
         self._door = Door(self._secret, *also)
@@ -146,6 +149,7 @@ class HttpTransport:
         assert self._public is not None
         assert self._internal is not None
         self._receiver = receiver
+        self._public.answer_promptly(self.prompt)
         await self._public.listen(address)
         if self._peer_address is not None:
             await self._internal.listen(self._peer_address)

@@ -28,6 +28,7 @@ from cluster_core.measures import Durations, Measures
 from cluster_core.node.backups.backups import ArchivePage
 from cluster_core.node.clearing import Cleared
 from cluster_core.node.meta.api_keys import ANYBODY, ApiKey, Role
+from cluster_core.node.reading.promptly import Tell
 from cluster_core.node.restoring.job import Job
 from cluster_core.placement.distribution import DistributionStats, NodeLoad
 from cluster_core.query.by_key import KeyedQuery
@@ -211,6 +212,9 @@ class FakeDatabase:
         self.calls.append((what, how))
         if self.failure is not None:
             raise self.failure
+
+    def read_promptly(self, digest: Digest, timeout_ms: int, tell: Tell) -> bool:
+        return False
 
     async def execute_operation(
         self, operation: Operation | FindingOperation, **how: Any

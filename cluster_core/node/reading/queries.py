@@ -26,6 +26,7 @@ from cluster_core.node.meta.index_table import IndexTable
 from cluster_core.node.meta.named_nodes import KeyFinder
 from cluster_core.node.reading.ages import Ages
 from cluster_core.node.reading.closed_reads import ClosedReads, Freshness
+from cluster_core.node.reading.promptly import Tell
 from cluster_core.node.reading.reads import Reads
 from cluster_core.node.reading.snapshot_rounds import Snapshot
 from cluster_core.query.by_key import KeyedQuery, Sought
@@ -105,6 +106,10 @@ class Queries:
             return await self._run(query, freshness, as_of, deadline, sought)
         finally:
             self._inflight -= 1
+
+    def promptly(self, digest: Digest, deadline: float, tell: Tell) -> bool:
+        """See ``promptly.py``."""
+        return self._mode().name == "open" and self._reads.prompt.read(digest, deadline, tell)
 
     async def _sought(
         self, asked: KeyedQuery, deadline: float

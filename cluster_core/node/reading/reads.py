@@ -28,6 +28,7 @@ from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.graph.records import decode_record, edge_ends, is_named
 from cluster_core.hlc import HybridClock, format_timestamp, wall_of
 from cluster_core.node.reading.moments import Moments
+from cluster_core.node.reading.promptly import PromptReads
 from cluster_core.node.reading.snapshot_rounds import Snapshot, SnapshotRounds
 from cluster_core.ports import Engine
 from cluster_core.query.host import ReadAgain, ReadPoint
@@ -106,6 +107,7 @@ class Reads:
         self._config = config
         self._moments = Moments(router, leaders)
         self._expiry = Expiry(_unconfirmed)
+        self.prompt = PromptReads(router.host, self._moments, self._expiry, partition_count)
         self.rounds = SnapshotRounds(router, leaders, clock, partition_count)
         router.mesh.handle("query", self._serve_query, cancellable=True)
         router.mesh.handle("entity", self._serve_entity, cancellable=True)

@@ -4,18 +4,25 @@ What histories find in seconds is in ``test_strict.py``."""
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from functools import partial
+from typing import Any
+from unittest import mock
 
 import pytest
 
+from cluster_core.node.reading.moments import Moment
+from cluster_core.node.reading.promptly import PromptReads
 from cluster_core.node.reading.snapshot_rounds import SnapshotRounds
 from cluster_core.query.host import ReadPoint
 from cluster_core.raft import Ready
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.holds import Holds, Reader
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.replica import Replica
 from cluster_core.types import GroupId, NodeId, Timestamp
+from tests.simulation.harness.promptly import Promptly
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.mutants.of_transactions import reads_at_its_moment
 from tests.simulation.runs import Plan
@@ -26,6 +33,7 @@ from tests.simulation.schedules.strict_reads import (
     dawdle_with_a_snapshot,
     end_the_quiet_under_a_snapshot,
     read_above_a_snapshot,
+    read_what_is_being_resolved,
     read_what_was_promised,
     read_where_a_voter_has_left,
     write_above_a_snapshot,
@@ -101,6 +109,34 @@ def misses_what_is_resolved_meanwhile(patch: pytest.MonkeyPatch) -> None:
     reads_at_its_moment(patch)
 
 
+def reads_promptly_what_is_here(patch: pytest.MonkeyPatch) -> None:
+    """A read without a task does not wait until the moment's index is applied."""
+    confirmed: Callable[..., None] = PromptReads._confirmed
+
+    def at_once(self: PromptReads, *read: Any) -> None:
+        *before, asked = read
+        if asked.exception() is None:
+            moment, asked = asked.result(), asyncio.Future()
+            asked.set_result(Moment(0, moment.timestamp))
+        confirmed(self, *before, asked)
+
+    patch.setattr(PromptReads, "_confirmed", at_once)
+
+
+def reads_promptly_past_intents(patch: pytest.MonkeyPatch) -> None:
+    """Nor does it look whether a transaction is undecided."""
+    for name in ("read", "_stored"):
+        patch.setattr(PromptReads, name, _blind_to_intents(getattr(PromptReads, name)))
+
+
+def _blind_to_intents(method: Callable[..., Any]) -> Callable[..., Any]:
+    def blind(*given: Any) -> Any:
+        with mock.patch.object(IntentIndex, "__len__", return_value=0):
+            return method(*given)
+
+    return blind
+
+
 def counts_nodes(patch: pytest.MonkeyPatch) -> None:
     """A node that answers vouches for a leader, though its replica has left that group."""
     learn = ConfirmedLeaders.learn
@@ -134,6 +170,20 @@ def overlooks_what_a_flush_changes(patch: pytest.MonkeyPatch) -> None:
 
 
 MUTANTS = [
+    Mutant(
+        broken=reads_promptly_what_is_here,
+        area=AREA,
+        rule="a read without a task waits for the index of its moment too",
+        scenario=Promptly(Whole(Plan(seconds=3))),
+        within=5,
+    ),
+    Mutant(
+        broken=reads_promptly_past_intents,
+        area=AREA,
+        rule="and leaves a partition with intents to the usual way",
+        scenario=Promptly(Everywhere(read_what_is_being_resolved)),
+        within=3,
+    ),
     Mutant(
         broken=overlooks_what_a_flush_changes,
         area=AREA,

@@ -1,0 +1,135 @@
+"""``GET /v1/nodes/{cid}`` without a task, where all is as usual: in less than half the time.
+
+It is let in by the same guards as any request, and counted by the same. It has no errors of its
+own: whatever is not plain, or not found at the first try, goes on in the usual way, which says why.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import lru_cache, partial
+from time import perf_counter
+from typing import Any, Final, Protocol
+
+from starlette.types import ASGIApp
+
+from app.gateway.access import READ, Access
+from app.gateway.browsers import Browsers
+from app.gateway.hot_path import NODE_PATH, NODE_PREFIX
+from app.gateway.metrics import Metrics
+from app.gateway.ports import Database
+from app.gateway.rendering import entity_answer
+from app.gateway.requests import headers_of, session_of
+from app.request_ids import REQUEST_ID
+from cluster_core.errors import KotobaError
+from cluster_core.graph.cid import parse_cid
+from cluster_core.hlc import format_timestamp
+from cluster_core.node.reading.promptly import Stored
+from cluster_core.types import Timestamp
+
+__all__ = ["Asked", "PromptNodes"]
+
+SHOWN_MAX: Final = 8_192
+SHOWN_BYTES_MAX: Final = 1 << 10
+"""So many answers are remembered, of records up to this size: some 10 MB, and 60 at most."""
+
+_TIMEOUT: Final = b"timeout_ms="
+_DIGITS_MAX: Final = 9
+
+
+class Asked(Protocol):
+    """A request that has come as a whole, and on which no task works."""
+
+    @property
+    def scope(self) -> Any: ...
+
+    def answer(self, whole: bytes) -> bool:
+        """Send head and body; False, and nothing, where the connection wants more care."""
+        ...
+
+    def pass_to(self, app: ASGIApp) -> None: ...
+
+
+class PromptNodes:
+    """See the module. ``admitted`` serves a request that was let in, and lets it leave."""
+
+    def __init__(
+        self,
+        database: Database,
+        guards: tuple[Browsers, Access],
+        metrics: Metrics,
+        admitted: ASGIApp,
+    ) -> None:
+        self._database = database
+        self._browsers, self._access = guards
+        self._metrics = metrics
+        self._admitted = admitted
+        self._limits = database.config.limits
+        self._shown: Callable[[Stored], _Shown] = lru_cache(maxsize=SHOWN_MAX)(_shown)
+
+    def take(self, asked: Asked) -> bool:
+        """Whether this sees to its answer."""
+        scope, started = asked.scope, perf_counter()
+        if not scope["path"].startswith(NODE_PREFIX) or scope["method"] != "GET":
+            return False
+        try:
+            headers, timeout_ms = headers_of(scope), self._timeout_ms(scope["query_string"])
+            if not timeout_ms or b"origin" in headers or REQUEST_ID in headers:
+                return False
+            digest, session = parse_cid(scope["path"][len(NODE_PREFIX) :]), session_of(headers)
+            self._browsers.check(scope)
+            self._access.admit(scope, READ)
+        except KotobaError:
+            return False
+        tell = partial(self._told, asked, session or 0, started, timeout_ms)
+        if not self._database.read_promptly(digest, timeout_ms, tell):
+            asked.pass_to(self._admitted)
+        return True
+
+    def _timeout_ms(self, query_string: bytes) -> int:
+        """0 where the parameters say anything else."""
+        if not query_string:
+            return self._limits.timeout_ms
+        digits = query_string.removeprefix(_TIMEOUT)
+        is_plain = digits != query_string and digits.isdigit() and len(digits) <= _DIGITS_MAX
+        return int(digits) if is_plain and int(digits) <= self._limits.timeout_ms_max else 0
+
+    def _told(
+        self,
+        asked: Asked,
+        session: Timestamp,
+        started: float,
+        timeout_ms: int,
+        stored: Stored | None,
+        read_at: Timestamp,
+    ) -> None:
+        scope = asked.scope
+        size = None if stored is None else self._answer(asked, stored, max(session, read_at))
+        took_s = perf_counter() - started
+        if size is None:
+            scope["query_string"] = b"%b%d" % (_TIMEOUT, max(1, timeout_ms - 1000 * took_s))
+            asked.pass_to(self._admitted)
+            return
+        self._access.answered(scope, size)
+        self._access.leave(scope)
+        self._metrics.observe(NODE_PATH, "GET", 200, took_s)
+
+    def _answer(self, asked: Asked, stored: Stored, session: Timestamp) -> int | None:
+        """The size of the body that was sent."""
+        try:
+            is_small = len(stored.record) <= SHOWN_BYTES_MAX
+            before, behind, size = (self._shown if is_small else _shown)(stored)
+        except Exception:  # the usual way tells the client, and the log
+            return None
+        return size if asked.answer(before + format_timestamp(session).encode() + behind) else None
+
+
+_Shown = tuple[bytes, bytes, int]
+"""An answer before the value of its Kotoba-Session, and behind it; the size of its body."""
+
+
+def _shown(stored: Stored) -> _Shown:
+    _, headers, body = entity_answer(stored.entity(), 0, "strong")
+    lines = [b"HTTP/1.1 200 OK", *(b"%b: %b" % header for header in headers), b"", body]
+    before, _, behind = b"\r\n".join(lines).partition(b"session: %b" % format_timestamp(0).encode())
+    return before + b"session: ", behind, len(body)
