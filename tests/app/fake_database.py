@@ -57,6 +57,7 @@ from cluster_core.status import (
     RestoreStatus,
     StorageStatus,
 )
+from cluster_core.types import Digest
 
 TIMESTAMP = 1_795_447_000_123 << 16 | 7
 TIMESTAMP_TEXT = "1795447000123.00007"
