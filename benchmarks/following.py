@@ -19,7 +19,7 @@ import httpx
 import typer
 
 from app.dev_cluster import HOST, LocalCluster, free_run
-from app.gateway.hot_path import BATCH_PATH
+from app.gateway.paths import BATCH_PATH
 from benchmarks.command import say, start
 from benchmarks.usage import cpu_s
 from kotoba_client import AsyncClient

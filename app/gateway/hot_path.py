@@ -13,17 +13,16 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from functools import lru_cache
 from time import perf_counter
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
-import msgspec
 from fastapi import Request, Response
 from fastapi.routing import APIRoute
 from msgspec.structs import replace
-from pydantic import TypeAdapter, ValidationError
+from pydantic import ValidationError
 from starlette.types import Receive, Scope, Send
 
-from app.following import FOLLOWERS_PATH, QUESTION_TYPE
-from app.gateway.access import Access, digest_of, identity_of, new_key
+from app.gateway.access import Access, identity_of
+from app.gateway.administering import Administering
 from app.gateway.batch import (
     Batch,
     keys_of,
@@ -32,9 +31,21 @@ from app.gateway.batch import (
     refuse_repeated_keys,
     refuse_very_many_values,
 )
+from app.gateway.bodies import JSON_ONLY, Answering, Bodies, pause_after
 from app.gateway.cypher_answers import cypher_answer
 from app.gateway.metrics import Metrics
 from app.gateway.pace import Pace
+from app.gateway.paths import (
+    BATCH_PATH,
+    BLOCKS_PATH,
+    CYPHER_PATH,
+    EXPLAIN_PATH,
+    INDEXES_PATH,
+    NODE_PATH,
+    OPERATIONS_PATH,
+    QUERY_PATH,
+    TRANSACTIONS_PATH,
+)
 from app.gateway.ports import Database
 from app.gateway.problems import (
     Answer,
@@ -55,9 +66,6 @@ from app.gateway.reading import (
 from app.gateway.rendering import (
     archive_answer,
     batch_answer,
-    index_json,
-    json_answer,
-    key_json,
     operation_answer,
     plan_answer,
     query_answer,
@@ -67,23 +75,15 @@ from app.gateway.requests import (
     JSON,
     NDJSON,
     Headers,
-    declared_length,
     headers_of,
     idempotency_key_of,
     if_match_of,
     media_type_of,
     parameters_of,
-    read_body,
     session_of,
-    time_of,
     while_connected,
 )
-from app.gateway.schemas.backups import BACKUP_REQUEST, PIN_REQUEST
 from app.gateway.schemas.cypher import CYPHER_REQUEST, CypherRequest
-from app.gateway.schemas.follow import FOLLOW_REQUEST
-from app.gateway.schemas.indexes import INDEX_REQUEST
-from app.gateway.schemas.keys import KEY_REQUEST
-from app.gateway.schemas.members import MEMBER_CHANGE, REBALANCING_CHANGE, MemberChange
 from app.gateway.schemas.operations import (
     OPERATION,
     BatchParameters,
@@ -92,14 +92,11 @@ from app.gateway.schemas.operations import (
     read_operation,
 )
 from app.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
-from app.gateway.schemas.reads import BLOCKS_REQUEST, NodeParameters, NoParameters
-from app.gateway.schemas.restore import INSISTENCE, LOAD_END, PAGE_TYPE, RESTORE_REQUEST
-from app.gateway.schemas.status import LEADER_REQUEST, PARTITION_NUMBER
-from app.gateway.schemas.values import RequestModel
+from app.gateway.schemas.reads import BLOCKS_REQUEST, NodeParameters
 from app.gateway.spans import Handler, with_span
 from app.gateway.transactions import read_transaction
 from cluster_core.config import LimitConfig
-from cluster_core.errors import KotobaError, NotFound
+from cluster_core.errors import NotFound
 from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.merging import FindingOperation, MergeEdge, MergeNode
@@ -108,67 +105,10 @@ from cluster_core.hlc import parse_timestamp
 from cluster_core.tracing import is_traced
 from cluster_core.types import Timestamp
 
-__all__ = [
-    "BACKUPS_PATH",
-    "BATCH_PATH",
-    "BLOCKS_PATH",
-    "CYPHER_PATH",
-    "EXPLAIN_PATH",
-    "FOLLOW_PATH",
-    "INDEXES_PATH",
-    "INSIST_PATH",
-    "KEYS_PATH",
-    "LEADER_PATH",
-    "LOAD_FINISH_PATH",
-    "LOAD_PAGES_PATH",
-    "MEMBER_PATH",
-    "NODE_PATH",
-    "NODE_PREFIX",
-    "OPERATIONS_PATH",
-    "PIN_PATH",
-    "PROMOTE_PATH",
-    "QUERY_PATH",
-    "REBALANCE_PATH",
-    "RESTORE_PATH",
-    "STOP_PATH",
-    "SWITCH_PATH",
-    "TRANSACTIONS_PATH",
-    "HotPath",
-    "HotRoute",
-]
+__all__ = ["HotPath", "HotRoute"]
 
-M = TypeVar("M", bound=RequestModel)
-Answering = Callable[[Scope, Receive], Coroutine[Any, Any, Answer]]
 
-OPERATIONS_PATH: Final = "/v1/operations"
-BATCH_PATH: Final = "/v1/operations/batch"
-TRANSACTIONS_PATH: Final = "/v1/transactions"
-QUERY_PATH: Final = "/v1/query"
-CYPHER_PATH: Final = "/v1/cypher"
-BLOCKS_PATH: Final = "/v1/blocks"
-EXPLAIN_PATH: Final = "/v1/query/explain"
-INDEXES_PATH: Final = "/v1/indexes"
-LEADER_PATH: Final = "/v1/partitions/{partition}/leader"
-MEMBER_PATH: Final = "/v1/members/{node_id}"
-REBALANCE_PATH: Final = "/v1/rebalance"
-KEYS_PATH: Final = "/v1/keys"
-FOLLOW_PATH: Final = "/v1/follow"
-SWITCH_PATH: Final = "/v1/follow/switch"
-PROMOTE_PATH: Final = "/v1/follow/promote"
-STOP_PATH: Final = "/v1/follow/stop"
-RESTORE_PATH: Final = "/v1/restore"
-INSIST_PATH: Final = "/v1/restore/insist"
-LOAD_PAGES_PATH: Final = "/v1/loads/{initial}/pages"
-LOAD_FINISH_PATH: Final = "/v1/loads/{initial}/finish"
-BACKUPS_PATH: Final = "/v1/backups"
-PIN_PATH: Final = "/v1/pins/{name}"
-NODE_PREFIX: Final = "/v1/nodes/"
-NODE_PATH: Final = NODE_PREFIX + "{cid}"
-
-_JSON_ONLY: Final = frozenset({JSON})
 _JSON_OR_LINES: Final = frozenset({JSON, NDJSON})
-_QUESTION_ONLY: Final = frozenset({QUESTION_TYPE.encode()})
-_PAGE_ONLY: Final = frozenset({PAGE_TYPE})
 _WRITE_DEFAULTS: Final = WriteParameters()
 _BATCH_DEFAULTS: Final = BatchParameters()
 _TRANSACTION_DEFAULTS: Final = TransactionParameters()
@@ -178,18 +118,6 @@ QUERY_BYTES_MAX: Final = 2 << 20
 """10,000 CIDs take 0.6 MB. (An entity takes at most six times its size: JSON may escape a byte.)"""
 CYPHER_BYTES_MAX: Final = 8 << 20
 """Parameters may be the properties of an entity of the largest size, with every byte escaped."""
-PARSED_AT_ONCE_BYTES_MAX: Final = 64 << 10
-"""Takes 20 ms at most."""
-PAUSE_S: Final = 0.01
-"""Some turns of the loop: an answer takes several."""
-INDEX_BYTES_MAX: Final = 16 << 10
-LEADER_BYTES_MAX: Final = 1 << 10
-MEMBER_BYTES_MAX: Final = 1 << 10
-REBALANCE_BYTES_MAX: Final = 1 << 10
-BACKUP_BYTES_MAX: Final = 4 << 10
-KEY_REQUEST_BYTES_MAX: Final = 1 << 10
-FOLLOW_BYTES_MAX: Final = 1 << 10
-RESTORE_BYTES_MAX: Final = 4 << 10
 REMEMBERED_BYTES_MAX: Final = 100
 
 
@@ -205,8 +133,10 @@ class HotPath:
         self._limits = database.config.limits
         self._operation_bytes_max = 6 * self._limits.entity_bytes_max + (64 << 10)
         self._forward_default = forward_default
-        self.turns: Final = asyncio.Lock()
+        self._bodies = Bodies(access, self._limits)
+        self.turns: Final = self._bodies.turns
         """See :class:`Pace`."""
+        administering = Administering(database, self._bodies).by_route
         hot: dict[str, Answering] = {
             OPERATIONS_PATH: self._operation,
             BATCH_PATH: self._batch,
@@ -215,7 +145,7 @@ class HotPath:
             CYPHER_PATH: self._cypher,
             EXPLAIN_PATH: self._explain,
             BLOCKS_PATH: self._blocks,
-            INDEXES_PATH: self._index,
+            INDEXES_PATH: administering[INDEXES_PATH],
         }
         self.node = self._bare(self._node, counted_as=(NODE_PATH, "GET"))
         self.by_method_and_path: Final[dict[tuple[str, str], Handler]] = {
@@ -225,25 +155,7 @@ class HotPath:
         # The gateway counts what comes through the framework.
         self.by_route: Final[dict[str, Handler]] = {
             path: self._bare(answering)
-            for path, answering in {
-                **hot,
-                KEYS_PATH: self._key,
-                BACKUPS_PATH: self._backup,
-                PIN_PATH: self._pin,
-                LEADER_PATH: self._leader,
-                MEMBER_PATH: self._member,
-                REBALANCE_PATH: self._rebalance,
-                RESTORE_PATH: self._restore,
-                FOLLOW_PATH: self._follow,
-                SWITCH_PATH: self._change_following,
-                PROMOTE_PATH: self._change_following,
-                STOP_PATH: self._change_following,
-                FOLLOWERS_PATH: self._answer_follower,
-                INSIST_PATH: self._insist,
-                LOAD_PAGES_PATH: self._load_page,
-                LOAD_FINISH_PATH: self._finish_load,
-                NODE_PATH: self._node,
-            }.items()
+            for path, answering in {**hot, **administering, NODE_PATH: self._node}.items()
         }
 
     def _bare(self, answering: Answering, *, counted_as: tuple[str, str] | None = None) -> Handler:
@@ -270,36 +182,14 @@ class HotPath:
             return with_span(handle, *counted_as)
         return handle
 
-    async def _read(
-        self, scope: Scope, receive: Receive, headers: Headers, bytes_max: int | None = None
-    ) -> bytes:
-        """The body: ``bytes_max`` at most, and no more than is set for all of them.
-
-        Whoever sends it may take his time, until his key is revoked or the cluster has its first
-        one. So he is asked again, unless the body came along with the head.
-        """
-        setting, name = self._limits.body_bytes_max, None
-        if bytes_max is None or bytes_max >= setting:
-            bytes_max, name = setting, "body_bytes_max"
-        declared = declared_length(headers, bytes_max, name)
-        try:
-            receive = self._access.receiving(scope, receive, declared)
-            body = await read_body(receive, bytes_max, name)
-            if not scope.get("whole"):
-                self._access.check(scope)
-        except KotobaError as error:
-            self._access.note_refusal(scope, error)
-            raise
-        return body
-
     async def _operation(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)
-        media_type_of(headers, _JSON_ONLY)
+        media_type_of(headers, JSON_ONLY)
         parameters = _write_parameters(scope["query_string"])
-        body = await self._read(scope, receive, headers, self._operation_bytes_max)
-        await self._turn(body)
+        body = await self._bodies.read(scope, receive, headers, self._operation_bytes_max)
+        await self._bodies.turn(body)
         operation = _read_operation(body, self._limits.entity_items_max)
-        await _pause_after(body)
+        await pause_after(body)
         if b"if-match" in headers:
             operation = _with_version(operation, headers)
         idempotency_key = idempotency_key_of(headers)
@@ -332,7 +222,7 @@ class HotPath:
         idempotency_key = idempotency_key_of(headers)
         session = session_of(headers) or 0
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
-        body = await self._read(scope, receive, headers)
+        body = await self._bodies.read(scope, receive, headers)
         pace = Pace(self.turns)
         read = read_ndjson_batch if media_type == NDJSON else read_json_batch
         lines = await read(body, self._limits.batch_operations_max, self._operation_bytes_max, pace)
@@ -352,7 +242,7 @@ class HotPath:
 
     async def _transaction(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)
-        media_type_of(headers, _JSON_ONLY)
+        media_type_of(headers, JSON_ONLY)
         query_string = scope["query_string"]
         parameters = (
             parameters_of(query_string, TransactionParameters)
@@ -364,7 +254,7 @@ class HotPath:
         idempotency_key = idempotency_key_of(headers)
         session = session_of(headers) or 0
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
-        body = await self._read(scope, receive, headers)
+        body = await self._bodies.read(scope, receive, headers)
         pace = Pace(self.turns)
         result = await self._database.execute_transaction(
             await read_transaction(body, self._limits, self._operation_bytes_max, pace),
@@ -376,7 +266,7 @@ class HotPath:
 
     async def _query(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, QUERY_REQUEST, QUERY_BYTES_MAX)
+        request = await self._bodies.request(scope, receive, QUERY_REQUEST, QUERY_BYTES_MAX)
         times = _times_of(request, headers, self._limits)
         asking = self._database.execute_query(
             await request.to_plan(),
@@ -392,7 +282,7 @@ class HotPath:
 
     async def _cypher(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, CYPHER_REQUEST, CYPHER_BYTES_MAX)
+        request = await self._bodies.request(scope, receive, CYPHER_REQUEST, CYPHER_BYTES_MAX)
         times = _times_of(request, headers, self._limits)
         idempotency_key, pace = idempotency_key_of(headers), Pace(self.turns)
         parameters = await request.given(pace)
@@ -421,39 +311,14 @@ class HotPath:
 
     async def _explain(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, QUERY_REQUEST, QUERY_BYTES_MAX)
+        request = await self._bodies.request(scope, receive, QUERY_REQUEST, QUERY_BYTES_MAX)
         times = _times_of(request, headers, self._limits)
         asking = self._database.explain_query(await request.to_plan(), as_of=times.as_of)
         return plan_answer(await asking)
 
-    async def _request(
-        self,
-        scope: Scope,
-        receive: Receive,
-        headers: Headers,
-        adapter: TypeAdapter[M],
-        bytes_max: int,
-    ) -> M:
-        """The JSON of a request that has no parameters beside it."""
-        media_type_of(headers, _JSON_ONLY)
-        if scope["query_string"]:
-            parameters_of(scope["query_string"], NoParameters)
-        body = await self._read(scope, receive, headers, bytes_max)
-        await self._turn(body)
-        request = _read_request(adapter, body)
-        await _pause_after(body)
-        return request
-
-    async def _turn(self, body: bytes) -> None:
-        """Return when ``body`` may be parsed in one piece: large ones one by one, with pauses.
-        Many that came together would keep heartbeats back until others campaign."""
-        if len(body) > PARSED_AT_ONCE_BYTES_MAX:
-            async with self.turns:
-                await asyncio.sleep(PAUSE_S)
-
     async def _blocks(self, scope: Scope, receive: Receive) -> Answer:
         headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, BLOCKS_REQUEST, QUERY_BYTES_MAX)
+        request = await self._bodies.request(scope, receive, BLOCKS_REQUEST, QUERY_BYTES_MAX)
         asking = read_blocks(
             self._database, await request.to_plan(), session_of(headers), request.timeout_ms
         )
@@ -461,142 +326,6 @@ class HotPath:
         if not found.blocks:
             raise NotFound("There is none of these blocks")
         return archive_answer(found.blocks, truncated=found.truncated)
-
-    async def _index(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, INDEX_REQUEST, INDEX_BYTES_MAX)
-        index, is_new = await self._database.declare_index(
-            request.label, *request.names(), unique=request.unique
-        )
-        return json_answer(index_json(index), status=201 if is_new else 200)
-
-    async def _key(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, KEY_REQUEST, KEY_REQUEST_BYTES_MAX)
-        expires = request.expires_at
-        text = new_key()
-        made = await self._database.create_key(
-            request.name,
-            request.role,
-            digest_of(text),
-            expires_at=None if expires is None else parse_timestamp(expires, where="expires_at"),
-        )
-        return json_answer({**key_json(made), "key": text}, status=201)
-
-    async def _backup(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, BACKUP_REQUEST, BACKUP_BYTES_MAX)
-        job = await self._database.back_up(
-            request.target,
-            full=request.full,
-            after=time_of(request.after, "after"),
-            every_s=request.every_s,
-            full_every_s=request.full_every_s,
-            share=request.share,
-        )
-        return json_answer(msgspec.to_builtins(job), status=202)
-
-    async def _pin(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, PIN_REQUEST, BACKUP_BYTES_MAX)
-        timestamp = time_of(request.timestamp, "timestamp")
-        name: str = scope["path_params"]["name"]
-        pin = await self._database.put_pin(name, timestamp, lease_s=request.lease_s)
-        return json_answer(msgspec.to_builtins(pin))
-
-    async def _leader(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        partition: str = scope["path_params"]["partition"]
-        if not PARTITION_NUMBER.fullmatch(partition):
-            raise invalid("path.partition", "is not the number of a partition")
-        request = await self._request(scope, receive, headers, LEADER_REQUEST, LEADER_BYTES_MAX)
-        status = await self._database.transfer_leadership(int(partition), request.node_id)
-        return json_answer(msgspec.to_builtins(status))
-
-    async def _member(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        name: str = scope["path_params"]["node_id"]
-        change = await self._request(scope, receive, headers, MEMBER_CHANGE, MEMBER_BYTES_MAX)
-        if change.state is None:
-            member = await self._database.change_member(
-                name,
-                zone=change.zone,
-                role=change.role,
-                virtual_nodes=change.virtual_nodes,
-                given_up=change.given_up,
-            )
-        elif change == MemberChange(state=change.state):
-            member = await self._database.keep_member(name)
-        else:
-            raise invalid("state", "goes without the others: what it takes back is one decision")
-        return json_answer(msgspec.to_builtins(member))
-
-    async def _rebalance(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        change = await self._request(
-            scope, receive, headers, REBALANCING_CHANGE, REBALANCE_BYTES_MAX
-        )
-        status = await self._database.change_rebalancing(
-            paused=change.paused, leader_zones=change.leader_zones
-        )
-        return json_answer(msgspec.to_builtins(status))
-
-    async def _restore(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, RESTORE_REQUEST, RESTORE_BYTES_MAX)
-        status = await self._database.restore(
-            request.target,
-            cluster=request.cluster,
-            as_of=None if request.as_of is None else parse_timestamp(request.as_of, where="as_of"),
-            with_keys=request.with_keys,
-            forget_keys=request.forget_keys,
-        )
-        return json_answer(msgspec.to_builtins(status), status=202)
-
-    async def _insist(self, scope: Scope, receive: Receive) -> Answer:
-        seen = await self._request(scope, receive, headers_of(scope), INSISTENCE, RESTORE_BYTES_MAX)
-        status = await self._database.insist_on_restore(seen.state)
-        return json_answer(msgspec.to_builtins(status), status=202)
-
-    async def _follow(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        request = await self._request(scope, receive, headers, FOLLOW_REQUEST, FOLLOW_BYTES_MAX)
-        status = await self._database.follow(request.source)
-        return json_answer(msgspec.to_builtins(status), status=202)
-
-    async def _change_following(self, scope: Scope, receive: Receive) -> Answer:
-        """A body says nothing; the request has come when that has."""
-        parameters_of(scope["query_string"], NoParameters)
-        await self._read(scope, receive, headers_of(scope), FOLLOW_BYTES_MAX)
-        database = self._database
-        changes = {
-            SWITCH_PATH: database.switch,
-            PROMOTE_PATH: database.promote,
-            STOP_PATH: database.stop_following,
-        }
-        return json_answer(msgspec.to_builtins(await changes[scope["path"]]()), status=202)
-
-    async def _answer_follower(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        parameters_of(scope["query_string"], NoParameters)
-        question = await self._read(scope, receive, headers, FOLLOW_BYTES_MAX)
-        media_type_of(headers, _QUESTION_ONLY)
-        answer = await self._database.answer_follower(question)
-        return Answer(200, [(b"content-type", QUESTION_TYPE.encode())], answer)
-
-    async def _load_page(self, scope: Scope, receive: Receive) -> Answer:
-        headers = headers_of(scope)
-        media_type_of(headers, _PAGE_ONLY)
-        parameters_of(scope["query_string"], NoParameters)
-        page = await self._read(scope, receive, headers)
-        await self._turn(page)
-        rows = await self._database.load_page(scope["path_params"]["initial"], page)
-        return json_answer({"rows": rows})
-
-    async def _finish_load(self, scope: Scope, receive: Receive) -> Answer:
-        end = await self._request(scope, receive, headers_of(scope), LOAD_END, RESTORE_BYTES_MAX)
-        status = await self._database.finish_load(scope["path_params"]["initial"], int(end.sum, 16))
-        return json_answer(msgspec.to_builtins(status), status=202)
 
     def _node(self, scope: Scope, receive: Receive) -> Coroutine[Any, Any, Answer]:
         query_string = scope["query_string"]
@@ -607,12 +336,6 @@ class HotPath:
             parameters_of(query_string, NodeParameters) if query_string else _READ_DEFAULTS,
             session_of(headers_of(scope)),
         )
-
-
-async def _pause_after(body: bytes) -> None:
-    """What a long body asks for is not begun in the turn in which it was parsed."""
-    if len(body) > PARSED_AT_ONCE_BYTES_MAX:
-        await asyncio.sleep(0)
 
 
 class _Times(NamedTuple):
@@ -661,18 +384,6 @@ def _read_operation(body: bytes, entity_items_max: int) -> Operation | FindingOp
         refuse_repeated_keys(body)
     read = read_operation(model, entity_items_max)
     return read if isinstance(read, FindingOperation) else read.operation
-
-
-def _read_request(adapter: TypeAdapter[M], body: bytes) -> M:
-    """The request that ``body`` spells, each of its fields known and given once."""
-    refuse_very_many_values(body)
-    try:
-        request = adapter.validate_json(body)
-    except ValidationError as error:
-        raise invalid_body(error, body) from None
-    request.refuse_unknown()
-    refuse_repeated_keys(body)
-    return request
 
 
 def _with_version(

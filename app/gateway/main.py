@@ -30,8 +30,9 @@ from app.gateway.browsers import Browsers, MemberPages, from_page
 from app.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
 from app.gateway.dependencies import no_parameters
 from app.gateway.docs import add_docs
-from app.gateway.hot_path import NODE_PREFIX, HotPath
+from app.gateway.hot_path import HotPath
 from app.gateway.metrics import Metrics
+from app.gateway.paths import NODE_PREFIX
 from app.gateway.ports import Database
 from app.gateway.problems import (
     MethodNotAllowed,

@@ -15,8 +15,8 @@ from starlette.types import ASGIApp
 
 from app.gateway.access import READ, Access
 from app.gateway.browsers import Browsers
-from app.gateway.hot_path import NODE_PATH, NODE_PREFIX
 from app.gateway.metrics import Metrics
+from app.gateway.paths import NODE_PATH, NODE_PREFIX
 from app.gateway.ports import Database
 from app.gateway.rendering import entity_answer
 from app.gateway.requests import headers_of, session_of

@@ -8,7 +8,8 @@ import msgspec
 from fastapi import APIRouter, Body, Depends, Path, Query, Response
 
 from app.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from app.gateway.hot_path import BACKUPS_PATH, PIN_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import BACKUPS_PATH, PIN_PATH
 from app.gateway.rendering import as_response, json_answer
 from app.gateway.requests import time_of
 from app.gateway.schemas import backups as schemas

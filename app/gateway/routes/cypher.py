@@ -6,7 +6,8 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Body, Header
 
-from app.gateway.hot_path import CYPHER_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import CYPHER_PATH
 from app.gateway.routes.operations import IdempotencyKey
 from app.gateway.schemas.cypher import EXAMPLES, CypherAnswer, CypherRequest
 from app.gateway.schemas.problems import problems

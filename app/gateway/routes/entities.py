@@ -7,7 +7,8 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Depends, Query, Response
 
 from app.gateway.dependencies import OwnPace, ServedDatabase, Session, given_once
-from app.gateway.hot_path import BLOCKS_PATH, NODE_PREFIX, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import BLOCKS_PATH, NODE_PREFIX
 from app.gateway.problems import Answer
 from app.gateway.reading import read, read_blocks, read_entity
 from app.gateway.rendering import as_response, query_answer

@@ -9,7 +9,8 @@ from fastapi import APIRouter, Body, Depends, Response
 
 from app.following import FOLLOWERS_PATH, QUESTION_TYPE
 from app.gateway.dependencies import ServedDatabase, no_parameters
-from app.gateway.hot_path import FOLLOW_PATH, PROMOTE_PATH, STOP_PATH, SWITCH_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import FOLLOW_PATH, PROMOTE_PATH, STOP_PATH, SWITCH_PATH
 from app.gateway.rendering import as_response, json_answer
 from app.gateway.schemas import follow as schemas
 from app.gateway.schemas.problems import problems

@@ -8,7 +8,8 @@ from urllib.parse import unquote_to_bytes
 from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
 
 from app.gateway.dependencies import ServedDatabase, no_parameters
-from app.gateway.hot_path import INDEXES_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import INDEXES_PATH
 from app.gateway.rendering import as_response, index_json, json_answer
 from app.gateway.schemas import indexes as schemas
 from app.gateway.schemas.indexes import DropParameters, Index, IndexesAnswer, IndexRequest

@@ -7,7 +7,8 @@ from typing import Annotated, Final
 from fastapi import APIRouter, Body, Depends, Path, Response
 
 from app.gateway.dependencies import ServedDatabase, no_parameters
-from app.gateway.hot_path import KEYS_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import KEYS_PATH
 from app.gateway.rendering import as_response, json_answer, key_json
 from app.gateway.schemas import keys as schemas
 from app.gateway.schemas.problems import problems

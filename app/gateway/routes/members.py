@@ -8,7 +8,8 @@ import msgspec
 from fastapi import APIRouter, Body, Depends, Path, Query, Response
 
 from app.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from app.gateway.hot_path import MEMBER_PATH, REBALANCE_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import MEMBER_PATH, REBALANCE_PATH
 from app.gateway.rendering import as_response, json_answer
 from app.gateway.schemas import members as schemas
 from app.gateway.schemas.problems import problems

@@ -7,7 +7,8 @@ from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Body, Header, Query
 
-from app.gateway.hot_path import BATCH_PATH, OPERATIONS_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import BATCH_PATH, OPERATIONS_PATH
 from app.gateway.schemas import operations as schemas
 from app.gateway.schemas.operations import (
     BatchAnswer,

@@ -9,7 +9,8 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Response
 from pydantic import BaseModel, ConfigDict
 
 from app.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from app.gateway.hot_path import LEADER_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import LEADER_PATH
 from app.gateway.rendering import as_response, json_answer
 from app.gateway.schemas import status as schemas
 from app.gateway.schemas.problems import problems

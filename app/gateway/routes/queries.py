@@ -6,7 +6,8 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Body, Header
 
-from app.gateway.hot_path import EXPLAIN_PATH, QUERY_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import EXPLAIN_PATH, QUERY_PATH
 from app.gateway.schemas import queries as schemas
 from app.gateway.schemas.problems import problems
 from app.gateway.schemas.queries import PlanAnswer, QueryAnswer, QueryRequest

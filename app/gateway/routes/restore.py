@@ -8,13 +8,8 @@ import msgspec
 from fastapi import APIRouter, Body, Depends, Path, Response
 
 from app.gateway.dependencies import ServedDatabase, no_parameters
-from app.gateway.hot_path import (
-    INSIST_PATH,
-    LOAD_FINISH_PATH,
-    LOAD_PAGES_PATH,
-    RESTORE_PATH,
-    HotRoute,
-)
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import INSIST_PATH, LOAD_FINISH_PATH, LOAD_PAGES_PATH, RESTORE_PATH
 from app.gateway.rendering import as_response, json_answer
 from app.gateway.schemas import restore as schemas
 from app.gateway.schemas.problems import problems

@@ -6,7 +6,8 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Body, Query
 
-from app.gateway.hot_path import TRANSACTIONS_PATH, HotRoute
+from app.gateway.hot_path import HotRoute
+from app.gateway.paths import TRANSACTIONS_PATH
 from app.gateway.routes.operations import IdempotencyKey, SeenSession
 from app.gateway.schemas import operations as schemas
 from app.gateway.schemas.operations import (

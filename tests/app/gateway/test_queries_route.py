@@ -9,7 +9,7 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway import hot_path, rendering
+from app.gateway import bodies, rendering
 from app.gateway.main import create_app
 from app.gateway.pace import Pace
 from app.gateway.rendering import query_answer
@@ -353,12 +353,12 @@ async def test_large_queries_are_parsed_one_after_another(monkeypatch: pytest.Mo
         parsed.append(turn)
         raise InvalidRequest("no query", errors=[])
 
-    monkeypatch.setattr(hot_path, "_read_request", parse)
+    monkeypatch.setattr(bodies, "_read_request", parse)
     gateway = create_app(FakeDatabase())
     async with httpx.AsyncClient(
         transport=httpx.ASGITransport(gateway), base_url="http://localhost"
     ) as http:
-        body = b" " * (hot_path.PARSED_AT_ONCE_BYTES_MAX + 1)
+        body = b" " * (bodies.PARSED_AT_ONCE_BYTES_MAX + 1)
         headers = {"content-type": "application/json"}
         asking = asyncio.gather(
             *(http.post(QUERY, content=body, headers=headers) for _ in range(5))
