@@ -334,7 +334,7 @@ class KotobaCluster:
         :meth:`execute_query` has to be asked; after False it hears nothing. Never raises."""
         try:
             return self.node.queries.promptly(digest, self._deadline(timeout_ms), tell)
-        except KotobaError:
+        except Exception:
             return False
 
     async def explain_query(

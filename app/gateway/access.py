@@ -380,8 +380,11 @@ class Access:
 
     def _count(self, identity: ApiKey, scope: Scope, need: Need) -> None:
         usage = self._usage_of(identity)
+        is_read = need.role == "reader" and scope["type"] != "websocket"
+        if is_read:
+            usage.reads.require_free()  # who is refused has taken nothing
         usage.requests.take()
-        if need.role == "reader" and scope["type"] != "websocket":
+        if is_read:
             usage.reads.enter()
             scope["state"]["reads"] = usage.reads
 
@@ -437,9 +440,12 @@ class _Places:
         self._most = most
         self._taken = 0
 
-    def enter(self) -> None:
+    def require_free(self) -> None:
         if self._taken >= self._most:
             raise _limited(self._name, self._most, 1)
+
+    def enter(self) -> None:
+        self.require_free()
         self._taken += 1
 
     def leave(self) -> None:

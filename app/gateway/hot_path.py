@@ -163,7 +163,7 @@ class HotPath:
         observe = self._metrics.observe
 
         async def handle(scope: Scope, receive: Receive, send: Send) -> None:
-            started = perf_counter()
+            started = scope.get("started") or perf_counter()
             try:
                 status, headers, body = await answering(scope, receive)
             except ClientGone:

@@ -21,7 +21,6 @@ from app.gateway.ports import Database
 from app.gateway.rendering import entity_answer
 from app.gateway.requests import headers_of, session_of
 from app.request_ids import REQUEST_ID
-from cluster_core.errors import KotobaError
 from cluster_core.graph.cid import parse_cid
 from cluster_core.hlc import format_timestamp
 from cluster_core.node.reading.promptly import Stored
@@ -30,8 +29,9 @@ from cluster_core.types import Timestamp
 __all__ = ["Asked", "PromptNodes"]
 
 SHOWN_MAX: Final = 8_192
-SHOWN_BYTES_MAX: Final = 1 << 10
-"""So many answers are remembered, of records up to this size: some 10 MB, and 60 at most."""
+RECORD_BYTES_MAX: Final = 1 << 10
+SHOWN_BYTES_MAX: Final = 2 << 10
+"""So many answers are remembered, up to these sizes: some 12 MB, and 32 at most."""
 
 _TIMEOUT: Final = b"timeout_ms="
 _DIGITS_MAX: Final = 9
@@ -65,7 +65,7 @@ class PromptNodes:
         self._metrics = metrics
         self._admitted = admitted
         self._limits = database.config.limits
-        self._shown: Callable[[Stored], _Shown] = lru_cache(maxsize=SHOWN_MAX)(_shown)
+        self._shown: Callable[[Stored], _Shown | None] = lru_cache(SHOWN_MAX)(_if_small)
 
     def take(self, asked: Asked) -> bool:
         """Whether this sees to its answer."""
@@ -79,7 +79,7 @@ class PromptNodes:
             digest, session = parse_cid(scope["path"][len(NODE_PREFIX) :]), session_of(headers)
             self._browsers.check(scope)
             self._access.admit(scope, READ)
-        except KotobaError:
+        except Exception:  # the usual way tells the client, and the log
             return False
         tell = partial(self._told, asked, session or 0, started, timeout_ms)
         if not self._database.read_promptly(digest, timeout_ms, tell):
@@ -108,6 +108,7 @@ class PromptNodes:
         took_s = perf_counter() - started
         if size is None:
             scope["query_string"] = b"%b%d" % (_TIMEOUT, max(1, timeout_ms - 1000 * took_s))
+            scope["started"] = started
             asked.pass_to(self._admitted)
             return
         self._access.answered(scope, size)
@@ -117,9 +118,9 @@ class PromptNodes:
     def _answer(self, asked: Asked, stored: Stored, session: Timestamp) -> int | None:
         """The size of the body that was sent."""
         try:
-            is_small = len(stored.record) <= SHOWN_BYTES_MAX
-            before, behind, size = (self._shown if is_small else _shown)(stored)
-        except Exception:  # the usual way tells the client, and the log
+            known = self._shown(stored) if len(stored.record) <= RECORD_BYTES_MAX else None
+            before, behind, size = known or _shown(stored)
+        except Exception:  # likewise
             return None
         return size if asked.answer(before + format_timestamp(session).encode() + behind) else None
 
@@ -133,3 +134,9 @@ def _shown(stored: Stored) -> _Shown:
     lines = [b"HTTP/1.1 200 OK", *(b"%b: %b" % header for header in headers), b"", body]
     before, _, behind = b"\r\n".join(lines).partition(b"session: %b" % format_timestamp(0).encode())
     return before + b"session: ", behind, len(body)
+
+
+def _if_small(stored: Stored) -> _Shown | None:
+    """JSON may take twenty times what a record does."""
+    shown = _shown(stored)
+    return shown if shown[2] <= SHOWN_BYTES_MAX else None

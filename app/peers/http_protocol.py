@@ -174,7 +174,7 @@ class BoundedHttp(HttpToolsProtocol):
     @property
     def is_prompt(self) -> bool:
         """Whether it owes an answer for which no task waits."""
-        return isinstance(self.cycle, Exchange) and self.cycle.is_prompt
+        return bool(self.pipeline) or (isinstance(self.cycle, Exchange) and self.cycle.is_prompt)
 
     def _let_others_on(self) -> None:
         """uvloop would read 32 times in a row; small chunks of a body take seconds then."""

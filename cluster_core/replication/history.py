@@ -60,6 +60,9 @@ PAUSE_S: Final = 0.02
 """Behind a whole step: a collection takes a tenth of a core at most, for some 25,000 pairs/s.
 The first of a new cluster finds nothing, and is over before anybody has written."""
 
+_PAUSE_MIN: Final = 0.05
+"""Of that, behind a step that has found nothing."""
+
 LOOK_EVERY_S: Final = 0.5
 """Between two looks at whether there is anything to do."""
 
@@ -316,7 +319,7 @@ class Retention:
             if not collection.step():
                 log.debug("group %d: %d pairs collected", replica.group, collection.collected)
                 return
-            await asyncio.sleep(PAUSE_S * min(1.0, collection.looked_at / STEP_PAIRS))
+            await asyncio.sleep(PAUSE_S * min(1.0, _PAUSE_MIN + collection.looked_at / STEP_PAIRS))
 
     def _collected(self, group: GroupId) -> Timestamp:
         value = self._engine.get(RAFT, keys.collected(group))

@@ -13,7 +13,6 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from cluster_core.deadlines import Expiry
-from cluster_core.errors import KotobaError
 from cluster_core.graph.entities import Entity
 from cluster_core.graph.records import VERTEX, decode_record, is_named, record_kind
 from cluster_core.node.reading.moments import Moment, Moments
@@ -88,6 +87,6 @@ class PromptReads:
         try:
             written, record = self._host.warm.record(replica.group, digest) or (0, b"")
             is_vertex = is_named(digest, record) and record_kind(record) == VERTEX
-        except KotobaError:
+        except Exception:  # somebody has to be told; the usual way says what it is
             return None
         return Stored(digest, written, record) if is_vertex and written <= at else None

@@ -20,7 +20,7 @@ from app.gateway.main import Gateway, create_app
 from app.peers.exchange import Exchange
 from app.peers.transport import HttpTransport
 from cluster_core import ClusterConfig, KotobaCluster
-from cluster_core.config import LimitConfig
+from cluster_core.config import LimitConfig, RaftConfig
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode, UpdateNode
 from cluster_core.node.reading.moments import Moments
@@ -77,7 +77,9 @@ class Line:
 @pytest.fixture
 async def node(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Node]:
     (port,), transport = free_ports(1), HttpTransport(random=Random(0))
-    config = ClusterConfig(replication_factor=1, partition_count=1, limits=LIMITS)
+    config = ClusterConfig(
+        replication_factor=1, partition_count=1, limits=LIMITS, raft=RaftConfig(tick_ms=20)
+    )
     cluster = KotobaCluster("a", config, transport=transport)
     transport.app = gateway = create_app(cluster)
     transport.prompt = gateway.prompt
@@ -197,6 +199,33 @@ async def test_its_time_is_not_begun_anew(node: Node, held: asyncio.Queue[Any]) 
     node.cluster.execute_query = noting  # type: ignore[method-assign]
     assert status_of(await line.get(f"{path}?timeout_ms=50")) == 504
     assert given[0] < 10
+    assert node.gateway.metrics._durations["/v1/nodes/{cid}"].sum_s >= 0.04
+
+
+async def test_a_bug_is_answered_and_keeps_no_place(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path, line = await node.create(), await node.known()
+    await node.cluster.create_key("root", "admin", digest_of("root"))
+    with monkeypatch.context() as patch:
+        patch.setattr(node.cluster.node.host, "warm", None)
+        patch.setattr(node.cluster.node.queries._reads, "warm", None)
+        assert status_of(await line.get(path, "Authorization: Bearer root")) == 500
+    assert status_of(await line.get(path, "Authorization: Bearer root")) == 200
+
+
+async def test_a_refusal_for_want_of_a_place_costs_nothing(
+    node: Node, held: asyncio.Queue[Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path, line, other = await node.create(), await node.known(), await node.known()
+    await node.cluster.create_key("root", "admin", digest_of("root"))
+    monkeypatch.setattr("app.gateway.access.monotonic", lambda: 0.0)
+    line.send(path, "Authorization: Bearer root")
+    begin = await held.get()
+    for _ in range(3):
+        assert b"key_reads_max" in await other.get(path, "Authorization: Bearer root")
+    begin()
+    assert status_of(await line.answer()) == 200
 
 
 async def test_who_asks_ahead_is_answered_in_order(node: Node, held: asyncio.Queue[Any]) -> None:
@@ -210,16 +239,20 @@ async def test_who_asks_ahead_is_answered_in_order(node: Node, held: asyncio.Que
     assert b"Ada" not in await line.answer()
 
 
+@pytest.mark.parametrize("asks_ahead", [False, True])
 async def test_a_node_that_stops_waits_for_it(
-    node: Node, held: asyncio.Queue[Any], monkeypatch: pytest.MonkeyPatch
+    node: Node, held: asyncio.Queue[Any], monkeypatch: pytest.MonkeyPatch, asks_ahead: bool
 ) -> None:
     path, line = await node.create(name="Ada"), await node.known()
     line.send(path)
     begin = await held.get()
     monkeypatch.undo()
+    if asks_ahead:
+        line.send("/livez")
+        await node.known()
     draining = asyncio.ensure_future(node.transport.drain())
     assert not (await asyncio.wait([draining], timeout=0.05))[0]
     begin()
-    answer = await line.answer()
-    assert (status_of(answer), b"connection: close" in answer) == (200, True)
+    answers = [await line.answer() for _ in range(1 + asks_ahead)]
+    assert (status_of(answers[0]), b"connection: close" in answers[-1]) == (200, True)
     await draining
