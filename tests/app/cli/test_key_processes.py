@@ -16,7 +16,7 @@ import pytest
 from app.dev_cluster import LocalCluster
 from app.settings import child_environment
 
-pytestmark = [pytest.mark.process]
+pytestmark = [pytest.mark.process, pytest.mark.operations]
 
 ADMIN = "0123456789abcdef" * 4
 CREATE = '{"op": "create_node", "labels": ["Person"]}'

@@ -15,7 +15,7 @@ import pytest
 
 from app.dev_cluster import LocalCluster, free_ports
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.operations]
 
 SERVER = [sys.executable, "-m", "app"]
 START_S = 30.0

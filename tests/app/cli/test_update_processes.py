@@ -17,7 +17,7 @@ from app.dev_cluster import LocalCluster
 from kotoba_client import ByKey, Change, Client, Resolved
 from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.operations]
 
 READY_S = 60.0
 COMMAND_S = 100.0

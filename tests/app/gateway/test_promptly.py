@@ -20,9 +20,10 @@ from app.gateway.main import Gateway, create_app
 from app.peers.exchange import Exchange
 from app.peers.transport import HttpTransport
 from cluster_core import ClusterConfig, KotobaCluster
-from cluster_core.config import LimitConfig, RaftConfig
+from cluster_core.config import LimitConfig
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode, UpdateNode
+from cluster_core.membership import forming
 from cluster_core.node.reading.moments import Moments
 
 LIMITS = replace(LimitConfig(), key_requests_per_s_max=3, key_reads_max=1)
@@ -76,10 +77,9 @@ class Line:
 
 @pytest.fixture
 async def node(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Node]:
+    monkeypatch.setattr(forming, "PATIENCE_S", 0.0)  # nobody looks for this node
     (port,), transport = free_ports(1), HttpTransport(random=Random(0))
-    config = ClusterConfig(
-        replication_factor=1, partition_count=1, limits=LIMITS, raft=RaftConfig(tick_ms=20)
-    )
+    config = ClusterConfig(replication_factor=1, partition_count=1, limits=LIMITS)
     cluster = KotobaCluster("a", config, transport=transport)
     transport.app = gateway = create_app(cluster)
     transport.prompt = gateway.prompt
