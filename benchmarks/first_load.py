@@ -3,7 +3,9 @@
     python -m benchmarks.first_load --vertices 200000 --edges 1000000
 
 Processor time is that of the command and of all nodes, from the first row until the cluster is
-open. It says what two cores could do, also on a machine that has other work.
+open. It says what two cores could do, also on a machine that has other work. A virtual core is
+faster and slower with what its neighbours do: so beside each figure stands what a step of a short
+loop of Python took meanwhile.
 """
 
 from __future__ import annotations
@@ -14,7 +16,9 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import suppress
 from pathlib import Path
+from statistics import fmean
 from typing import Annotated, Final, NamedTuple
 
 import typer
@@ -26,6 +30,7 @@ from benchmarks.usage import cpu_s
 __all__ = ["Cost", "measure", "write_files"]
 
 READY_S: Final = 120.0
+_STEPS: Final = 100_000
 _KOTOBA: Final = (sys.executable, "-c", "from app.cli import client; client()")
 
 
@@ -35,12 +40,13 @@ class Cost(NamedTuple):
     wall_s: float
     command_s: float
     nodes_s: float
+    step_s: float
 
     def told(self, rows: int) -> str:
-        command, nodes = (1e6 * seconds / rows for seconds in self[1:])
+        command, nodes = (1e6 * seconds / rows for seconds in (self.command_s, self.nodes_s))
         return (
             f"{self.wall_s:7.1f} s {rows / self.wall_s:8,.0f} rows/s   µs a row: command "
-            f"{command:5.1f}, nodes {nodes:5.1f}"
+            f"{command:5.1f}, nodes {nodes:5.1f}   a step: {1e9 * self.step_s:.0f} ns"
         )
 
 
@@ -63,13 +69,23 @@ def write_files(folder: Path, vertices: int, edges: int) -> list[str]:
 def measure(cluster: LocalCluster, *arguments: str) -> Cost:
     """Of ``kotoba`` with ``arguments``."""
     began, command, nodes = time.monotonic(), _children_s(), sum(cpu_s(cluster))
-    subprocess.run(
-        [*_KOTOBA, f"--url={cluster.urls[0]}", *arguments],
-        env=node_environment(),
-        stdout=subprocess.DEVNULL,
-        check=True,
-    )
-    return Cost(time.monotonic() - began, _children_s() - command, sum(cpu_s(cluster)) - nodes)
+    asked, steps = [*_KOTOBA, f"--url={cluster.urls[0]}", *arguments], []
+    with subprocess.Popen(asked, env=node_environment(), stdout=subprocess.DEVNULL) as running:
+        while running.returncode is None:
+            steps.append(_step_s())
+            with suppress(subprocess.TimeoutExpired):
+                running.wait(1.0)
+    if running.returncode:
+        raise subprocess.CalledProcessError(running.returncode, asked)
+    wall_s, nodes_s = time.monotonic() - began, sum(cpu_s(cluster)) - nodes
+    return Cost(wall_s, _children_s() - command, nodes_s, fmean(steps))
+
+
+def _step_s() -> float:
+    began, total = time.thread_time(), 0
+    for number in range(_STEPS):
+        total += number & 3
+    return (time.thread_time() - began) / _STEPS
 
 
 def _children_s() -> float:
