@@ -105,13 +105,18 @@ async def pause_after(body: bytes) -> None:
         await asyncio.sleep(0)
 
 
-def _read_request(adapter: TypeAdapter[M], body: bytes) -> M:
-    """The request that ``body`` spells, each of its fields known and given once."""
+def model_of(adapter: TypeAdapter[M], body: bytes) -> M:
+    """The request that ``body`` spells, each of its fields known. One may still be given twice."""
     refuse_very_many_values(body)
     try:
         request = adapter.validate_json(body)
     except ValidationError as error:
         raise invalid_body(error, body) from None
     request.refuse_unknown()
+    return request
+
+
+def _read_request(adapter: TypeAdapter[M], body: bytes) -> M:
+    request = model_of(adapter, body)
     refuse_repeated_keys(body)
     return request

@@ -18,7 +18,6 @@ from typing import Any, Final, NamedTuple
 from fastapi import Request, Response
 from fastapi.routing import APIRoute
 from msgspec.structs import replace
-from pydantic import ValidationError
 from starlette.types import Receive, Scope, Send
 
 from app.gateway.access import Access, identity_of
@@ -29,9 +28,8 @@ from app.gateway.batch import (
     read_json_batch,
     read_ndjson_batch,
     refuse_repeated_keys,
-    refuse_very_many_values,
 )
-from app.gateway.bodies import JSON_ONLY, Answering, Bodies, pause_after
+from app.gateway.bodies import JSON_ONLY, Answering, Bodies, model_of, pause_after
 from app.gateway.cypher_answers import cypher_answer
 from app.gateway.metrics import Metrics
 from app.gateway.pace import Pace
@@ -52,7 +50,6 @@ from app.gateway.problems import (
     ClientGone,
     error_answer,
     invalid,
-    invalid_body,
     stopped_answer,
 )
 from app.gateway.reading import (
@@ -374,12 +371,7 @@ def _remembered_parameters(query_string: bytes) -> WriteParameters:
 
 
 def _read_operation(body: bytes, entity_items_max: int) -> Operation | FindingOperation:
-    refuse_very_many_values(body)
-    try:
-        model = OPERATION.validate_json(body)
-    except ValidationError as error:
-        raise invalid_body(error, body) from None
-    model.refuse_unknown()
+    model = model_of(OPERATION, body)
     if keys_of(model) != body.count(b":"):
         refuse_repeated_keys(body)
     read = read_operation(model, entity_items_max)
