@@ -61,7 +61,7 @@ def member_silent(facts: Facts) -> Iterator[Issue]:
                 code="member_silent",
                 severity="warning",
                 summary=f"{one.node_id} has just stopped answering",
-                action="Look whether it comes back; else start it again",
+                action="Start it again unless it comes back; this shows whether it does",
                 command="kotoba members --watch",
                 nodes=[one.node_id],
             )
