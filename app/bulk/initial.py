@@ -10,31 +10,40 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from hashlib import sha256
-from itertools import chain, repeat
-from typing import Any, Final, cast
+from itertools import chain, compress
+from operator import mod
+from typing import Any, Final, NamedTuple, cast
 
 from app.bulk.creations import Creations, unknown
 from app.bulk.ledger import Ledger, Place, RowError
 from app.bulk.loader import Arrived
 from app.bulk.progress import Meter
 from app.bulk.restoring import last_restore, require_done, watch
-from app.bulk.sources import BadRow, EdgeRow, NodeRow, Row
+from app.bulk.sources import BadRow, EdgeRow, Key, NodeRow, Row
 from app.client.api import Api
 from cluster_core.archive import rows as archived
-from cluster_core.archive.pages import PAGE_ROWS_MAX, encode_page, paged
+from cluster_core.archive.pages import PAGE_ROWS_MAX, pages_of_firsts
 from cluster_core.config import LimitConfig
 from cluster_core.errors import RequestError
-from cluster_core.graph.blocks import NONCE_BYTES, first_edge_block, first_node_block
+from cluster_core.graph.blocks import (
+    NONCE_BYTES,
+    encode_each,
+    encode_label,
+    encode_labels,
+    first_edge_block,
+    first_node_block,
+)
 from cluster_core.graph.operations import CreateEdge, CreateNode, check_operation, check_size
+from cluster_core.graph.records import edge_form, vertex_form
 from cluster_core.graph.unique import UniqueIndexes, unique_keys
-from cluster_core.graph.values import Value, are_simple, properties_from_json
+from cluster_core.graph.values import Value, are_all_simple, are_simple, properties_from_json
 from cluster_core.hlc import parse_timestamp
 
 __all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "FirstLoad"]
 
 CHUNK_ROWS: Final = PAGE_ROWS_MAX
 """A page costs a request to each partition, however many rows it has."""
-PAGES_AT_ONCE: Final = 16
+PAGES_AT_ONCE: Final = 32
 """Or a share of one: leaders gather the keys of half as many."""
 
 _LIMITS: Final = LimitConfig()
@@ -44,6 +53,15 @@ _LINE_BYTES: Final = 6
 _Shape = tuple[object, tuple[str, ...]]
 """The labels of a row, and the names of its properties."""
 _SHAPES_MAX: Final = 256
+
+
+class _Made(NamedTuple):
+    """Of a chunk. ``nodes``: those with names that the ledger has yet to note."""
+
+    blocks: list[bytes]
+    digests: list[bytes]
+    nodes: list[tuple[Key, bytes]]
+    errors: list[RowError]
 
 
 class FirstLoad:
@@ -102,62 +120,67 @@ class FirstLoad:
     ) -> tuple[list[bytes], Arrived]:
         stem = sha256(f"{key}".encode()).digest()[: NONCE_BYTES - _LINE_BYTES]
         nonces = [stem + row.line.to_bytes(_LINE_BYTES, "big") for row in rows]
-        errors: list[RowError] = []
-        blocks = self._usual(file, rows, nonces)
-        if blocks is None:
-            judged = list(self._judged(file, rows, nonces))
-            errors = [one for one in judged if isinstance(one, RowError)]
-            blocks = [one for one in judged if isinstance(one, bytes)]
-            rows = [row for row, one in zip(rows, judged, strict=True) if isinstance(one, bytes)]
-        digests = [sha256(block).digest() for block in blocks]
-        nodes = [
-            (row.key, digest)
-            for row, digest in zip(rows, digests, strict=True)
-            if type(row) is NodeRow and row.key is not None
-        ]
-        at = repeat(self._as_of)
-        made = list(map(archived.Row, digests, digests, at, at, blocks))
-        pages = [encode_page(page)[1] for page in paged(made)]
-        return pages, Arrived(nodes, errors, created=len(made), total=archived.sum_of(made))
+        made = self._usual(file, rows, nonces) or self._row_by_row(file, rows, nonces)
+        pages = list(pages_of_firsts(made.digests, made.blocks, self._as_of))
+        total = archived.sum_of_firsts(made.digests, self._as_of)
+        return pages, Arrived(made.nodes, made.errors, created=len(made.blocks), total=total)
 
     # A whole chunk at a time, in a third of the time: where no row can fail.
 
-    def _usual(self, file: int, rows: Sequence[Row], nonces: list[bytes]) -> list[bytes] | None:
-        kinds, blocks = set(map(type, rows)), None
+    def _usual(self, file: int, rows: Sequence[Row], nonces: list[bytes]) -> _Made | None:
+        kinds = set(map(type, rows))
         if kinds == {EdgeRow}:
-            blocks = self._usual_edges(cast("list[EdgeRow]", rows), nonces)
-        elif kinds == {NodeRow} and not self._unique:
-            blocks = self._usual_nodes(file, cast("list[NodeRow]", rows), nonces)
-        return blocks if blocks and max(map(len, blocks)) <= _LIMITS.entity_bytes_max else None
+            return self._usual_edges(cast("list[EdgeRow]", rows), nonces)
+        if kinds == {NodeRow} and not self._unique:
+            return self._usual_nodes(file, cast("list[NodeRow]", rows), nonces)
+        return None
 
-    def _usual_edges(self, rows: list[EdgeRow], nonces: list[bytes]) -> list[bytes] | None:
+    def _usual_edges(self, rows: list[EdgeRow], nonces: list[bytes]) -> _Made | None:
         labels, properties = [row.label for row in rows], [row.properties for row in rows]
         if set(map(type, labels)) != {str} or not self._have_passed(labels, properties):
             return None
-        sources = list(filter(None, self._ledger.digests([row.source for row in rows])))
-        targets = list(filter(None, self._ledger.digests([row.target for row in rows])))
-        if not len(sources) == len(targets) == len(rows):
+        sources = self._ledger.digests([row.source for row in rows])
+        targets = self._ledger.digests([row.target for row in rows])
+        if not (all(sources) and all(targets)):
             return None
-        return list(map(first_edge_block, labels, sources, targets, properties, nonces))
+        forms = {label: edge_form(encode_label(label)) for label in set(labels)}
+        parts = zip(nonces, sources, targets, encode_each(properties), strict=True)
+        return _if_small(list(map(mod, map(forms.get, labels), parts)))
 
-    def _usual_nodes(
-        self, file: int, rows: list[NodeRow], nonces: list[bytes]
-    ) -> list[bytes] | None:
+    def _usual_nodes(self, file: int, rows: list[NodeRow], nonces: list[bytes]) -> _Made | None:
         labels, properties = [tuple(row.labels) for row in rows], [row.properties for row in rows]
         are_texts = set(map(type, chain.from_iterable(labels))) <= {str}
         if not (are_texts and self._have_passed(labels, properties)):
             return None
-        names = [row.key for row in rows if row.key is not None]
-        lines = [row.line for row in rows if row.key is not None]
-        if not self._ledger.claim_all(names, file, lines):
+        forms = {some: vertex_form(encode_labels(some)) for some in set(labels)}
+        parts = zip(nonces, encode_each(properties), strict=True)
+        made = _if_small(list(map(mod, map(forms.get, labels), parts)))
+        if made is None:
             return None
-        return list(map(first_node_block, labels, properties, nonces))
+        keys = [row.key for row in rows]
+        lines = [row.line for row in compress(rows, keys)]
+        named = list(compress(made.digests, keys))
+        return (
+            made if self._ledger.enter_all(list(filter(None, keys)), file, lines, named) else None
+        )
 
     def _have_passed(self, labels: Sequence[object], properties: list[dict[str, Any]]) -> bool:
         shapes = zip(labels, map(tuple, properties), strict=True)
-        return self._shapes.issuperset(shapes) and all(map(are_simple, properties))
+        return self._shapes.issuperset(shapes) and are_all_simple(properties)
 
     # Row by row.
+
+    def _row_by_row(self, file: int, rows: Sequence[Row], nonces: list[bytes]) -> _Made:
+        made = _Made([], [], [], [])
+        for row, block in zip(rows, self._judged(file, rows, nonces), strict=True):
+            if isinstance(block, RowError):
+                made.errors.append(block)
+                continue
+            made.blocks.append(block)
+            made.digests.append(digest := sha256(block).digest())
+            if type(row) is NodeRow and row.key is not None:
+                made.nodes.append((row.key, digest))
+        return made
 
     def _judged(
         self, file: int, rows: Sequence[Row], nonces: list[bytes]
@@ -217,6 +240,12 @@ class FirstLoad:
         if len(self._shapes) < _SHAPES_MAX and are_simple(creation.properties):
             self._shapes.add(shape)
         return creation.properties
+
+
+def _if_small(blocks: list[bytes]) -> _Made | None:
+    if max(map(len, blocks)) > _LIMITS.entity_bytes_max:
+        return None
+    return _Made(blocks, [sha256(block).digest() for block in blocks], [], [])
 
 
 def _unique_among(indexes: list[dict[str, Any]]) -> UniqueIndexes:

@@ -11,7 +11,8 @@ from __future__ import annotations
 
 import secrets
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import repeat
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -99,7 +100,8 @@ class Ledger:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._recent: dict[str, bytes] = {}
+        self._recent: defaultdict[str, dict[str, bytes]] = defaultdict(dict)
+        """By space and name."""
         try:
             self._db = sqlite3.connect(path, timeout=0.5, isolation_level=None)
             self._db.execute("PRAGMA locking_mode = EXCLUSIVE")
@@ -296,10 +298,11 @@ class Ledger:
             self._db.execute(
                 "INSERT OR REPLACE INTO sums VALUES (?, ?, ?)", (file, chunk, f"{total:x}")
             )
-        digests = {_text(key): digest for key, digest in nodes}
-        self._db.executemany("UPDATE nodes SET digest = ?2 WHERE key = ?1", digests.items())
-        if len(self._recent) < _RECENT_MAX:
-            self._recent.update(digests)
+        self._db.executemany(
+            "UPDATE nodes SET digest = ? WHERE key = ?",
+            [(digest, _text(key)) for key, digest in nodes],
+        )
+        self._remember(nodes)
         self._db.executemany(
             "INSERT OR REPLACE INTO errors VALUES (?, ?, ?, ?)",
             [(file, *error) for error in errors],
@@ -312,6 +315,12 @@ class Ledger:
             "INSERT OR REPLACE INTO merges VALUES (?, ?, ?, ?)", (file, chunk, created, changed)
         )
         self._commit()
+
+    def _remember(self, nodes: Iterable[tuple[Key, bytes]]) -> None:
+        recent = self._recent
+        if sum(map(len, recent.values())) < _RECENT_MAX:
+            for (space, name), digest in nodes:
+                recent[space][name] = digest
 
     # Rows
 
@@ -333,11 +342,22 @@ class Ledger:
         found = self._db.execute("SELECT file, line FROM nodes WHERE key = ?", (text,)).fetchone()
         return bool(found == (file, line))
 
-    def claim_all(self, keys: Sequence[Key], file: int, lines: Sequence[int]) -> bool:
-        """Whether no row had any of these names; else :meth:`claim` tells of each."""
-        rows = zip(map("\0".join, keys), repeat(file), lines)
-        made = self._db.executemany("INSERT OR IGNORE INTO nodes VALUES (?, ?, ?, NULL)", rows)
-        return made.rowcount == len(keys)
+    def enter_all(
+        self, keys: Sequence[Key], file: int, lines: Sequence[int], digests: Sequence[bytes]
+    ) -> bool:
+        """Of a first load, where a node that was judged is certain to come: claim these names, and
+        note what they mean. Where a row had any of them nothing is done, and :meth:`claim` tells of
+        each."""
+        rows = zip(map("\0".join, keys), repeat(file), lines, digests)
+        self._db.execute("SAVEPOINT entering")
+        made = self._db.executemany("INSERT OR IGNORE INTO nodes VALUES (?, ?, ?, ?)", rows)
+        are_new = made.rowcount == len(keys)
+        if are_new:
+            self._remember(zip(keys, digests, strict=True))
+        else:
+            self._db.execute("ROLLBACK TO entering")
+        self._db.execute("RELEASE entering")
+        return are_new
 
     def holder(self, key: Key) -> Place:
         """The row that has this name."""
@@ -375,17 +395,18 @@ class Ledger:
 
     def digest(self, key: Key) -> bytes | None:
         """The node that ``key`` names, once it is written."""
-        if (recent := self._recent.get(text := _text(key))) is not None:
+        if (recent := self._recent[key[0]].get(key[1])) is not None:
             return recent
-        found = self._db.execute("SELECT digest FROM nodes WHERE key = ?", (text,)).fetchone()
+        found = self._db.execute("SELECT digest FROM nodes WHERE key = ?", (_text(key),)).fetchone()
         return None if found is None else found[0]
 
     def digests(self, keys: Sequence[Key]) -> list[bytes | None]:
         """:meth:`digest` of each, in half the time."""
-        texts = list(map("\0".join, keys))
-        recent = list(map(self._recent.get, texts))
+        spaces = self._recent
+        recent = [spaces[space].get(name) for space, name in keys]
         if all(recent):
             return recent
+        texts = list(map("\0".join, keys))
         wanted = sorted(text for text, digest in zip(texts, recent, strict=True) if not digest)
         found: dict[str, bytes | None] = {}
         for at in range(0, len(wanted), _VARIABLES_MAX):

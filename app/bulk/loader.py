@@ -362,14 +362,7 @@ def _unsettled(answer: Answer) -> str | None:
 def _chunks(source: Source, chunk_rows: int) -> Iterator[_Chunk]:
     reading = source.rows()
     try:
-        rows: list[Row] = []
-        number, began = 0, 0
-        for row in reading:
-            rows.append(row)
-            if len(rows) == chunk_rows or reading.text_bytes - began >= _CHUNK_BYTES:
-                yield _Chunk(number, rows, len(rows), reading.position)
-                number, rows, began = number + 1, [], reading.text_bytes
-        if rows:
+        for number, rows in enumerate(reading.chunks(chunk_rows, _CHUNK_BYTES)):
             yield _Chunk(number, rows, len(rows), reading.position)
     finally:
         reading.close()

@@ -10,11 +10,12 @@ import asyncio
 import csv
 import gzip
 import io
+from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
-from itertools import repeat
+from itertools import accumulate, repeat
 from pathlib import Path
 from typing import Any, Final, Literal
 
@@ -87,6 +88,9 @@ class BadRow(msgspec.Struct, frozen=True):
 
 
 Row = NodeRow | EdgeRow | BadRow
+
+_Batch = tuple[list[Row], list[int]]
+"""Rows that were made together, and how many bytes of text were read with each."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -161,10 +165,27 @@ class Reading:
         self._source = source
         self._raw = io.BufferedReader(io.FileIO(source.path), _AHEAD_BYTES)
         self._lines = _Lines(self._raw)
-        self._rows = self._csv() if source.format == "csv" else self._ndjson()
+        self._batches = self._csv() if source.format == "csv" else self._ndjson()
 
     def __iter__(self) -> Iterator[Row]:
-        return self._rows
+        return (row for rows, _ in self._batches for row in rows)
+
+    def chunks(self, rows_max: int, bytes_max: int) -> Iterator[list[Row]]:
+        """Each ends with the row that reaches a bound: so they are the same in every attempt,
+        however much of the file is at hand at a time."""
+        chunk: list[Row] = []
+        full_at = bytes_max
+        for rows, ends in self._batches:
+            begin = 0
+            while begin < len(rows):
+                end = min(begin + rows_max - len(chunk), bisect_left(ends, full_at, begin) + 1)
+                chunk += rows[begin:end]
+                begin = min(end, len(rows))
+                if len(chunk) == rows_max or ends[begin - 1] >= full_at:
+                    yield chunk
+                    chunk, full_at = [], ends[begin - 1] + bytes_max
+        if chunk:
+            yield chunk
 
     def close(self) -> None:
         self._raw.close()
@@ -174,14 +195,12 @@ class Reading:
         """Bytes of the file (packed ones where it is packed) that were read, about."""
         return self._raw.tell()
 
-    @property
-    def text_bytes(self) -> int:
-        """Bytes of text that were read."""
-        return self._lines.bytes
+    def _one(self, row: Row) -> _Batch:
+        return [row], [self._lines.bytes]
 
     # CSV
 
-    def _csv(self) -> Iterator[Row]:
+    def _csv(self) -> Iterator[_Batch]:
         source = self._source
         csv.field_size_limit(ROW_BYTES_MAX)
         reader = csv.reader(self._lines, delimiter=source.delimiter, strict=True)
@@ -191,21 +210,21 @@ class Reading:
             line = self._lines.number + 1
             if line > singly_until and (ahead := self._lines.ahead()):
                 if rows := build.usual(line, ahead):
-                    yield from self._lines.passed(ahead, rows)
+                    yield rows, self._lines.passed(ahead)
                     continue
                 singly_until = line + len(ahead)
             try:
                 fields = next(reader, None)
             except csv.Error as error:
                 self._lines.was_broken()
-                yield BadRow(line, f"no CSV: {error}")
+                yield self._one(BadRow(line, f"no CSV: {error}"))
                 continue
             if fields is None:
                 return
             if self._lines.was_broken():
-                yield BadRow(line, _NO_UTF8)
+                yield self._one(BadRow(line, _NO_UTF8))
             elif fields:
-                yield build.row(line, fields)
+                yield self._one(build.row(line, fields))
 
     def _csv_header(self, reader: Iterator[list[str]]) -> list[str]:
         if self._source.header is not None:
@@ -217,19 +236,19 @@ class Reading:
 
     # NDJSON
 
-    def _ndjson(self) -> Iterator[Row]:
+    def _ndjson(self) -> Iterator[_Batch]:
         build = _DocumentRows(self._source)
         for text in self._lines:
             line = self._lines.number
             if self._lines.was_broken():
-                yield BadRow(line, _NO_UTF8)
+                yield self._one(BadRow(line, _NO_UTF8))
             elif text.strip():
                 try:
                     document = read_json(text)
                 except BadJson as error:
-                    yield BadRow(line, str(error))
+                    yield self._one(BadRow(line, str(error)))
                     continue
-                yield build.row(line, document)
+                yield self._one(build.row(line, document))
 
 
 _NO_UTF8: Final = "not UTF-8"
@@ -275,13 +294,12 @@ class _Lines:
         except (OSError, EOFError):
             return []  # who reads them is told
 
-    def passed(self, lines: list[bytes], rows: list[Row]) -> Iterator[Row]:
-        """``rows``, one for each of ``lines``, which were ahead, and count as read with it."""
-        self._stream.read(sum(map(len, lines)) + len(lines))
-        self.number += len(lines)
-        for line, row in zip(lines, rows, strict=True):
-            self.bytes += len(line) + 1
-            yield row
+    def passed(self, lines: list[bytes]) -> list[int]:
+        """They were ahead, and are read now; ``bytes`` behind each."""
+        ends = list(accumulate([len(line) + 1 for line in lines], initial=self.bytes))[1:]
+        self._stream.read(ends[-1] - self.bytes)
+        self.number, self.bytes = self.number + len(lines), ends[-1]
+        return ends
 
     def was_broken(self) -> bool:
         """Whether a line since the last question was no UTF-8."""

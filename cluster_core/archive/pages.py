@@ -13,8 +13,9 @@ The blocks of the versions follow, in the order of the rows. So the name vouches
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from hashlib import sha256
+from itertools import islice
 from struct import Struct
 from typing import Annotated, Final, Literal
 
@@ -42,7 +43,7 @@ __all__ = [
     "RequestKey",
     "decode_page",
     "encode_page",
-    "paged",
+    "pages_of_firsts",
 ]
 
 FORMAT: Final = 1
@@ -65,6 +66,8 @@ _ROW_BYTES: Final = 240
 _SECTION_BYTES: Final = 40
 _LEVEL: Final = 1
 """Digests and nonces are half of a page, and no level does anything about them."""
+_LEVEL_IN_HASTE: Final = -3
+"""Finds the digests that repeat, and little else."""
 
 
 class RequestKey(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -119,16 +122,6 @@ class PageDraft:
         self._root_bytes += _SECTION_BYTES + len(key.entry)
 
 
-def paged(rows: list[Row]) -> Iterator[Page]:
-    """As many as it takes for rows that are no deletions."""
-    half, size = len(rows) // 2, sum(len(row.block) for row in rows)
-    if half and (len(rows) > PAGE_ROWS_MAX or size > PAGE_BYTES_MAX // 2):
-        yield from paged(rows[:half])
-        yield from paged(rows[half:])
-    elif rows:
-        yield Page(rows)
-
-
 # The usual row lives and replaces none, as all do in a full backup and a first load. It has one
 # length, so it is packed and unpacked as a whole: a fifth of what CBOR libraries take for it.
 
@@ -143,11 +136,21 @@ _USUAL_FROM: Final = 1 << 32
 _USUAL: Final = Struct(">10s32s9s32ssQsQ2s")
 _USUAL_FIELDS: Final = Struct(">10x32s9x32sxQxQ2x")
 _USUAL_ROOT: Final = re.compile(
-    rb"\xa4\x64keys\x80%b(?:[\x80-\x97]|\x98.|\x99..)((?:\x86(?:%b.{32}){2}"
-    rb"(?:\x1b[\x01-\x3f].{7}){2}\xf6\xf6){0,%d})%b"
-    % (_KIND, re.escape(_LINK), PAGE_ROWS_MAX, _END),
-    re.DOTALL,
+    rb"\xa4\x64keys\x80%b(?:[\x80-\x97]|\x98.|\x99..)(.*)%b" % (_KIND, _END), re.DOTALL
 )
+
+
+def _usual_places() -> list[tuple[int, bytes]]:
+    """Those of a usual row at which not any byte may stand, and those that may."""
+    lowest, highest = (
+        _USUAL.pack(_USUAL_HEAD, digest, _LINK, digest, _U64, time, _U64, time, _NULLS)
+        for digest, time in ((bytes(32), 1 << 56), (b"\xff" * 32, (1 << 62) - 1))
+    )
+    allowed = [bytes(range(low, high + 1)) for low, high in zip(lowest, highest, strict=True)]
+    return [(place, some) for place, some in enumerate(allowed) if len(some) < 256]
+
+
+_USUAL_PLACES: Final = _usual_places()
 
 
 # Writing.
@@ -157,12 +160,32 @@ def encode_page(page: Page) -> tuple[Digest, bytes]:
     """Its name, and its bytes. The same page always has the same name."""
     assert len(page) <= PAGE_ROWS_MAX
     root = _root_of(page.keys, len(page.rows), b"".join(map(_listed, page.rows)))
-    name = digest_of(root)
     blocks = [(row.version, row.block) for row in page.rows if row.version is not None]
+    return _packed(root, blocks, _LEVEL)
+
+
+def pages_of_firsts(digests: list[Digest], blocks: list[bytes], at: Timestamp) -> Iterator[bytes]:
+    """As many as it takes for first versions that were all written ``at`` one time, to be sent and
+    not kept. In a third of the time that :func:`encode_page` takes for their rows."""
+    half = len(blocks) // 2
+    if half and (len(blocks) > PAGE_ROWS_MAX or sum(map(len, blocks)) > PAGE_BYTES_MAX // 2):
+        yield from pages_of_firsts(digests[:half], blocks[:half], at)
+        yield from pages_of_firsts(digests[half:], blocks[half:], at)
+    elif blocks:
+        parts = [_USUAL_HEAD, b"", _LINK, b"", dumps(at) * 2 + _NULLS] * len(digests)
+        parts[1::5] = parts[3::5] = digests
+        root = _root_of([], len(digests), b"".join(parts))
+        yield _packed(root, zip(digests, blocks, strict=True), _LEVEL_IN_HASTE)[1]
+
+
+def _packed(
+    root: bytes, blocks: Iterable[tuple[Digest, bytes]], level: int
+) -> tuple[Digest, bytes]:
+    name = digest_of(root)
     unpacked = archive([(name, root), *blocks], roots=[name])
     assert len(root) <= ROOT_BYTES_MAX
     assert len(unpacked) <= PAGE_BYTES_MAX
-    return name, zstd.compress(unpacked, _LEVEL)
+    return name, zstd.compress(unpacked, level)
 
 
 def _root_of(keys: list[RequestKey], count: int, rows: bytes) -> bytes:
@@ -247,23 +270,35 @@ def _decoded(unpacked: bytes, name: Digest | None) -> Page:
         raise ValueError("its header names another root")
     if len(encoded) > ROOT_BYTES_MAX:
         raise ValueError(f"its root has more than {ROOT_BYTES_MAX} bytes")
-    page = _usual_page(encoded, blocks) or _any_page(encoded, blocks)
+    page = _usual_page(encoded, blocks)
+    if page is None:
+        blocks = islice(archived_blocks(unpacked), 1, None)
+        page = _any_page(encoded, blocks)
     if next(blocks, None) is not None:
         raise ValueError("it has blocks that no row names")
     return page
 
 
 def _usual_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Page | None:
+    """None for any other, also for a damaged one: the long way says what is wrong with that."""
     found = _USUAL_ROOT.fullmatch(encoded)
-    if found is None or _root_of([], len(found[1]) // _USUAL.size, found[1]) != encoded:
+    if found is None:
         return None
-    listed = _USUAL_FIELDS.iter_unpack(found[1])
-    return Page(
-        [
-            _living(entity, version, written, created, None, blocks)
-            for entity, version, written, created in listed
-        ]
-    )
+    listed, size = found[1], _USUAL.size
+    count, rest = divmod(len(listed), size)
+    if rest or count > PAGE_ROWS_MAX or _root_of([], count, listed) != encoded:
+        return None
+    if any(listed[place::size].translate(None, allowed) for place, allowed in _USUAL_PLACES):
+        return None
+    rows = [
+        Row(entity, version, written, created, block)
+        for (entity, version, written, created), (digest, block) in zip(
+            _USUAL_FIELDS.iter_unpack(listed), blocks, strict=False
+        )
+        if digest == version == sha256(block).digest()
+        and (created == written or (created < written and version != entity))
+    ]
+    return Page(rows) if len(rows) == count else None
 
 
 def _any_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Page:

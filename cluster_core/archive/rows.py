@@ -57,6 +57,7 @@ __all__ = [
     "require_tame",
     "row_of",
     "sum_of",
+    "sum_of_firsts",
 ]
 
 _MODULUS: Final = 1 << 256
@@ -267,6 +268,12 @@ def sum_of(rows: Iterable[Row]) -> int:
         if row.replaced is not None:
             total -= int.from_bytes(row.replaced, "big")
     return total % _MODULUS
+
+
+def sum_of_firsts(digests: Iterable[Digest], at: Timestamp) -> int:
+    """:func:`sum_of` first versions that were all written ``at`` one time."""
+    times = _times(at, at)
+    return added(*map(int.from_bytes, [sha256(name * 2 + times).digest() for name in digests]))
 
 
 def added(*sums: int) -> int:

@@ -8,11 +8,9 @@ See https://ipld.io/specs/transport/car/carv1/.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from hashlib import sha256
-from itertools import starmap
 from typing import BinaryIO, Final
 
 from cluster_core.graph.blocks import digest_of, encode_content, link_of
@@ -28,23 +26,29 @@ class BadBlock(Exception):
 
 def archive(blocks: Sequence[tuple[Digest, bytes]], roots: Sequence[Digest] = ()) -> bytes:
     """An archive of blocks. Without ``roots`` they need not link each other: each is one."""
-    header = _header(roots or [digest for digest, _ in blocks])
-    return b"".join([header, *starmap(_section, blocks)])
+    parts = [_header(roots or [digest for digest, _ in blocks])]
+    for digest, block in blocks:
+        parts += (_section_head(len(block)), digest, block)
+    return b"".join(parts)
 
 
 def archived_blocks(content: bytes) -> Iterator[tuple[Digest, bytes]]:
     """The blocks of an archive as they lie there, not verified. Raises BadBlock."""
     size, at = _read_varint(content, 0)
     at += size
-    while at < len(content):
-        head = _SECTION_HEAD(content, at)
-        if head is None:
+    length, prefix_bytes = len(content), len(PREFIX)
+    while at < length:
+        size = content[at]
+        if size < 0x80:
+            at += 1
+        elif at + 1 < length and (high := content[at + 1]) < 0x80:  # a call would take as long
+            size, at = size - 0x80 | high << 7, at + 2  # as all else here
+        else:
+            size, at = _read_varint(content, at)
+        digest_at, block_at, end = at + prefix_bytes, at + _CID_BYTES, at + size
+        if content[at:digest_at] != PREFIX or not block_at <= end <= length:
             raise BadBlock(_NOT_OURS)
-        block_at = head.end()
-        end = block_at - _CID_BYTES + _size_in(head[1])
-        if not block_at <= end <= len(content):
-            raise BadBlock(_NOT_OURS)
-        yield head[2], content[block_at:end]
+        yield content[digest_at:block_at], content[block_at:end]
         at = end
 
 
@@ -66,7 +70,7 @@ class CarWriter:
         names."""
         if sha256(block).digest() != digest:
             raise BadBlock(f"the block of {cid_text(digest)} has another hash")
-        self._stream.write(_section(digest, block))
+        self._stream.write(_section_head(len(block)) + digest + block)
         self.blocks += 1
 
     def add_content(self, content: object) -> Digest:
@@ -87,9 +91,6 @@ class CarWriter:
 _NO_ROOT: Final = bytes(32)
 _CID_BYTES: Final = len(PREFIX) + len(_NO_ROOT)
 _VARINT_BITS_MAX: Final = 63
-_SECTION_HEAD: Final = re.compile(
-    rb"([\x80-\xff]{0,8}[\0-\x7f])%b(.{32})" % re.escape(PREFIX), re.DOTALL
-).match
 _NOT_OURS: Final = "this is no archive of blocks of this database"
 
 
@@ -98,19 +99,10 @@ def _header(roots: Iterable[Digest]) -> bytes:
     return _varint(len(content)) + content
 
 
-def _section(digest: Digest, block: bytes) -> bytes:
-    return _section_head(len(block)) + digest + block
-
-
 @lru_cache(maxsize=1024)
 def _section_head(block_bytes: int) -> bytes:
-    """Remembered, as the next: blocks have few sizes, and this was half of a section's time."""
+    """Remembered: blocks have few sizes, and this was half of a section's time."""
     return _varint(_CID_BYTES + block_bytes) + PREFIX
-
-
-@lru_cache(maxsize=1024)
-def _size_in(varint: bytes) -> int:
-    return _read_varint(varint, 0)[0]
 
 
 def _varint(number: int) -> bytes:

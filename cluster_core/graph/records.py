@@ -62,6 +62,7 @@ __all__ = [
     "record_labels",
     "record_properties",
     "record_version",
+    "vertex_form",
 ]
 
 VERTEX: Final = 1
@@ -151,8 +152,16 @@ def next_record(
 def edge_form(label: bytes) -> bytes:
     """The first block of edges with this encoded label, for ``%`` with nonce, source, target and
     encoded properties."""
-    fixed = (_EDGE_HEAD + label + _NONCE_NAME, _SOURCE_NAME, _TARGET_NAME, _PROPERTIES_NAME, b"")
-    return b"%b".join(part.replace(b"%", b"%%") for part in fixed)
+    return _form(_EDGE_HEAD + label + _NONCE_NAME, _SOURCE_NAME, _TARGET_NAME, _PROPERTIES_NAME)
+
+
+def vertex_form(labels: bytes) -> bytes:
+    """As :func:`edge_form`, for ``%`` with nonce and encoded properties."""
+    return _form(_NODE_HEAD, _LABELS_NAME + labels + _PROPERTIES_NAME)
+
+
+def _form(*fixed: bytes) -> bytes:
+    return b"".join(part.replace(b"%", b"%%") + b"%b" for part in fixed)
 
 
 def _cut_node(digest: Digest, block: bytes) -> bytes:

@@ -16,6 +16,7 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from binascii import Error as Base64Error
 from collections.abc import Callable
+from itertools import chain
 from math import isfinite
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, TypeVar, overload
@@ -33,6 +34,7 @@ __all__ = [
     "Problem",
     "Scalar",
     "Value",
+    "are_all_simple",
     "are_simple",
     "check_value",
     "encode_message",
@@ -147,6 +149,12 @@ def are_simple(properties: dict[str, Any]) -> bool:
         elif kind is not bool and not (kind is float and isfinite(value)):
             return False
     return True
+
+
+def are_all_simple(properties: list[dict[str, Any]]) -> bool:
+    """:func:`are_simple` of each, in half the time."""
+    values = list(chain.from_iterable(map(dict.values, properties)))
+    return set(map(type, values)) <= {str, int, float, bool} and _is_plain(values)
 
 
 def _is_plain(items: list[Any]) -> bool:

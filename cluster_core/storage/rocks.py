@@ -715,7 +715,9 @@ def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
 
 def _table_options() -> Options:
     options = _data_options(Cache(0), _WRITE_BUFFER_BYTES_MAX)
-    options.set_bottommost_compression_options(-14, 1, 0, 0, True)  # of zstd's levels the first
+    # Level -1 of zstd leaves as it is what does not repeat: digests, on which all others lose a
+    # quarter of the time to write a table, and of that to read it.
+    options.set_bottommost_compression_options(-14, -1, 0, 0, True)
     return options
 
 

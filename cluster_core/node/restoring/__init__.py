@@ -10,4 +10,5 @@
 ``runs.py``        each is a sorted run, and all are merged in the end
 ``tables.py``      it writes them as table files, which each replica takes in as a whole
 ``checking.py``    it indexes what it has got, and counts it
+``kept.py``        what it remembers between the steps of these two
 """

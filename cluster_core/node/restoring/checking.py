@@ -4,12 +4,15 @@ Of each record that lives it writes the labels, values and unique keys, and adds
 know only records, so edges are counted as well: the entries that their records call for must be
 those that there are, over all partitions, and at each entry the vertex must be there.
 
-The walk goes in steps, of which a leader remembers nothing: any other can do the next.
+The walk goes in steps, and any other leader can do the next: it only lacks the ids of the vertices
+that were passed, and looks each up.
 """
 
 from __future__ import annotations
 
-from collections import Counter
+from array import array
+from bisect import bisect_left, bisect_right
+from itertools import compress
 from operator import itemgetter
 from typing import Final
 from zlib import crc32
@@ -29,6 +32,7 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.node.restoring.job import Job, Tally, sum_bytes
+from cluster_core.node.restoring.kept import Kept
 from cluster_core.node.restoring.partitions import DataGroup, Partitions, Piece, pieces_of
 from cluster_core.node.restoring.runs import STRETCHES, packed
 from cluster_core.node.restoring.tables import Tables
@@ -38,7 +42,7 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.mesh import decoded
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys, mvcc
-from cluster_core.types import Digest, EntityId, GroupId, NodeId, Timestamp
+from cluster_core.types import ID_BYTES, Digest, EntityId, GroupId, NodeId, Timestamp
 
 __all__ = ["Checking"]
 
@@ -50,6 +54,7 @@ KEY_BYTES: Final = 40
 
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
 _VALUE: Final = itemgetter(1)
+_NEAR: Final = itemgetter(slice(1, 1 + ID_BYTES))
 
 _Ends = tuple[str, Digest, Digest]
 
@@ -70,6 +75,25 @@ class _Found(msgspec.Struct, array_like=True, frozen=True):
     rest: bytes
 
 
+class _Vertices:
+    """The ids of those that a leadership has passed in one turn of its mode, in 8 bytes each. To
+    find one here takes a tenth of a look-up."""
+
+    def __init__(self, evaluation: Evaluation, turn: int) -> None:
+        self.of = (evaluation, turn)
+        self._ids = array("Q")
+
+    def add(self, ids: list[EntityId]) -> None:
+        """Ascending. Those of a step that comes again, or too late, are left out."""
+        numbers = list(map(int.from_bytes, ids))
+        self._ids.extend(numbers[bisect_right(numbers, self._ids[-1]) if self._ids else 0 :])
+
+    def __contains__(self, vertex: EntityId) -> bool:
+        number = int.from_bytes(vertex)
+        place = bisect_left(self._ids, number)
+        return place < len(self._ids) and self._ids[place] == number
+
+
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_step: Final = msgspec.msgpack.Decoder(_Step).decode
 _decode_found: Final = msgspec.msgpack.Decoder(_Found).decode
@@ -82,6 +106,7 @@ class Checking:
         self._partitions = partitions
         self._engine = engine
         self._tables = Tables(partitions, engine)
+        self._passed: Kept[_Vertices] = Kept()
         partitions.serve("restore.check", self._serve_step)
 
     async def walk(self, job: Job, group: GroupId) -> Tally:
@@ -110,23 +135,32 @@ class Checking:
         table, confirmed = step.begin[:1], confirm(replica)
         if table not in _TABLES:
             raise ValueError("no table that is checked")
-        tally, pieces, rest = self._count(evaluation, step)
+        passed = self._passed.take(step.group)
+        if passed is None or passed.of != (evaluation, step.turn):
+            passed = _Vertices(evaluation, step.turn)
+        tally, pieces, rest = self._count(evaluation, step, passed)
         await confirmed  # a leader that is deposed may lack pages
+        if rest or table != _TABLES[-1]:
+            self._passed.keep(step.group, passed)
         twins = await self._partitions.put(pieces)
         return _encode(_Found(tally + Tally(twins=twins), rest))
 
-    def _count(self, evaluation: Evaluation, step: _Step) -> tuple[Tally, list[Piece], bytes]:
+    def _count(
+        self, evaluation: Evaluation, step: _Step, passed: _Vertices
+    ) -> tuple[Tally, list[Piece], bytes]:
         """A few at a time, which stay in the processor's cache."""
         prefix, table = keys.group_prefix(step.group), step.begin[:1]
         scan = self._engine.scan(DATA, prefix + step.begin, keys.after(prefix + table))
         tally, size, behind = Tally(), 0, b""
         pairs: list[bytes] = []
         while size < STEP_BYTES:
-            living, read_bytes, behind = _next_newest(scan)
+            versions, read_bytes, behind = _next_versions(scan)
             if table == keys.ENTITY:
-                tally += self._of_records(evaluation, living, step.as_of, pairs)
+                records = _living_records(versions)
+                passed.add([key[3:-8] for key, record in records if record_kind(record) == VERTEX])
+                tally += self._of_records(evaluation, records, step.as_of, pairs)
             else:
-                tally += self._of_entries(step.group, living)
+                tally += self._of_entries(step.group, _living_entries(versions), passed)
             if not behind:
                 break
             size += read_bytes
@@ -139,7 +173,7 @@ class Checking:
         time, so that two vertices with the same meet."""
         group, count = evaluation.group, self._partitions.count
         indexes, unique = evaluation.indexes, evaluation.unique_indexes
-        usual, others = count_usual(group, records, count, {*indexes, *unique}, pairs)
+        usual, others = count_usual(group, records, {*indexes, *unique}, pairs)
         total = edges = balance = 0
         for stored, record in others:
             name, written = keys.entity_id(stored), keys.split_version(stored)[1]
@@ -150,26 +184,28 @@ class Checking:
             total += int.from_bytes(hash_of(row), "big")
             if ends:
                 out, back = edge_keys(name, *ends, count)
-                edges, balance = edges + 1, balance + crc32(out) + crc32(back)
+                edges, balance = edges + 1, balance + crc32(out[2:]) + crc32(back[2:])
         vertices = len(others) - edges
         return usual + Tally(
             total=sum_bytes(total), vertices=vertices, edges=edges, balance=balance
         )
 
-    def _of_entries(self, group: GroupId, entries: list[Pair]) -> Tally:
-        user_keys = [key[:-8] for key, _ in entries]
-        ends = Counter([key[3 : keys.ADJACENCY_PREFIX] for key in user_keys])
-        dangling = sum(count for near, count in ends.items() if not self._has_vertex(group, near))
-        return Tally(balance=-sum(map(crc32, user_keys)), dangling=dangling)
+    def _of_entries(self, group: GroupId, entries: list[bytes], passed: _Vertices) -> Tally:
+        """One that lies in another partition than its vertex dangles."""
+        ends = list(map(_NEAR, entries))
+        unknown = sorted(near for near in set(ends) if near not in passed)
+        absent = {near for near in unknown if not self._has_vertex(group, near)}
+        dangling = sum(near in absent for near in ends) if absent else 0
+        return Tally(balance=-sum(map(crc32, entries)), dangling=dangling)
 
     def _has_vertex(self, group: GroupId, vertex: EntityId) -> bool:
         found = mvcc.newest(self._engine, keys.entity(group, vertex))
         return found is not None and bool(found[1]) and record_kind(found[1]) == VERTEX
 
 
-def _next_newest(scan: Scan) -> tuple[list[Pair], int, bytes]:
-    """Of the next keys the newest versions that live; what it took to read them, in bytes; and the
-    key behind all their versions, where ``scan`` is now, or none at its end."""
+def _next_versions(scan: Scan) -> tuple[list[Pair], int, bytes]:
+    """Those of the next keys, the newest of each for certain; what it took to read them, in bytes;
+    and the key behind all their versions, where ``scan`` is now, or none at its end."""
     versions: list[Pair] = []
     size, behind = 0, b""
     while not behind and (fetched := scan.fetch()):
@@ -178,8 +214,19 @@ def _next_newest(scan: Scan) -> tuple[list[Pair], int, bytes]:
         if size >= FEW_BYTES:
             behind = versions[-1][0][:-8] + keys.ALL_VERSIONS
             scan.seek(behind)
-    newest = {version[0][:-8]: version for version in reversed(versions)}
-    return list(filter(_VALUE, newest.values())), size, behind
+    return versions, size, behind
+
+
+def _living_records(versions: list[Pair]) -> list[Pair]:
+    """Ascending."""
+    newest = {version[0][3:-8]: version for version in reversed(versions)}
+    return list(filter(_VALUE, reversed(newest.values())))
+
+
+def _living_entries(versions: list[Pair]) -> list[bytes]:
+    """Their keys, without group and time."""
+    newest = {key[2:-8]: value for key, value in reversed(versions)}
+    return list(compress(newest, newest.values()))
 
 
 def _row_and_ends(name: EntityId, written: Timestamp, record: bytes) -> tuple[Row, _Ends | None]:

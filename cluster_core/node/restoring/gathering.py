@@ -21,7 +21,7 @@ from cluster_core.types import GroupId
 
 __all__ = ["PAGES_GATHERED", "Gathering"]
 
-PAGES_GATHERED: Final = 8
+PAGES_GATHERED: Final = 16
 
 ENTRY_BYTES: Final = 256 << 10
 """Keys and values in one entry of a log, and one more piece: two milliseconds to sort."""

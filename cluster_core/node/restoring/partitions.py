@@ -32,8 +32,7 @@ from cluster_core.node.restoring.runs import (
     by_table,
     chunks_of,
     decode_run,
-    encode_run,
-    parts,
+    encoded_parts,
     unpacked,
 )
 from cluster_core.replication.evaluation import Draft, Evaluation
@@ -277,9 +276,9 @@ def pieces_of(pairs: list[bytes], turn: int, *, lingers: bool) -> list[Piece]:
     for table, own in by_table(sorted(pairs)):
         found[int.from_bytes(table[:2]), table[2] in _CONTESTED] += own
     return [
-        Piece(group, turn, encode_run(part), is_contested, lingers)
+        Piece(group, turn, run, is_contested, lingers)
         for (group, is_contested), own in found.items()
-        for part in parts(own, PIECE_BYTES)
+        for _, run in encoded_parts(own, PIECE_BYTES)
     ]
 
 

@@ -198,10 +198,10 @@ class Restores:
         job = await self._job(deadline)
         _require_loading(job, initial)
         page = decode_page(packed)
-        for row in page.rows:
-            if row.version != row.entity or row.written != job.as_of or page.keys:
-                raise BackupDamaged("a page of a first load has first versions, all of its as_of")
-            check_size(row.block, self._config.limits)
+        as_of = job.as_of
+        if page.keys or any(row.version != row.entity or row.written != as_of for row in page.rows):
+            raise BackupDamaged("a page of a first load has first versions, all of its as_of")
+        check_size(max([row.block for row in page.rows], key=len, default=b""), self._config.limits)
         return (await self.pages.load(page, job.turn, job.as_of, keeps_keys=False)).rows
 
     async def finish(self, initial: str, total: int, deadline: float) -> RestoreStatus:

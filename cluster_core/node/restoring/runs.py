@@ -33,18 +33,18 @@ __all__ = [
     "by_table",
     "chunks_of",
     "decode_run",
-    "encode_run",
+    "encoded_parts",
     "packed",
     "packed_end",
-    "parts",
     "unpacked",
 ]
 
 CHUNKS_MIN: Final = 8
 """Of each table in a run: who merges holds so small a part of it."""
-CHUNK_BYTES_MIN: Final = 512
-CHUNK_BYTES_MAX: Final = 8 << 10
-"""Unless it is one pair. A chunk costs as much as ten usual ones."""
+CHUNK_PAIRS_MIN: Final = 16
+"""A chunk costs as much as some dozens of usual ones."""
+CHUNK_BYTES_MAX: Final = 16 << 10
+"""Unless it is one pair."""
 LIST_PAIRS: Final = 16_000
 TURN_BYTES: Final = 128 << 10
 """Merged at a time: 2,000 usual pairs, in three milliseconds."""
@@ -61,7 +61,7 @@ STRETCHES: Final[tuple[Stretch, ...]] = (
 
 _ABOVE_ALL: Final = b"\xff" * 3
 
-_LEVEL: Final = -1
+_LEVEL: Final = -5
 """Of zstd. It leaves half, which each replica writes twice."""
 
 packed_end: Final = Struct(">H").pack
@@ -89,13 +89,29 @@ def by_table(run: list[bytes]) -> Iterator[tuple[bytes, list[bytes]]]:
         begin = end
 
 
-def parts(pairs: list[bytes], bytes_max: int) -> list[list[bytes]]:
-    """Each within ``bytes_max``, or one pair."""
-    count = min(len(pairs), -(-sum(map(len, pairs)) // bytes_max))
-    if count <= 1:
-        return [pairs] if pairs else []
+def _cut(pairs: list[bytes], count: int) -> list[list[bytes]]:
+    """Into so many, as far as there are."""
+    count = min(count, len(pairs))
     cuts = pairwise(len(pairs) * number // count for number in range(count + 1))
-    return [part for begin, end in cuts for part in parts(pairs[begin:end], bytes_max)]
+    return [pairs[begin:end] for begin, end in cuts]
+
+
+def _parts(pairs: list[bytes], bytes_max: int) -> list[list[bytes]]:
+    """Each within ``bytes_max``, or one pair."""
+    size = sum(map(len, pairs))
+    if size <= bytes_max or len(pairs) == 1:
+        return [pairs] if pairs else []
+    return [one for part in _cut(pairs, -(-size // bytes_max)) for one in _parts(part, bytes_max)]
+
+
+def encoded_parts(pairs: list[bytes], bytes_max: int) -> list[tuple[bytes, bytes]]:
+    """The first pair of each, and the part as a run: within ``bytes_max``, or one pair. To encode
+    pairs takes no longer than to add up their lengths."""
+    run = encode_run(pairs)
+    if len(run) <= bytes_max or len(pairs) == 1:
+        return [(pairs[0], run)]
+    parts = _cut(pairs, -(-len(run) // bytes_max))
+    return [one for part in parts for one in encoded_parts(part, bytes_max)]
 
 
 def chunks_of(group: GroupId, run: list[bytes], index: int) -> list[bytes]:
@@ -103,10 +119,10 @@ def chunks_of(group: GroupId, run: list[bytes], index: int) -> list[bytes]:
     packer = zstd.ZstdCompressor(_LEVEL)
     chunks: list[bytes] = []
     for _, pairs in by_table(run):
-        share = sum(map(len, pairs)) // CHUNKS_MIN
-        for part in parts(pairs, min(max(share, CHUNK_BYTES_MIN), CHUNK_BYTES_MAX)):
-            name = keys.gathered(group, unpacked(part[0])[0], index, len(chunks))
-            chunks += (name, packer.compress(encode_run(part), packer.FLUSH_FRAME))
+        for share in _cut(pairs, min(CHUNKS_MIN, -(-len(pairs) // CHUNK_PAIRS_MIN))):
+            for first, part in encoded_parts(share, CHUNK_BYTES_MAX):
+                name = keys.gathered(group, unpacked(first)[0], index, len(chunks))
+                chunks += (name, packer.compress(part, packer.FLUSH_FRAME))
     return chunks
 
 
@@ -132,7 +148,7 @@ class _Waiting:
                 count = bisect_right(one, last) if last < end else bisect_left(one, end)
                 taken += one[:count]
                 del one[:count]
-            yield from parts(sorted(taken), 2 * TURN_BYTES)
+            yield from _parts(sorted(taken), 2 * TURN_BYTES)
         self._lists = list(filter(None, self._lists))
 
 

@@ -16,6 +16,7 @@ from typing import Annotated, Final, NamedTuple
 import msgspec
 
 from cluster_core.errors import NoLeader, Unavailable
+from cluster_core.node.restoring.kept import Kept
 from cluster_core.node.restoring.partitions import TIMEOUT_S, DataGroup, Partitions
 from cluster_core.node.restoring.runs import STRETCHES, Merge, Stretch
 from cluster_core.ports import Engine
@@ -67,7 +68,7 @@ class Tables:
         self._partitions = partitions
         self._engine = engine
         self._under_way = asyncio.Semaphore(TABLES_MAX)
-        self._places: dict[GroupId, tuple[_Place, asyncio.TimerHandle]] = {}
+        self._places: Kept[_Place] = Kept()
         partitions.serve("restore.table", self._serve_write)
 
     async def write(self, group: GroupId, turn: int, stretch: Stretch) -> None:
@@ -90,8 +91,9 @@ class Tables:
                 await confirm(replica)
         if is_last:
             return b""
-        self._keep(place._replace(asked=msgspec.structs.replace(asked, last=place.merge.last)))
-        return place.merge.last
+        then = msgspec.structs.replace(asked, last=place.merge.last)
+        self._places.keep(asked.group, place._replace(asked=then))
+        return then.last
 
     async def _until_uncrowded(self) -> None:
         """A store that gets files faster than it can merge them would hold up the whole node."""
@@ -104,25 +106,11 @@ class Tables:
     def _place(self, asked: _Write) -> _Place:
         replica, evaluation = self._partitions.restoring(asked.group, asked.turn)
         replica.require_room()
-        kept = self._take(asked.group)
+        kept = self._places.take(asked.group)
         if kept is not None and (kept.asked, kept.evaluation) == (asked, evaluation):
             return kept
         merge = Merge(self._engine, asked.group, STRETCHES[asked.stretch], asked.last)
         return _Place(asked, evaluation, merge)
-
-    def _keep(self, place: _Place) -> None:
-        """For a while: it holds memory, and files of the store."""
-        group = place.asked.group
-        self._take(group)
-        forgetting = asyncio.get_running_loop().call_later(TIMEOUT_S, self._take, group)
-        self._places[group] = (place, forgetting)
-
-    def _take(self, group: GroupId) -> _Place | None:
-        if group not in self._places:
-            return None
-        place, forgetting = self._places.pop(group)
-        forgetting.cancel()
-        return place
 
     async def _next_table(self, merge: Merge) -> tuple[bytes, bool]:
         """Empty where no key was reached; and whether nothing is left behind it."""

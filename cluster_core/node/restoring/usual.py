@@ -8,6 +8,7 @@ What is not usual at one look is left to the long way, which also says what is w
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Set
 from functools import lru_cache
 from hashlib import sha256
@@ -45,7 +46,9 @@ _CHARACTER_BYTES_MAX: Final = 4
 _EDGE_LABEL: Final = EDGE_PARTS.size
 _FIRST_GROUP: Final = group_of(0)
 _read_id: Final = Struct(">Q").unpack_from
-_times: Final = Struct(">QQ").pack
+_edge_parts: Final = Struct("x16s32s32s").unpack_from
+_INVERTED: Final = bytes(reversed(range(256)))
+"""Makes a timestamp of the end of a key."""
 
 _HEAD: Final = f">Hc{ID_BYTES}sQB"
 """The key of a record, and its first byte."""
@@ -55,10 +58,13 @@ _RECORD_END: Final = packed_end(keys.ADJACENCY_PREFIX + 8)
 
 
 class _Label(NamedTuple):
-    """Of edges. ``entry`` packs the key of one at an end; ``pair`` also its time, and ``end``."""
+    """Of edges. ``entry`` packs the key of one at an end, without group and time; ``pair`` all of
+    it, and ``end``."""
 
     text: str
     named: bytes
+    size: int
+    """Encoded."""
     entry: Callable[..., bytes]
     pair: Callable[..., bytes]
     end: bytes
@@ -72,10 +78,11 @@ def _label(encoded: bytes) -> _Label | None:
     if not is_label(text):
         return None
     named = text.encode()
-    entry = Struct(f">Hc{ID_BYTES}s{len(named)}sx{ID_BYTES}s{ID_BYTES}s")
-    end = PRESENT + packed_end(entry.size + 8)
-    pair = Struct(f"{entry.format}Q{len(end)}s")
-    return _Label(text, named, entry.pack, pair.pack, end, edge_form(encoded))
+    entry = f"c{ID_BYTES}s{len(named)}sx{ID_BYTES}s{ID_BYTES}s"
+    key = Struct(f">H{entry}Q")
+    end = PRESENT + packed_end(key.size)
+    pair = Struct(f"{key.format}{len(end)}s")
+    return _Label(text, named, len(encoded), Struct(entry).pack, pair.pack, end, edge_form(encoded))
 
 
 @lru_cache(maxsize=256)
@@ -114,17 +121,20 @@ class Packing:
 
     def _add_edges(self, rows: list[Row]) -> list[Row]:
         pairs, count, simple, others = self.pairs, self._count, self._simple, []
-        label_bytes_max = self._limits.label_bytes_max
+        known = b""
         for row in rows:
             if (found := EDGE_BLOCK(row.block)) is None:
                 others.append(row)
                 continue
             encoded, nonce, source, target, properties = found.groups()
-            label = _label(encoded) if len(encoded) <= label_bytes_max else None
-            if label is None or not (properties in simple or self._passes(properties)):
+            if encoded != known:
+                if len(encoded) > self._limits.label_bytes_max or not (label := _label(encoded)):
+                    others.append(row)
+                    continue
+                known, named, pair, end = encoded, label.named, label.pair, label.end
+            if not (properties in simple or self._passes(properties)):
                 others.append(row)
                 continue
-            _, named, _, pair, end, _ = label
             name, time = row.entity, TIMESTAMP_MAX - row.written
             near = _read_id(source)[0] % count + _FIRST_GROUP
             far = _read_id(target)[0] % count + _FIRST_GROUP
@@ -177,39 +187,50 @@ def _labelled(group: GroupId, kind: int, label: str) -> tuple[bytes, bytes]:
 
 
 def count_usual(
-    group: GroupId, records: list[Pair], count: int, indexed: Set[str], pairs: list[bytes]
+    group: GroupId, records: list[Pair], indexed: Set[str], pairs: list[bytes]
 ) -> tuple[Tally, list[Pair]]:
     """The tally of those stored records that are first versions without an ``indexed`` label, and
     the others. The packed entries of their labels are added to ``pairs``."""
-    total = edges = balance = 0
+    edges: defaultdict[bytes, list[Pair]] = defaultdict(list)
+    rows: list[bytes] = []
     others = []
-    for key, record in records:
-        place = key[3:]  # id and time
-        if record[0] == EDGE:
-            _, nonce, source, target, size = EDGE_PARTS.unpack_from(record)
-            end = _EDGE_LABEL + size
-            label = _label(record[_EDGE_LABEL:end])
-            if label is None or label.text in indexed:
-                others.append((key, record))
-                continue
-            text, named, entry, _, _, block = label
-            name = sha256(block % (nonce, source, target, record[end:])).digest()
-            if name[:ID_BYTES] != place[:ID_BYTES]:
-                others.append((key, record))
-                continue
-            near = _read_id(source)[0] % count + _FIRST_GROUP
-            far = _read_id(target)[0] % count + _FIRST_GROUP
-            balance += crc32(entry(near, OUT, source, named, target, name))
-            balance += crc32(entry(far, IN, target, named, source, name))
-            edges += 1
-            pairs.append(place.join(_labelled(group, EDGE, text)))
+    for pair in records:
+        key, record = pair
+        if record[0] == EDGE:  # a label of more than 255 bytes is cut, and then is none
+            edges[record[_EDGE_LABEL : _EDGE_LABEL + record[_EDGE_LABEL - 1]]].append(pair)
         elif record[0] == VERTEX and indexed.isdisjoint(labels := record_labels(record)):
-            name = record_entity(place[:ID_BYTES], record)
-            pairs += [place.join(_labelled(group, VERTEX, text)) for text in labels]
+            pairs += [key[3:].join(_labelled(group, VERTEX, text)) for text in labels]
+            rows.append(record_entity(key[3:-8], record) * 2 + key[-8:].translate(_INVERTED) * 2)
         else:
-            others.append((key, record))
+            others.append(pair)
+    vertices, balance = len(rows), 0
+    for encoded, own in edges.items():
+        label = _label(encoded)
+        counted = None if label is None or label.text in indexed else _count_edges(label, own)
+        if label is None or counted is None:
+            others += own
             continue
-        written = TIMESTAMP_MAX - _read_id(place, ID_BYTES)[0]
-        total += int.from_bytes(sha256(name + name + _times(written, written)).digest())
-    vertices = len(records) - len(others) - edges
-    return Tally(total=sum_bytes(total), vertices=vertices, edges=edges, balance=balance), others
+        rows += counted[0]
+        balance += counted[1]
+        around = _labelled(group, EDGE, label.text)
+        pairs += [key[3:].join(around) for key, _ in own]
+    total = sum_bytes(sum(map(int.from_bytes, [sha256(row).digest() for row in rows])))
+    return Tally(
+        total=total, vertices=vertices, edges=len(rows) - vertices, balance=balance
+    ), others
+
+
+def _count_edges(label: _Label, records: list[Pair]) -> tuple[list[bytes], int] | None:
+    """What the hashes of their rows are of, and the checksums of their entries; None where a record
+    is not what its key calls it."""
+    named, entry, block, end = label.named, label.entry, label.block, _EDGE_LABEL + label.size
+    rows, balance = [], 0
+    for key, record in records:
+        nonce, source, target = _edge_parts(record)
+        name = sha256(block % (nonce, source, target, record[end:])).digest()
+        if name[:ID_BYTES] != key[3:-8]:
+            return None
+        balance += crc32(entry(OUT, source, named, target, name))
+        balance += crc32(entry(IN, target, named, source, name))
+        rows.append(name * 2 + key[-8:].translate(_INVERTED) * 2)
+    return rows, balance

@@ -83,14 +83,24 @@ def test_a_usual_row_is_what_it_would_be_field_by_field(
 
 
 @pytest.mark.parametrize("name", ["a.csv", "a.csv.gz"])
-def test_rows_that_are_made_together_are_counted_one_by_one(tmp_path: Path, name: str) -> None:
-    """Chunks are cut by it, and must be the same in every attempt."""
+@pytest.mark.parametrize(("rows_max", "bytes_max"), [(1, 99), (99, 1), (9_000, 60_000), (7, 40)])
+def test_rows_that_are_made_together_are_cut_as_if_one_by_one(
+    tmp_path: Path, name: str, rows_max: int, bytes_max: int
+) -> None:
+    """Chunks must be the same in every attempt."""
     lines = [b"n:int\n", *(b"%d\r\n" % number for number in range(20_000))]
     path, text = tmp_path / name, b"".join(lines)
     path.write_bytes(gzip.compress(text) if name.endswith(".gz") else text)
+    expected: list[list[int]] = [[]]
+    began = 0
+    for line, end in list(enumerate(accumulate(map(len, lines)), 1))[1:]:
+        expected[-1].append(line)
+        if len(expected[-1]) == rows_max or end - began >= bytes_max:
+            expected.append([])
+            began = end
     with closing(Source(path=path, kind="nodes", format="csv").rows()) as reading:
-        found = [(row.line, reading.text_bytes) for row in reading]
-    assert found == list(enumerate(accumulate(map(len, lines)), 1))[1:]
+        found = [[row.line for row in rows] for rows in reading.chunks(rows_max, bytes_max)]
+    assert found == list(filter(None, expected))
 
 
 def test_a_row_that_spans_lines_is_named_by_its_first(tmp_path: Path) -> None:

@@ -10,7 +10,14 @@ from cbor2 import CBORTag, dumps
 from msgspec import msgpack
 
 from cluster_core.archive import pages
-from cluster_core.archive.pages import Page, PageDraft, RequestKey, decode_page, encode_page, paged
+from cluster_core.archive.pages import (
+    Page,
+    PageDraft,
+    RequestKey,
+    decode_page,
+    encode_page,
+    pages_of_firsts,
+)
 from cluster_core.archive.rows import (
     Ends,
     Row,
@@ -20,6 +27,7 @@ from cluster_core.archive.rows import (
     record_of,
     row_of,
     sum_of,
+    sum_of_firsts,
 )
 from cluster_core.config import LimitConfig
 from cluster_core.errors import BackupDamaged
@@ -95,11 +103,15 @@ def test_a_forged_root_is_read_alike_at_one_look_and_part_by_part(
     assert quickly[0] == USUAL
 
 
-def test_rows_are_cut_into_pages_that_can_be_read() -> None:
-    for rows in ([ADA] * 5_001, [vertex("a" * (1 << 20), 1)] * 17, []):
-        assert [
-            row for page in paged(rows) for row in decode_page(encode_page(page)[1]).rows
-        ] == rows
+@pytest.mark.parametrize("at", [5, 1 << 33, 1 << 60])
+def test_first_versions_are_cut_into_pages_that_have_their_rows(at: int) -> None:
+    for rows in ([vertex("Ada", at)] * 5_001, [vertex("a" * (1 << 20), at)] * 17, []):
+        digests, blocks = [row.entity for row in rows], [row.block for row in rows]
+        sent = list(pages_of_firsts(digests, blocks, at))
+        assert [row for page in sent for row in decode_page(page).rows] == rows
+        assert sum_of_firsts(digests, at) == sum_of(rows)
+        for page in sent:
+            assert decode_page(page, encode_page(decode_page(page))[0])
 
 
 def test_a_row_comes_back_from_its_record() -> None:
