@@ -46,6 +46,9 @@ CHUNK_ROWS: Final = PAGE_ROWS_MAX
 PAGES_AT_ONCE: Final = 32
 """Or a share of one: leaders gather the keys of half as many."""
 
+_FEW_ROWS: Final = 250
+"""Judged together: they stay in the processor's cache meanwhile."""
+
 _LIMITS: Final = LimitConfig()
 _LINE_BYTES: Final = 6
 """The end of a nonce."""
@@ -62,6 +65,12 @@ class _Made(NamedTuple):
     digests: list[bytes]
     nodes: list[tuple[Key, bytes]]
     errors: list[RowError]
+
+    def add(self, more: _Made) -> None:
+        self.blocks.extend(more.blocks)
+        self.digests.extend(more.digests)
+        self.nodes.extend(more.nodes)
+        self.errors.extend(more.errors)
 
 
 class FirstLoad:
@@ -109,18 +118,19 @@ class FirstLoad:
     async def carry(self, file: int, key: str | None, rows: list[Row]) -> Arrived:
         """All rows are judged before the first pause: so in the order of the chunks."""
         pages, arrived = self._pages_of(file, key, rows)
-        rows.clear()  # objects that wait make all others slow
         for page in pages:
             path = f"{self._path}/pages"
             await self._api.request("PUT", path, body=page, content_type="application/zstd")
         return arrived
 
-    def _pages_of(
-        self, file: int, key: str | None, rows: Sequence[Row]
-    ) -> tuple[list[bytes], Arrived]:
+    def _pages_of(self, file: int, key: str | None, rows: list[Row]) -> tuple[list[bytes], Arrived]:
+        """Empties ``rows``: objects that wait make all others slow."""
         stem = sha256(f"{key}".encode()).digest()[: NONCE_BYTES - _LINE_BYTES]
-        nonces = [stem + row.line.to_bytes(_LINE_BYTES, "big") for row in rows]
-        made = self._usual(file, rows, nonces) or self._row_by_row(file, rows, nonces)
+        made = _Made([], [], [], [])
+        while few := rows[:_FEW_ROWS]:
+            del rows[:_FEW_ROWS]
+            nonces = [stem + row.line.to_bytes(_LINE_BYTES, "big") for row in few]
+            made.add(self._usual(file, few, nonces) or self._row_by_row(file, few, nonces))
         pages = list(pages_of_firsts(made.digests, made.blocks, self._as_of))
         total = archived.sum_of_firsts(made.digests, self._as_of)
         return pages, Arrived(made.nodes, made.errors, created=len(made.blocks), total=total)
@@ -160,9 +170,8 @@ class FirstLoad:
         keys = [row.key for row in rows]
         lines = [row.line for row in compress(rows, keys)]
         named = list(compress(made.digests, keys))
-        return (
-            made if self._ledger.enter_all(list(filter(None, keys)), file, lines, named) else None
-        )
+        are_new = self._ledger.enter_all(list(filter(None, keys)), file, lines, named)
+        return made if are_new else None
 
     def _have_passed(self, labels: Sequence[object], properties: list[dict[str, Any]]) -> bool:
         shapes = zip(labels, map(tuple, properties), strict=True)

@@ -48,7 +48,7 @@ ROW_BYTES_MAX: Final = 8 << 20
 nothing but control characters."""
 _PIECE_BYTES: Final = 1 << 20
 """So much of a file is hashed at once: a millisecond's work."""
-_AHEAD_BYTES: Final = 32 << 10
+_AHEAD_BYTES: Final = 16 << 10
 """So many bytes of lines are made rows together."""
 _SUFFIXES: Final[dict[str, tuple[Format, str]]] = {
     ".csv": ("csv", ","),

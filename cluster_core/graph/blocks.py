@@ -168,9 +168,8 @@ def encode_properties(properties: dict[str, Value]) -> bytes:
 def encode_each(properties: list[dict[str, Value]]) -> list[bytes]:
     """:func:`encode_properties` of many that were checked, in half the time."""
     kinds = map(type, chain.from_iterable(map(dict.values, properties)))
-    return list(
-        map(encode_dag_cbor if _SIMPLE.issuperset(kinds) else encode_properties, properties)
-    )
+    encode = encode_dag_cbor if _SIMPLE.issuperset(kinds) else encode_properties
+    return list(map(encode, properties))
 
 
 def next_block(content: dict[str, Any], entity: Digest, prev: Digest) -> bytes:

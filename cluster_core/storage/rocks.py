@@ -570,18 +570,19 @@ def _read(cursor: RdictIter, end: bytes, count_max: int) -> list[_Pair]:
     pairs: list[_Pair] = []
     current, value_of, step = cursor.key, cursor.value, cursor.next
     room = _FETCH_BYTES_MAX
-    key = current()
-    while key is not None:
+    for _ in range(count_max):
+        key = current()
+        if key is None:
+            cursor.status()
+            break
         if key >= end:
-            return pairs
+            break
         value = value_of()
         pairs.append((key, value))
         step()
         room -= len(value)
-        if len(pairs) >= count_max or room <= 0:
-            return pairs
-        key = current()
-    cursor.status()
+        if room <= 0:
+            break
     return pairs
 
 
