@@ -135,7 +135,7 @@ class FirstLoad:
         total = archived.sum_of_firsts(made.digests, self._as_of)
         return pages, Arrived(made.nodes, made.errors, created=len(made.blocks), total=total)
 
-    # A whole chunk at a time, in a third of the time: where no row can fail.
+    # A few rows at a time, in a third of the time: where no row can fail.
 
     def _usual(self, file: int, rows: Sequence[Row], nonces: list[bytes]) -> _Made | None:
         kinds = set(map(type, rows))

@@ -700,7 +700,9 @@ def _family_options(cache: Cache, write_buffer_bytes: int, block_bytes: int) -> 
 
 
 def _raft_options(cache: Cache, write_buffer_bytes: int) -> Options:
-    return _family_options(cache, write_buffer_bytes, _RAFT_BLOCK_BYTES)
+    options = _family_options(cache, write_buffer_bytes, _RAFT_BLOCK_BYTES)
+    _compress_in_haste(options)  # logs are merged again and again, and then dropped
+    return options
 
 
 def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
@@ -716,10 +718,14 @@ def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
 
 def _table_options() -> Options:
     options = _data_options(Cache(0), _WRITE_BUFFER_BYTES_MAX)
-    # Level -1 of zstd leaves as it is what does not repeat: digests, on which all others lose a
-    # quarter of the time to write a table, and of that to read it.
-    options.set_bottommost_compression_options(-14, -1, 0, 0, True)
+    _compress_in_haste(options)
     return options
+
+
+def _compress_in_haste(options: Options) -> None:
+    """Level -1 of zstd leaves as it is what does not repeat. Others lose much time on digests, and
+    on the entries of a restore, which are compressed already."""
+    options.set_bottommost_compression_options(-14, -1, 0, 0, True)
 
 
 def _gathered_options(cache: Cache, write_buffer_bytes: int) -> Options:

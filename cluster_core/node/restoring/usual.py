@@ -215,9 +215,8 @@ def count_usual(
         around = _labelled(group, EDGE, label.text)
         pairs += [key[3:].join(around) for key, _ in own]
     total = sum_bytes(sum(map(int.from_bytes, [sha256(row).digest() for row in rows])))
-    return Tally(
-        total=total, vertices=vertices, edges=len(rows) - vertices, balance=balance
-    ), others
+    tally = Tally(total=total, vertices=vertices, edges=len(rows) - vertices, balance=balance)
+    return tally, others
 
 
 def _count_edges(label: _Label, records: list[Pair]) -> tuple[list[bytes], int] | None:

@@ -12,7 +12,14 @@ import pytest
 
 from cluster_core.config import LimitConfig
 from cluster_core.errors import Conflict
-from cluster_core.graph.blocks import first_edge_block, first_node_block
+from cluster_core.graph.blocks import (
+    encode_each,
+    encode_label,
+    encode_labels,
+    first_edge_block,
+    first_node_block,
+)
+from cluster_core.graph.records import edge_form, vertex_form
 from cluster_core.node.restoring import checking, gathering, partitions
 from cluster_core.node.restoring.checking import Checking
 from cluster_core.node.restoring.gathering import LINGER_S, PAGES_GATHERED, Gathering
@@ -80,6 +87,26 @@ def test_records_count_the_same_either_way(indexes: Any, monkeypatch: pytest.Mon
     monkeypatch.setattr(checking, "count_usual", lambda group, all_, *_: (Tally(), all_))
     assert count() == quickly
     assert (quickly[0].vertices, quickly[0].edges) == (4, 5)
+
+
+def test_a_vertex_counts_as_there_only_if_it_was_passed() -> None:
+    ids = [number.to_bytes(8) for number in (0, 5, 7, 1 << 63, (1 << 64) - 1)]
+    passed = checking._Vertices(SimpleNamespace(), 1)  # type: ignore[arg-type]
+    assert ids[0] not in passed
+    for step in (ids[:2], [], ids[:2], ids[3:4], ids[1:4]):  # again, and too late
+        passed.add(step)
+    assert [one in passed for one in ids] == [True, True, False, True, False]
+
+
+def test_the_blocks_of_a_first_load_are_those_that_operations_make() -> None:
+    nonce = b"%b" * 8
+    plain: list[dict[str, Any]] = [{}, {"b": "%", "aa": -1, "c": True}]
+    for properties in (plain, [*plain, SIMPLE, {"zero": -0.0}]):
+        for one, encoded in zip(properties, encode_each(properties), strict=True):
+            edge = edge_form(encode_label("100%b")) % (nonce, ADA, BOB, encoded)
+            assert edge == first_edge_block("100%b", ADA, BOB, one, nonce)
+            node = vertex_form(encode_labels(["B", "%s", "B"])) % (nonce, encoded)
+            assert node == first_node_block(["%s", "B"], one, nonce)
 
 
 def test_pieces_are_small_and_have_all_pairs() -> None:
