@@ -95,7 +95,7 @@ def import_(
     connections: Annotated[
         int | None,
         typer.Option(
-            min=1, max=64, help="Requests at a time.  [4, with --initial 12]", metavar="N"
+            min=1, max=64, help="Requests at a time.  [4, with --initial 32]", metavar="N"
         ),
     ] = None,
     errors_max: Annotated[
