@@ -5,6 +5,8 @@ number), which chunks of which file are done, and the rows that failed. A chunk 
 with all that it made, in one transaction, after the cluster has acknowledged it. An interrupted
 import loses at most the record of chunks in flight; sent again under the same Idempotency-Key and
 with the same nonces they are found to be there, so they make nothing twice.
+
+A first load may note its nodes sooner: it cannot end without them.
 """
 
 from __future__ import annotations
@@ -394,7 +396,7 @@ class Ledger:
         return found.fetchone() is not None
 
     def digest(self, key: Key) -> bytes | None:
-        """The node that ``key`` names, once it is written."""
+        """The node that ``key`` names, once it is written or certain to be."""
         if (recent := self._recent[key[0]].get(key[1])) is not None:
             return recent
         found = self._db.execute("SELECT digest FROM nodes WHERE key = ?", (_text(key),)).fetchone()

@@ -117,7 +117,7 @@ class Arrived(NamedTuple):
     """What became of the rows of a chunk."""
 
     nodes: list[tuple[Key, bytes]]
-    """The digests of those that have names."""
+    """The digests of those that have names, unless the ledger has them already."""
     errors: list[RowError]
     created: int = 0
     changed: int = 0

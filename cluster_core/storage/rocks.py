@@ -723,9 +723,9 @@ def _table_options() -> Options:
 
 
 def _compress_in_haste(options: Options) -> None:
-    """Level -1 of zstd leaves as it is what does not repeat. Others lose much time on digests, and
-    on the entries of a restore, which are compressed already."""
-    options.set_bottommost_compression_options(-14, -1, 0, 0, True)
+    """By the first level of zstd. Higher ones lose much time on digests, and on the entries of a
+    restore, which are compressed already; with the level below it text takes a quarter more."""
+    options.set_bottommost_compression_options(-14, 1, 0, 0, True)
 
 
 def _gathered_options(cache: Cache, write_buffer_bytes: int) -> Options:

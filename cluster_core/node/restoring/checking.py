@@ -10,6 +10,7 @@ that were passed, and looks each up.
 
 from __future__ import annotations
 
+import asyncio
 from array import array
 from bisect import bisect_left, bisect_right
 from itertools import compress
@@ -46,9 +47,10 @@ from cluster_core.types import ID_BYTES, Digest, EntityId, GroupId, NodeId, Time
 
 __all__ = ["Checking"]
 
-STEP_BYTES: Final = 384 << 10
-"""Looked at in one turn of the loop: 3,000 usual records, in some fifteen milliseconds."""
-FEW_BYTES: Final = 32 << 10
+STEP_BYTES: Final = 1 << 20
+"""8,000 usual records. A step costs a request, a round and an entry of the log."""
+FEW_BYTES: Final = 64 << 10
+"""Looked at in one turn of the loop, in three milliseconds."""
 KEY_BYTES: Final = 40
 """What a key counts as."""
 
@@ -138,14 +140,14 @@ class Checking:
         passed = self._passed.take(step.group)
         if passed is None or passed.of != (evaluation, step.turn):
             passed = _Vertices(evaluation, step.turn)
-        tally, pieces, rest = self._count(evaluation, step, passed)
+        tally, pieces, rest = await self._count(evaluation, step, passed)
         await confirmed  # a leader that is deposed may lack pages
         if rest or table != _TABLES[-1]:
             self._passed.keep(step.group, passed)
         twins = await self._partitions.put(pieces)
         return _encode(_Found(tally + Tally(twins=twins), rest))
 
-    def _count(
+    async def _count(
         self, evaluation: Evaluation, step: _Step, passed: _Vertices
     ) -> tuple[Tally, list[Piece], bytes]:
         """A few at a time, which stay in the processor's cache."""
@@ -164,6 +166,7 @@ class Checking:
             if not behind:
                 break
             size += read_bytes
+            await asyncio.sleep(0)
         return tally, pieces_of(pairs, step.turn, lingers=False), behind[len(prefix) :]
 
     def _of_records(

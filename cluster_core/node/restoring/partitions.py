@@ -119,6 +119,8 @@ class Partitions:
         self._served: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {}
         self._under_way_bytes = 0
         self._answered = asyncio.Event()
+        self._first_in_line = asyncio.Lock()
+        """Thousands of pieces may wait: an answer wakes one."""
         self._gathering = Gathering(self._load)
         self.serve("restore.empty", self._serve_empty)
         self.serve("restore.enter", self._serve_enter)
@@ -215,10 +217,11 @@ class Partitions:
 
     async def _put(self, piece: Piece) -> list[int]:
         size = len(piece.run)
-        while self._under_way_bytes + size > BYTES_UNDER_WAY_MAX and self._under_way_bytes:
-            self._answered.clear()
-            await self._answered.wait()
-        self._under_way_bytes += size
+        async with self._first_in_line:
+            while self._under_way_bytes + size > BYTES_UNDER_WAY_MAX and self._under_way_bytes:
+                self._answered.clear()
+                await self._answered.wait()
+            self._under_way_bytes += size
         try:
             answer = await self.ask(piece.group, "restore.piece", piece)
         finally:

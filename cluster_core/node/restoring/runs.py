@@ -61,7 +61,7 @@ STRETCHES: Final[tuple[Stretch, ...]] = (
 
 _ABOVE_ALL: Final = b"\xff" * 3
 
-_LEVEL: Final = -5
+_LEVEL: Final = -1
 """Of zstd. It leaves half, which each replica writes twice."""
 
 packed_end: Final = Struct(">H").pack

@@ -20,6 +20,7 @@ from cluster_core.graph.blocks import (
     first_node_block,
 )
 from cluster_core.graph.records import edge_form, vertex_form
+from cluster_core.graph.values import are_all_simple, are_simple
 from cluster_core.node.restoring import checking, gathering, partitions
 from cluster_core.node.restoring.checking import Checking
 from cluster_core.node.restoring.gathering import LINGER_S, PAGES_GATHERED, Gathering
@@ -107,6 +108,13 @@ def test_the_blocks_of_a_first_load_are_those_that_operations_make() -> None:
             assert edge == first_edge_block("100%b", ADA, BOB, one, nonce)
             node = vertex_form(encode_labels(["B", "%s", "B"])) % (nonce, encoded)
             assert node == first_node_block(["%s", "B"], one, nonce)
+
+
+@pytest.mark.parametrize(
+    "value", ["x", "José", "\ud800", 1 << 63, 0.5, float("nan"), None, [1], b""]
+)
+def test_properties_are_simple_together_if_each_is(value: Any) -> None:
+    assert are_all_simple([SIMPLE, {}, {"v": value}]) == are_simple({"v": value})
 
 
 def test_pieces_are_small_and_have_all_pairs() -> None:
