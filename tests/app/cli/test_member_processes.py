@@ -14,7 +14,7 @@ import pytest
 from app.dev_cluster import LocalCluster
 from app.settings import child_environment
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.operations]
 
 START_S = 60.0
 

@@ -13,7 +13,7 @@ from app.demo.failover import Writers, measure_outage, missing_cids, partitions_
 from app.dev_cluster import LocalCluster
 from kotoba_client import Client
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.operations]
 
 START_S = 30.0
 BACK_S = 10.0

@@ -14,7 +14,7 @@ from kotoba_client import Change, Client, Forbidden, Resolved, Unauthorized, Unr
 KEY = "a" * 64
 START_S = 60.0
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.operations]
 
 
 @pytest.fixture(scope="module")
