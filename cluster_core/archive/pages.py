@@ -166,7 +166,7 @@ def encode_page(page: Page) -> tuple[Digest, bytes]:
 
 def pages_of_firsts(digests: list[Digest], blocks: list[bytes], at: Timestamp) -> Iterator[bytes]:
     """As many as it takes for first versions that were all written ``at`` one time, to be sent and
-    not kept. In a third of the time that :func:`encode_page` takes for their rows."""
+    not kept: what :func:`encode_page` makes of their rows, without an object for each."""
     half = len(blocks) // 2
     if half and (len(blocks) > PAGE_ROWS_MAX or sum(map(len, blocks)) > PAGE_BYTES_MAX // 2):
         yield from pages_of_firsts(digests[:half], blocks[:half], at)

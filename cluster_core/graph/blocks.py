@@ -166,7 +166,7 @@ def encode_properties(properties: dict[str, Value]) -> bytes:
 
 
 def encode_each(properties: list[dict[str, Value]]) -> list[bytes]:
-    """:func:`encode_properties` of many that were checked, in half the time."""
+    """:func:`encode_properties` of many that were checked, with one look at all their types."""
     kinds = map(type, chain.from_iterable(map(dict.values, properties)))
     encode = encode_dag_cbor if _SIMPLE.issuperset(kinds) else encode_properties
     return list(map(encode, properties))

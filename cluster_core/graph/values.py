@@ -152,7 +152,7 @@ def are_simple(properties: dict[str, Any]) -> bool:
 
 
 def are_all_simple(properties: list[dict[str, Any]]) -> bool:
-    """:func:`are_simple` of each; in half the time where texts are ASCII."""
+    """:func:`are_simple` of each; at one look where texts are ASCII."""
     values = list(chain.from_iterable(map(dict.values, properties)))
     are_scalars = set(map(type, values)) <= {str, int, float, bool}
     return are_scalars and (_is_plain(values) or all(map(are_simple, properties)))

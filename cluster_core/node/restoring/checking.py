@@ -50,13 +50,14 @@ __all__ = ["Checking"]
 STEP_BYTES: Final = 1 << 20
 """8,000 usual records. A step costs a request, a round and an entry of the log."""
 FEW_BYTES: Final = 64 << 10
-"""Looked at in one turn of the loop, in three milliseconds."""
+"""Looked at in one turn of the loop: 500 usual records."""
 KEY_BYTES: Final = 40
 """What a key counts as."""
 
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
 _VALUE: Final = itemgetter(1)
 _NEAR: Final = itemgetter(slice(1, 1 + ID_BYTES))
+"""Of an entry without its group: the vertex at which it lies."""
 
 _Ends = tuple[str, Digest, Digest]
 
@@ -78,11 +79,11 @@ class _Found(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Vertices:
-    """The ids of those that a leadership has passed in one turn of its mode, in 8 bytes each. To
-    find one here takes a tenth of a look-up."""
+    """The ids of those that a leadership has passed in one turn of its mode, in 8 bytes each. They
+    spare the walk over entries a look-up for each vertex."""
 
     def __init__(self, evaluation: Evaluation, turn: int) -> None:
-        self.of = (evaluation, turn)
+        self.seen_in = (evaluation, turn)
         self._ids = array("Q")
 
     def add(self, ids: list[EntityId]) -> None:
@@ -138,7 +139,7 @@ class Checking:
         if table not in _TABLES:
             raise ValueError("no table that is checked")
         passed = self._passed.take(step.group)
-        if passed is None or passed.of != (evaluation, step.turn):
+        if passed is None or passed.seen_in != (evaluation, step.turn):
             passed = _Vertices(evaluation, step.turn)
         tally, pieces, rest = await self._count(evaluation, step, passed)
         await confirmed  # a leader that is deposed may lack pages

@@ -1,7 +1,7 @@
 """The short way for *usual* rows: first versions that are small, with texts, numbers and booleans.
 
 Nearly all rows of a large graph are such. The long way calls a dozen functions for each, and takes
-four times as long. This one joins and cuts bytes in one loop, so it repeats what
+four times as long. This one joins and cuts bytes by itself, so it repeats what
 ``graph/records.py`` and ``storage/keys.py`` lay down; a test holds both ways against each other.
 What is not usual at one look is left to the long way, which also says what is wrong with it.
 """
