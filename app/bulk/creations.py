@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from app.bulk.ledger import Ledger, Place, RowError
-from app.bulk.sources import BadRow, EdgeRow, Key, NodeRow, Row
+from app.bulk.rows import BadRow, EdgeRow, Key, NodeRow, Row
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import cid_text, parse_cid
 

@@ -8,18 +8,16 @@ page, and changes nothing.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
 from hashlib import sha256
-from itertools import chain, compress
 from operator import mod
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple
 
 from app.bulk.creations import Creations, unknown
 from app.bulk.ledger import Ledger, Place, RowError
 from app.bulk.loader import Arrived
 from app.bulk.progress import Meter
 from app.bulk.restoring import last_restore, require_done, watch
-from app.bulk.sources import BadRow, EdgeRow, Key, NodeRow, Row
+from app.bulk.rows import BadRow, EdgeRow, Key, NodeRow, Row, Rows, Sheet
 from app.client.api import Api
 from cluster_core.archive import rows as archived
 from cluster_core.archive.pages import PAGE_ROWS_MAX, pages_of_firsts
@@ -27,7 +25,7 @@ from cluster_core.config import LimitConfig
 from cluster_core.errors import RequestError
 from cluster_core.graph.blocks import (
     NONCE_BYTES,
-    encode_each,
+    encode_columns,
     encode_label,
     encode_labels,
     first_edge_block,
@@ -36,7 +34,7 @@ from cluster_core.graph.blocks import (
 from cluster_core.graph.operations import CreateEdge, CreateNode, check_operation, check_size
 from cluster_core.graph.records import edge_form, vertex_form
 from cluster_core.graph.unique import UniqueIndexes, unique_keys
-from cluster_core.graph.values import Value, are_all_simple, are_simple, properties_from_json
+from cluster_core.graph.values import Value, are_all_scalar, are_simple, properties_from_json
 from cluster_core.hlc import parse_timestamp
 
 __all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "FirstLoad"]
@@ -46,14 +44,16 @@ CHUNK_ROWS: Final = PAGE_ROWS_MAX
 PAGES_AT_ONCE: Final = 32
 """Or a share of one: leaders gather the keys of half as many."""
 
-_FEW_ROWS: Final = 250
+_FEW_ROWS: Final = 500
 """Judged together: they stay in the processor's cache meanwhile."""
 
 _LIMITS: Final = LimitConfig()
 _LINE_BYTES: Final = 6
 """The end of a nonce."""
 
-_Shape = tuple[object, tuple[str, ...]]
+_Labels = str | tuple[str, ...]
+"""Of an edge, or of a node."""
+_Shape = tuple[_Labels, tuple[str, ...]]
 """The labels of a row, and the names of its properties."""
 _SHAPES_MAX: Final = 256
 
@@ -115,73 +115,69 @@ class FirstLoad:
         require_done(status)
         self._ledger.finish_first_load()
 
-    async def carry(self, file: int, key: str | None, rows: list[Row]) -> Arrived:
+    async def carry(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
         """All rows are judged before the first pause: so in the order of the chunks."""
-        pages, arrived = self._pages_of(file, key, rows)
+        pages, arrived = self._pages_of(file, key, chunk)
         for page in pages:
             path = f"{self._path}/pages"
             await self._api.request("PUT", path, body=page, content_type="application/zstd")
         return arrived
 
-    def _pages_of(self, file: int, key: str | None, rows: list[Row]) -> tuple[list[bytes], Arrived]:
-        """Empties ``rows``: objects that wait make all others slow."""
+    def _pages_of(
+        self, file: int, key: str | None, chunk: list[Rows]
+    ) -> tuple[list[bytes], Arrived]:
+        """Empties ``chunk``: objects that wait make all others slow."""
         stem = sha256(f"{key}".encode()).digest()[: NONCE_BYTES - _LINE_BYTES]
         made = _Made([], [], [], [])
-        while few := rows[:_FEW_ROWS]:
-            del rows[:_FEW_ROWS]
-            nonces = [stem + row.line.to_bytes(_LINE_BYTES, "big") for row in few]
-            made.add(self._usual(file, few, nonces) or self._row_by_row(file, few, nonces))
+        chunk.reverse()
+        while chunk:
+            rows = chunk.pop()
+            for begin in range(0, len(rows), _FEW_ROWS):
+                few = rows[begin : begin + _FEW_ROWS]
+                made.add(self._by_columns(file, few, stem) or self._row_by_row(file, few, stem))
         pages = list(pages_of_firsts(made.digests, made.blocks, self._as_of))
         total = archived.sum_of_firsts(made.digests, self._as_of)
         return pages, Arrived(made.nodes, made.errors, created=len(made.blocks), total=total)
 
-    # A few rows at a time, in a third of the time: where no row can fail.
+    # By columns, in a fifth of the time: where no row can fail.
 
-    def _usual(self, file: int, rows: Sequence[Row], nonces: list[bytes]) -> _Made | None:
-        kinds = set(map(type, rows))
-        if kinds == {EdgeRow}:
-            return self._usual_edges(cast("list[EdgeRow]", rows), nonces)
-        if kinds == {NodeRow} and not self._unique:
-            return self._usual_nodes(file, cast("list[NodeRow]", rows), nonces)
-        return None
-
-    def _usual_edges(self, rows: list[EdgeRow], nonces: list[bytes]) -> _Made | None:
-        labels, properties = [row.label for row in rows], [row.properties for row in rows]
-        if set(map(type, labels)) != {str} or not self._have_passed(labels, properties):
+    def _by_columns(self, file: int, rows: Rows, stem: bytes) -> _Made | None:
+        sheet = rows if isinstance(rows, Sheet) else Sheet.of(rows)
+        if sheet is None or (self._unique and not sheet.has_edges) or not self._is_simple(sheet):
             return None
-        sources = self._ledger.digests([row.source for row in rows])
-        targets = self._ledger.digests([row.target for row in rows])
-        if not (all(sources) and all(targets)):
+        ends = list(map(self._ledger.digests, sheet.named)) if sheet.has_edges else []
+        if not all(map(all, ends)):
             return None
-        forms = {label: edge_form(encode_label(label)) for label in set(labels)}
-        parts = zip(nonces, sources, targets, encode_each(properties), strict=True)
-        return _if_small(list(map(mod, map(forms.get, labels), parts)))
-
-    def _usual_nodes(self, file: int, rows: list[NodeRow], nonces: list[bytes]) -> _Made | None:
-        labels, properties = [tuple(row.labels) for row in rows], [row.properties for row in rows]
-        are_texts = set(map(type, chain.from_iterable(labels))) <= {str}
-        if not (are_texts and self._have_passed(labels, properties)):
+        forms = {labels: _form(labels) for labels in set(sheet.labels)}
+        nonces = [stem + line.to_bytes(_LINE_BYTES) for line in sheet.lines]
+        parts = zip(nonces, *ends, encode_columns(sheet.properties, len(sheet)), strict=True)
+        blocks = list(map(mod, map(forms.get, sheet.labels), parts))
+        if max(map(len, blocks)) > _LIMITS.entity_bytes_max:
             return None
-        forms = {some: vertex_form(encode_labels(some)) for some in set(labels)}
-        parts = zip(nonces, encode_each(properties), strict=True)
-        made = _if_small(list(map(mod, map(forms.get, labels), parts)))
-        if made is None:
-            return None
-        keys = [row.key for row in rows]
-        lines = [row.line for row in compress(rows, keys)]
-        named = list(compress(made.digests, keys))
-        are_new = self._ledger.enter_all(list(filter(None, keys)), file, lines, named)
+        made = _Made(blocks, [sha256(block).digest() for block in blocks], [], [])
+        if sheet.has_edges or not sheet.named:
+            return made
+        are_new = self._ledger.enter_all(sheet.named[0], file, sheet.lines, made.digests)
         return made if are_new else None
 
-    def _have_passed(self, labels: Sequence[object], properties: list[dict[str, Any]]) -> bool:
-        shapes = zip(labels, map(tuple, properties), strict=True)
-        return self._shapes.issuperset(shapes) and are_all_simple(properties)
+    def _is_simple(self, sheet: Sheet) -> bool:
+        """A row with some of the properties of its sheet passes, if one with all would."""
+        names = tuple(sheet.properties)
+        try:
+            for labels in set(sheet.labels):
+                if (labels, names) not in self._shapes:
+                    self._checked((labels, names), _example(labels, names))
+        except RequestError:
+            return False
+        columns = sheet.properties.values()
+        return all(are_all_scalar([one for one in own if one is not None]) for own in columns)
 
     # Row by row.
 
-    def _row_by_row(self, file: int, rows: Sequence[Row], nonces: list[bytes]) -> _Made:
+    def _row_by_row(self, file: int, rows: Rows, stem: bytes) -> _Made:
         made = _Made([], [], [], [])
-        for row, block in zip(rows, self._judged(file, rows, nonces), strict=True):
+        for row in rows:
+            block = self._judged(file, row, stem + row.line.to_bytes(_LINE_BYTES))
             if isinstance(block, RowError):
                 made.errors.append(block)
                 continue
@@ -191,19 +187,13 @@ class FirstLoad:
                 made.nodes.append((row.key, digest))
         return made
 
-    def _judged(
-        self, file: int, rows: Sequence[Row], nonces: list[bytes]
-    ) -> Iterator[bytes | RowError]:
-        names = [name for row in rows if type(row) is EdgeRow for name in (row.source, row.target)]
-        ends = iter(self._ledger.digests(names))
-        for row, nonce in zip(rows, nonces, strict=True):
-            try:
-                if isinstance(row, EdgeRow):
-                    yield self._edge(row, next(ends), next(ends), nonce)
-                else:
-                    yield self._node(file, row, nonce)
-            except RequestError as error:
-                yield RowError(row.line, error.code, error.detail)
+    def _judged(self, file: int, row: Row, nonce: bytes) -> bytes | RowError:
+        try:
+            if isinstance(row, EdgeRow):
+                return self._edge(row, nonce)
+            return self._node(file, row, nonce)
+        except RequestError as error:
+            return RowError(row.line, error.code, error.detail)
 
     def _node(self, file: int, row: NodeRow | BadRow, nonce: bytes) -> bytes | RowError:
         """Checked as the operation would be that creates it; so is an edge."""
@@ -228,9 +218,8 @@ class FirstLoad:
                 return _twin(file, row.line, first)
         return block
 
-    def _edge(
-        self, row: EdgeRow, source: bytes | None, target: bytes | None, nonce: bytes
-    ) -> bytes | RowError:
+    def _edge(self, row: EdgeRow, nonce: bytes) -> bytes | RowError:
+        source, target = self._ledger.digest(row.source), self._ledger.digest(row.target)
         if source is None or target is None:
             return unknown(row.line, row.source if source is None else row.target)
         label, properties = row.label, row.properties
@@ -251,10 +240,17 @@ class FirstLoad:
         return creation.properties
 
 
-def _if_small(blocks: list[bytes]) -> _Made | None:
-    if max(map(len, blocks)) > _LIMITS.entity_bytes_max:
-        return None
-    return _Made(blocks, [sha256(block).digest() for block in blocks], [], [])
+def _form(labels: _Labels) -> bytes:
+    if isinstance(labels, str):
+        return edge_form(encode_label(labels))
+    return vertex_form(encode_labels(labels))
+
+
+def _example(labels: _Labels, names: tuple[str, ...]) -> CreateNode | CreateEdge:
+    properties = properties_from_json(dict.fromkeys(names, 0))
+    if isinstance(labels, str):
+        return CreateEdge(labels, bytes(32), bytes(32), properties)
+    return CreateNode(labels, properties)
 
 
 def _unique_among(indexes: list[dict[str, Any]]) -> UniqueIndexes:

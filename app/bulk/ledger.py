@@ -19,7 +19,7 @@ from itertools import repeat
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from app.bulk.sources import Key
+from app.bulk.rows import Key, Names
 
 __all__ = ["Counts", "FileProgress", "Ledger", "LedgerFailed", "Place", "RowError"]
 
@@ -54,6 +54,8 @@ _CACHE_KIB: Final = 65_536
 _RECENT_MAX: Final = 500_000
 """Nodes of this run whose digests are at hand too, in some 80 MB: a look-up in the file takes as
 long as all else that is done for one end of an edge."""
+_RECENT_MAX_AT_FIRST: Final = 2_000_000
+"""Of a first load, for which two look-ups take as long as all else that is done for an edge."""
 
 
 class LedgerFailed(Exception):
@@ -319,10 +321,14 @@ class Ledger:
         self._commit()
 
     def _remember(self, nodes: Iterable[tuple[Key, bytes]]) -> None:
-        recent = self._recent
-        if sum(map(len, recent.values())) < _RECENT_MAX:
+        if self._has_room():
             for (space, name), digest in nodes:
-                recent[space][name] = digest
+                self._recent[space][name] = digest
+
+    def _has_room(self) -> bool:
+        is_first = self._fact("initial") == "begun"
+        count = sum(map(len, self._recent.values()))
+        return count < (_RECENT_MAX_AT_FIRST if is_first else _RECENT_MAX)
 
     # Rows
 
@@ -345,19 +351,19 @@ class Ledger:
         return bool(found == (file, line))
 
     def enter_all(
-        self, keys: Sequence[Key], file: int, lines: Sequence[int], digests: Sequence[bytes]
+        self, named: Names, file: int, lines: Sequence[int], digests: Sequence[bytes]
     ) -> bool:
         """Of a first load, where a node that was judged is certain to come: claim these names, and
         note what they mean. Where a row had any of them nothing is done, and :meth:`claim` tells of
         each."""
-        rows = zip(map("\0".join, keys), repeat(file), lines, digests)
+        rows = zip(map("\0".join, named.keys), repeat(file), lines, digests)
         self._db.execute("SAVEPOINT entering")
         made = self._db.executemany("INSERT OR IGNORE INTO nodes VALUES (?, ?, ?, ?)", rows)
-        are_new = made.rowcount == len(keys)
-        if are_new:
-            self._remember(zip(keys, digests, strict=True))
-        else:
+        are_new = made.rowcount == len(lines)
+        if not are_new:
             self._db.execute("ROLLBACK TO entering")
+        elif self._has_room():
+            self._recent[named.space].update(zip(named.names, digests, strict=True))
         self._db.execute("RELEASE entering")
         return are_new
 
@@ -402,13 +408,12 @@ class Ledger:
         found = self._db.execute("SELECT digest FROM nodes WHERE key = ?", (_text(key),)).fetchone()
         return None if found is None else found[0]
 
-    def digests(self, keys: Sequence[Key]) -> list[bytes | None]:
+    def digests(self, named: Names) -> list[bytes | None]:
         """:meth:`digest` of each, in half the time."""
-        spaces = self._recent
-        recent = [spaces[space].get(name) for space, name in keys]
+        recent = list(map(self._recent[named.space].get, named.names))
         if all(recent):
             return recent
-        texts = list(map("\0".join, keys))
+        texts = list(map("\0".join, named.keys))
         wanted = sorted(text for text, digest in zip(texts, recent, strict=True) if not digest)
         found: dict[str, bytes | None] = {}
         for at in range(0, len(wanted), _VARIABLES_MAX):

@@ -17,13 +17,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any, Final, NamedTuple, Protocol
 
 import orjson
 
 from app.bulk.creations import Creations
 from app.bulk.ledger import Counts, Ledger, RowError
-from app.bulk.sources import BadRow, EdgeRow, Key, NodeRow, Row, Source
+from app.bulk.rows import BadRow, EdgeRow, Key, NodeRow, Row, Rows
+from app.bulk.sources import Source
 from app.client import CommandFailed
 from app.client.api import TRANSIENT, Answer, Api
 from cluster_core.graph.cid import parse_cid
@@ -125,7 +127,7 @@ class Arrived(NamedTuple):
     """Of a first load: their sum."""
 
 
-Carry = Callable[[int, str | None, list[Row]], Awaitable[Arrived]]
+Carry = Callable[[int, str | None, list[Rows]], Awaitable[Arrived]]
 """Brings rows of a file into the cluster, and may empty their list. The key is that file's, in
 every attempt."""
 
@@ -133,7 +135,7 @@ every attempt."""
 @dataclass(slots=True)
 class _Chunk:
     number: int
-    rows: list[Row]
+    rows: list[Rows]
     count: int
     position: int
 
@@ -262,7 +264,8 @@ class Loader:
         finally:
             free.release()
 
-    async def _in_batches(self, file: int, key: str | None, rows: Sequence[Row]) -> Arrived:
+    async def _in_batches(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
+        rows = list(chain(*chunk))
         work = self._work(file, rows)
         results = await self._results(work, key, rows[0].line)
         nodes: list[tuple[Key, bytes]] = []
@@ -363,6 +366,6 @@ def _chunks(source: Source, chunk_rows: int) -> Iterator[_Chunk]:
     reading = source.rows()
     try:
         for number, rows in enumerate(reading.chunks(chunk_rows, _CHUNK_BYTES)):
-            yield _Chunk(number, rows, len(rows), reading.position)
+            yield _Chunk(number, rows, sum(map(len, rows)), reading.position)
     finally:
         reading.close()

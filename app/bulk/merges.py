@@ -16,7 +16,7 @@ import orjson
 from app.bulk.columns import BadValue, Column, value_of
 from app.bulk.creations import cid_called, repeated, unknown
 from app.bulk.ledger import Ledger, RowError
-from app.bulk.sources import BadRow, EdgeRow, Key, NodeRow, Row
+from app.bulk.rows import BadRow, EdgeRow, Key, NodeRow, Row
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.unique import unique_key
 from cluster_core.graph.values import value_from_json

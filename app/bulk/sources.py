@@ -15,30 +15,17 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
-from itertools import accumulate, repeat
+from itertools import accumulate
 from pathlib import Path
 from typing import Any, Final, Literal
 
-import msgspec
 import orjson
 
 from app.bulk.columns import BadColumn, BadValue, Column, Role, parse_column, value_of, values_of
+from app.bulk.rows import BadRow, EdgeRow, Key, Names, NodeRow, Row, Rows, Sheet
 from app.client.json_input import BadJson, read_json
 
-__all__ = [
-    "ROW_BYTES_MAX",
-    "BadRow",
-    "BadSource",
-    "EdgeRow",
-    "Format",
-    "Key",
-    "Kind",
-    "NodeRow",
-    "Reading",
-    "Row",
-    "Source",
-    "guess_format",
-]
+__all__ = ["ROW_BYTES_MAX", "BadSource", "Format", "Kind", "Reading", "Source", "guess_format"]
 
 Kind = Literal["nodes", "edges"]
 Format = Literal["csv", "ndjson"]
@@ -57,39 +44,12 @@ _SUFFIXES: Final[dict[str, tuple[Format, str]]] = {
     ".jsonl": ("ndjson", ""),
 }
 
-Key = tuple[str, str]
-"""What a row calls a node: a space, and a name in it."""
-
 
 class BadSource(Exception):
     """A file that cannot be read at all, or a header that makes no rows of it."""
 
 
-class NodeRow(msgspec.Struct, frozen=True, gc=False):
-    line: int
-    key: Key | None
-    labels: list[str]
-    properties: dict[str, Any]
-
-
-class EdgeRow(msgspec.Struct, frozen=True, gc=False):
-    line: int
-    source: Key
-    target: Key
-    label: str
-    properties: dict[str, Any]
-
-
-class BadRow(msgspec.Struct, frozen=True):
-    line: int
-    why: str
-    key: Key | None = None
-    """What the row calls its node, where that much can be read."""
-
-
-Row = NodeRow | EdgeRow | BadRow
-
-_Batch = tuple[list[Row], list[int]]
+_Batch = tuple[Rows, list[int]]
 """Rows that were made together, and how many bytes of text were read with each."""
 
 
@@ -170,20 +130,20 @@ class Reading:
     def __iter__(self) -> Iterator[Row]:
         return (row for rows, _ in self._batches for row in rows)
 
-    def chunks(self, rows_max: int, bytes_max: int) -> Iterator[list[Row]]:
+    def chunks(self, rows_max: int, bytes_max: int) -> Iterator[list[Rows]]:
         """Each ends with the row that reaches a bound: so they are the same in every attempt,
         however much of the file is at hand at a time."""
-        chunk: list[Row] = []
-        full_at = bytes_max
+        chunk: list[Rows] = []
+        room, full_at = rows_max, bytes_max
         for rows, ends in self._batches:
             begin = 0
             while begin < len(rows):
-                end = min(begin + rows_max - len(chunk), bisect_left(ends, full_at, begin) + 1)
-                chunk += rows[begin:end]
-                begin = min(end, len(rows))
-                if len(chunk) == rows_max or ends[begin - 1] >= full_at:
+                end = min(begin + room, bisect_left(ends, full_at, begin) + 1, len(rows))
+                _extend(chunk, rows[begin:end])
+                room, begin = room - (end - begin), end
+                if not room or ends[end - 1] >= full_at:
                     yield chunk
-                    chunk, full_at = [], ends[begin - 1] + bytes_max
+                    chunk, room, full_at = [], rows_max, ends[end - 1] + bytes_max
         if chunk:
             yield chunk
 
@@ -249,6 +209,13 @@ class Reading:
                     yield self._one(BadRow(line, str(error)))
                     continue
                 yield self._one(build.row(line, document))
+
+
+def _extend(chunk: list[Rows], more: Rows) -> None:
+    if chunk and isinstance(last := chunk[-1], list) and isinstance(more, list):
+        last += more
+    else:
+        chunk.append(more)
 
 
 _NO_UTF8: Final = "not UTF-8"
@@ -395,7 +362,7 @@ class _RowBuilder:
             return BadRow(line, f"has {len(fields)} fields, the header has {len(columns)}")
         return _assemble(self._source, line, zip(columns, fields, strict=True))
 
-    def usual(self, first: int, lines: list[bytes]) -> list[Row] | None:
+    def usual(self, first: int, lines: list[bytes]) -> Sheet | None:
         """What :meth:`row` makes of these lines, column by column in a sixth of the time; None
         unless each is a whole row that lacks no name."""
         try:
@@ -407,39 +374,32 @@ class _RowBuilder:
                 return None
             if not all(all(texts[self._places[role]]) for role in _NAMING & self._places.keys()):
                 return None
-            return self._rows(range(first, first + len(lines)), texts)
+            return self._sheet(range(first, first + len(lines)), texts)
         except (csv.Error, ValueError, BadValue):
             return None
 
-    def _rows(self, lines: range, texts: list[tuple[str, ...]]) -> list[Row]:
-        source, properties = self._source, self._properties(texts)
+    def _sheet(self, lines: range, texts: list[tuple[str, ...]]) -> Sheet:
+        source, columns = self._source, self._columns
+        places = [self._places[role] for role in ("id", "start", "end") if role in self._places]
+        named = tuple(Names(columns[place].space, texts[place]) for place in places)
+        properties = {
+            column.name: values_of(column, own, source.list_delimiter)
+            for column, own in zip(columns, texts, strict=True)
+            if column.name is not None and column.role != "ignore"
+        }
+        return Sheet(lines, named, self._labels(texts), properties, source.empty_is_null)
+
+    def _labels(self, texts: list[tuple[str, ...]]) -> Sequence[Any]:
+        source, count = self._source, len(texts[0])
         if source.kind == "edges":
             place = self._places.get("type")
-            label = repeat(source.labels[0]) if place is None else texts[place]
-            ends = (self._keys("start", texts), self._keys("end", texts))
-            return list(map(EdgeRow, lines, *ends, label, properties))
-        labels = [list(source.labels) for _ in lines]
+            return source.labels[:1] * count if place is None else texts[place]
+        labels = [source.labels] * count
         for column, own in zip(self._columns, texts, strict=True):
             if column.role == "label":
-                for found, text in zip(labels, own, strict=True):
-                    found.extend(text.split(source.list_delimiter) if text else ())
-        names = self._keys("id", texts) if "id" in self._places else repeat(None)
-        return list(map(NodeRow, lines, names, labels, properties))
-
-    def _keys(self, role: Role, texts: list[tuple[str, ...]]) -> Iterator[Key]:
-        place = self._places[role]
-        return zip(repeat(self._columns[place].space), texts[place])
-
-    def _properties(self, texts: list[tuple[str, ...]]) -> list[dict[str, Any]]:
-        source = self._source
-        properties: list[dict[str, Any]] = [{} for _ in texts[0]]
-        for column, own in zip(self._columns, texts, strict=True):
-            if (name := column.name) is not None and column.role != "ignore":
-                values = values_of(column, own, source.list_delimiter)
-                for found, value in zip(properties, values, strict=True):
-                    if value is not None or source.empty_is_null:
-                        found[name] = value
-        return properties
+                more = [text.split(source.list_delimiter) if text else () for text in own]
+                labels = [(*before, *added) for before, added in zip(labels, more, strict=True)]
+        return labels
 
 
 class _DocumentRows:

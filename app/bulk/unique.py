@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from app.bulk.columns import Column
 from app.bulk.merges import Keys
-from app.bulk.sources import NodeRow, Source
+from app.bulk.rows import NodeRow
+from app.bulk.sources import Source
 from app.client import CommandFailed
 from app.client.api import Api
 

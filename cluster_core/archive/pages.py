@@ -14,10 +14,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from hashlib import sha256
 from itertools import islice
 from struct import Struct
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 from cbor2 import CBORDecodeError, CBORTag, dumps
@@ -38,9 +39,11 @@ __all__ = [
     "PACKED_BYTES_MAX",
     "PAGE_BYTES_MAX",
     "PAGE_ROWS_MAX",
+    "Firsts",
     "Page",
     "PageDraft",
     "RequestKey",
+    "decode_firsts",
     "decode_page",
     "encode_page",
     "pages_of_firsts",
@@ -92,6 +95,31 @@ class Page(msgspec.Struct, frozen=True):
 
     def __len__(self) -> int:
         return len(self.rows) + len(self.keys)
+
+
+class Firsts(NamedTuple):
+    """Rows that are first versions, without an object for each."""
+
+    names: list[Digest]
+    blocks: list[bytes]
+    written: list[Timestamp]
+
+    @classmethod
+    def among(cls, rows: list[Row]) -> tuple[Firsts, list[Row]]:
+        """And the other rows."""
+        own = [row for row in rows if row.version == row.entity]
+        names, blocks = [row.entity for row in own], [row.block for row in own]
+        others = [row for row in rows if row.version != row.entity]
+        return cls(names, blocks, [row.written for row in own]), others
+
+    def row(self, place: int) -> Row:
+        name, written = self.names[place], self.written[place]
+        return Row(name, name, written, written, self.blocks[place])
+
+    def parts(self, size: int) -> Iterator[Firsts]:
+        for begin in range(0, len(self.names), size):
+            some = slice(begin, begin + size)
+            yield Firsts(self.names[some], self.blocks[some], self.written[some])
 
 
 class PageDraft:
@@ -172,10 +200,14 @@ def pages_of_firsts(digests: list[Digest], blocks: list[bytes], at: Timestamp) -
         yield from pages_of_firsts(digests[:half], blocks[:half], at)
         yield from pages_of_firsts(digests[half:], blocks[half:], at)
     elif blocks:
-        parts = [_USUAL_HEAD, b"", _LINK, b"", dumps(at) * 2 + _NULLS] * len(digests)
-        parts[1::5] = parts[3::5] = digests
-        root = _root_of([], len(digests), b"".join(parts))
+        root = _root_of_firsts(digests, at)
         yield _packed(root, zip(digests, blocks, strict=True), _LEVEL_IN_HASTE)[1]
+
+
+def _root_of_firsts(digests: list[Digest], at: Timestamp) -> bytes:
+    parts = [_USUAL_HEAD, b"", _LINK, b"", dumps(at) * 2 + _NULLS] * len(digests)
+    parts[1::5] = parts[3::5] = digests
+    return _root_of([], len(digests), b"".join(parts))
 
 
 def _packed(
@@ -249,6 +281,24 @@ def decode_page(packed: bytes, name: Digest | None = None) -> Page:
     except _UNREADABLE as error:
         which = "a page" if name is None else f"page {cid_text(name)}"
         raise BackupDamaged(f"{which} is damaged: {str(error)[:200]}") from None
+
+
+def decode_firsts(packed: bytes, at: Timestamp) -> Firsts:
+    """As :func:`decode_page`, in half the time, of one that must have nothing but first versions
+    that were written ``at`` one time."""
+    with suppress(*_UNREADABLE):
+        unpacked = _unpacked(packed)
+        sections = list(islice(archived_blocks(unpacked), 1 + PAGE_ROWS_MAX + 1))
+        names = [name for name, block in sections if sha256(block).digest() == name]
+        blocks = [block for _, block in sections]
+        if (
+            0 < len(names) == len(sections) <= 1 + PAGE_ROWS_MAX
+            and blocks[0] == _root_of_firsts(names[1:], at)
+            and unpacked.startswith(archive([], roots=names[:1]))
+        ):
+            return Firsts(names[1:], blocks[1:], [at] * (len(names) - 1))
+    decode_page(packed)  # says what is damaged
+    raise BackupDamaged("a page of a first load has first versions, all of its as_of")
 
 
 def _unpacked(packed: bytes) -> bytes:

@@ -23,10 +23,10 @@ texts, integers and booleans are written by libipld: the same bytes in 1.5 µs.
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Mapping, Sequence
 from hashlib import sha256
-from itertools import chain
 from struct import Struct
+from types import NoneType
 from typing import Any, Final
 
 from cbor2 import CBORTag, dumps, loads
@@ -43,8 +43,8 @@ __all__ = [
     "decode_block",
     "decode_properties",
     "digest_of",
+    "encode_columns",
     "encode_content",
-    "encode_each",
     "encode_label",
     "encode_labels",
     "encode_properties",
@@ -165,11 +165,31 @@ def encode_properties(properties: dict[str, Value]) -> bytes:
     return encode_content(present(properties))
 
 
-def encode_each(properties: list[dict[str, Value]]) -> list[bytes]:
-    """:func:`encode_properties` of many that were checked, with one look at all their types."""
-    kinds = map(type, chain.from_iterable(map(dict.values, properties)))
-    encode = encode_dag_cbor if _SIMPLE.issuperset(kinds) else encode_properties
-    return list(map(encode, properties))
+def encode_columns(columns: Mapping[str, Sequence[Any]], count: int) -> list[bytes]:
+    """:func:`encode_properties` of ``count`` rows: each column has a simple value for each, or
+    None."""
+    parts: list[Iterable[bytes]] = []
+    sizes = [len(columns)] * count
+    for name in _ordered(dict.fromkeys(columns)):
+        values, named = columns[name], encode_dag_cbor(name)
+        kinds = set(map(type, values))
+        if float in kinds:
+            values = list(map(_ordered, values))
+        if NoneType in kinds:
+            parts.append(
+                [b"" if value is None else named + encode_dag_cbor(value) for value in values]
+            )
+            sizes = [size - (value is None) for size, value in zip(sizes, values, strict=True)]
+        else:
+            parts += ([named] * count, map(encode_dag_cbor, values))
+    heads = {size: _map_head(size) for size in set(sizes)}
+    return list(map(b"".join, zip([heads[size] for size in sizes], *parts, strict=True)))
+
+
+def _map_head(size: int) -> bytes:
+    """It is that number, with another type in its first byte."""
+    number = dumps(size)
+    return bytes((number[0] | 0xA0,)) + number[1:]
 
 
 def next_block(content: dict[str, Any], entity: Digest, prev: Digest) -> bytes:

@@ -44,8 +44,7 @@ from cluster_core.types import ID_BYTES, Digest, EntityId, Name, Timestamp, id_o
 
 __all__ = [
     "EDGE",
-    "EDGE_BLOCK",
-    "EDGE_PARTS",
+    "EDGE_FIXED",
     "VERTEX",
     "VERTEX_BLOCK",
     "decode_record",
@@ -86,8 +85,8 @@ _REST: Final = (0, _DIGEST_REST.stop + NONCE_BYTES, 1 + NONCE_BYTES + 64)
 """Where the length of the labels stands, by kind."""
 _SOURCE: Final = slice(1 + NONCE_BYTES, 33 + NONCE_BYTES)
 _TARGET: Final = slice(33 + NONCE_BYTES, 65 + NONCE_BYTES)
-EDGE_PARTS: Final = Struct(f">B{NONCE_BYTES}s32s32sH")
-_EDGE_LABEL: Final = EDGE_PARTS.size
+_EDGE_PARTS: Final = Struct(f">B{NONCE_BYTES}s32s32sH")
+_EDGE_LABEL: Final = _EDGE_PARTS.size
 
 _LABELS_BYTES_MAX: Final = (1 << 16) - 1
 _SHORT_LIST_MAX: Final = 0x98
@@ -118,18 +117,15 @@ def _constants() -> tuple[bytes, ...]:
 ) = _constants()
 _NODE_PLACES: Final = (NODE_NONCE.start, NODE_NONCE.stop, NODE_NONCE.stop + len(_LABELS_NAME))
 _EDGE_NAMES: Final = (_NONCE_NAME, _SOURCE_NAME, _TARGET_NAME, _PROPERTIES_NAME)
-EDGE_BLOCK: Final = re.compile(
-    b"%b(.{2,258}?)%b(.{16})%b(.{32})%b(.{32})%b(.*)"
-    % (*map(re.escape, (_EDGE_HEAD, *_EDGE_NAMES)),),
-    re.DOTALL,
-).match
+EDGE_FIXED: Final = (_EDGE_HEAD, *_EDGE_NAMES)
+"""What stands before label, nonce, source, target and properties in the first block of an edge."""
 VERTEX_BLOCK: Final = re.compile(
     b"%b(.{16})%b(.{1,258}?)%b(.*)"
     % (*map(re.escape, (_NODE_HEAD, _LABELS_NAME, _PROPERTIES_NAME)),),
     re.DOTALL,
 ).match
-"""The parts of any bytes that look like a first block. They are one if labels and properties,
-which are not decoded, are that."""
+"""The parts of any bytes that look like the first block of a vertex. They are one if labels and
+properties, which are not decoded, are that."""
 
 
 # Writing
@@ -301,7 +297,7 @@ def record_block(record: bytes) -> bytes:
         nonce = record[_DIGEST_REST.stop : _REST[VERTEX]]
         parts = (_NODE_HEAD, nonce, _LABELS_NAME, labels, _PROPERTIES_NAME, properties)
         return b"".join(parts)
-    _, nonce, source, target, size = EDGE_PARTS.unpack_from(record)
+    _, nonce, source, target, size = _EDGE_PARTS.unpack_from(record)
     return b"".join(
         (
             _EDGE_HEAD,

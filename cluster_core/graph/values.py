@@ -16,7 +16,6 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from binascii import Error as Base64Error
 from collections.abc import Callable
-from itertools import chain
 from math import isfinite
 from types import NoneType
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, TypeVar, overload
@@ -34,7 +33,7 @@ __all__ = [
     "Problem",
     "Scalar",
     "Value",
-    "are_all_simple",
+    "are_all_scalar",
     "are_simple",
     "check_value",
     "encode_message",
@@ -151,11 +150,10 @@ def are_simple(properties: dict[str, Any]) -> bool:
     return True
 
 
-def are_all_simple(properties: list[dict[str, Any]]) -> bool:
-    """:func:`are_simple` of each; at one look where texts are ASCII."""
-    values = list(chain.from_iterable(map(dict.values, properties)))
+def are_all_scalar(values: list[Any]) -> bool:
+    """:func:`are_simple`, of many values; at one look where texts are ASCII."""
     are_scalars = set(map(type, values)) <= {str, int, float, bool}
-    return are_scalars and (_is_plain(values) or all(map(are_simple, properties)))
+    return are_scalars and (_is_plain(values) or not any(map(problem_of, values)))
 
 
 def _is_plain(items: list[Any]) -> bool:

@@ -568,7 +568,18 @@ class ClusterNode:
         keep = max(raft.log_keep_bytes, data // 8)
         most = max(raft.log_bytes_max, data // 2)
         for replica in replicas:
-            self.host.truncate(replica, keep, most)
+            # All data of a restore passes through the logs twice. What is dropped while it is in
+            # memory is neither written to a table file nor merged: a tenth of a large one's work.
+            is_short = replica.mode.name == "restoring" and self._do_all_keep_up(replica)
+            self.host.truncate(replica, raft.log_keep_bytes // 8 if is_short else keep, most)
+
+    def _do_all_keep_up(self, replica: Replica) -> bool:
+        """The others of its group; a follower knows no more than that they are in reach."""
+        raft = replica.raft
+        others = set(raft.configuration.members) - {replica.id}
+        if replica.is_leader:
+            return all(raft.match_index(other) >= replica.applied for other in others)
+        return all(replica.members.get(other) in self.peers_up for other in others)
 
     async def _keep_house(self) -> None:
         looks = Looks(LOOK_EVERY_S)

@@ -20,6 +20,7 @@ from sortedcontainers import SortedDict
 
 from cluster_core.errors import KotobaError, StorageFailed, StorageFull
 from cluster_core.ports import DATA, FAMILIES, Batch, Random, StorageState
+from cluster_core.storage.leading import leading
 from cluster_core.storage.reserve import Reserve
 
 __all__ = ["MemoryBatch", "MemoryDisk", "MemoryEngine"]
@@ -242,6 +243,11 @@ class MemoryEngine:
         scan = _MemoryScan(self, self._families.maps[family], begin, end, reverse)
         self._scans.add(scan)
         return scan
+
+    def read(
+        self, family: int, begin: bytes, end: bytes, size: int
+    ) -> tuple[list[bytes], list[bytes]]:
+        return leading(self.scan(family, begin, end), size)
 
     def tidy(self) -> None:
         """Nothing that was deleted is left here."""

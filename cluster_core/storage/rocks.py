@@ -45,6 +45,7 @@ from cluster_core import descriptors
 from cluster_core.data_format import begin_folder
 from cluster_core.errors import KotobaError, StorageFailed, StorageFull
 from cluster_core.ports import DATA, GATHERED, RAFT, Batch, StorageState
+from cluster_core.storage.leading import leading
 from cluster_core.storage.reserve import Reserve
 from cluster_core.storage.syncing import SyncThread
 from cluster_core.storage.tables import RocksTable, TableFiles
@@ -282,6 +283,20 @@ class RocksEngine:
             return self._scan(family, begin, end)
         except Exception as error:
             raise self._read_failure(error) from error
+
+    def read(
+        self, family: int, begin: bytes, end: bytes, size: int
+    ) -> tuple[list[bytes], list[bytes]]:
+        options = ReadOptions()
+        options.set_total_order_seek(True)
+        options.set_iterate_upper_bound(end)
+        options.fill_cache(False)  # type: ignore[call-arg]  # its stub lacks the argument
+        try:
+            found = leading(self._families[family].items(False, begin, options), size)
+        except Exception as error:
+            raise self._read_failure(error) from error
+        # To ``items`` a broken block looks like an end.
+        return found if found[0] else leading(self.scan(family, begin, end), size)
 
     def disk_bytes(self) -> int:
         return self._measure()[0]
@@ -734,7 +749,7 @@ def _gathered_options(cache: Cache, write_buffer_bytes: int) -> Options:
     blocks.disable_cache()
     options = Options(raw_mode=True)
     options.set_block_based_table_factory(blocks)
-    options.set_write_buffer_size(write_buffer_bytes // 4)
+    options.set_write_buffer_size(write_buffer_bytes // 2)
     options.set_max_write_buffer_number(4)
     options.set_compression_type(DBCompressionType.none())
     # Merged only where a scan, which opens all that are not, would take too many open files.

@@ -4,11 +4,14 @@
 ``restores.py``    what operators ask for
 ``driver.py``      the leader of the meta group takes it from step to step
 ``pages.py``       any node makes keys of a page
-``usual.py``       the short way for most rows, there and when they are counted
+``usual.py``       the short way for most rows
+``pairs.py``       keys and values as they are sorted and sent
 ``partitions.py``  the leader of each partition puts them into its log, and enters modes
 ``gathering.py``   it makes few and large entries of them
 ``runs.py``        each is a sorted run, and all are merged in the end
 ``tables.py``      it writes them as table files, which each replica takes in as a whole
 ``checking.py``    it indexes what it has got, and counts it
-``kept.py``        what it remembers between the steps of these two
+``counting.py``    what it makes of records and of the entries of edges
+``kept.py``        what it remembers between the steps of writing and checking
+``matrices.py``    the fields of many strings at once, by numpy
 """

@@ -12,54 +12,33 @@ from __future__ import annotations
 
 import asyncio
 from array import array
-from bisect import bisect_left, bisect_right
-from itertools import compress
-from operator import itemgetter
 from typing import Final
-from zlib import crc32
 
 import msgspec
 
-from cluster_core.archive.rows import Row, hash_of
-from cluster_core.graph.derived import Pair, edge_keys, entries_of
-from cluster_core.graph.records import (
-    VERTEX,
-    edge_ends,
-    is_first_version,
-    record_created_at,
-    record_entity,
-    record_kind,
-    record_labels,
-    record_version,
-)
-from cluster_core.node.restoring.job import Job, Tally, sum_bytes
+from cluster_core.graph.records import VERTEX, record_kind
+from cluster_core.node.restoring.counting import Records, count_entries
+from cluster_core.node.restoring.job import Job, Tally
 from cluster_core.node.restoring.kept import Kept
+from cluster_core.node.restoring.matrices import Column, np
 from cluster_core.node.restoring.partitions import DataGroup, Partitions, Piece, pieces_of
-from cluster_core.node.restoring.runs import STRETCHES, packed
+from cluster_core.node.restoring.runs import STRETCHES
 from cluster_core.node.restoring.tables import Tables
-from cluster_core.node.restoring.usual import count_usual
-from cluster_core.ports import DATA, Engine, Scan
+from cluster_core.ports import DATA, Engine
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.mesh import decoded
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys, mvcc
-from cluster_core.types import ID_BYTES, Digest, EntityId, GroupId, NodeId, Timestamp
+from cluster_core.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
 
 __all__ = ["Checking"]
 
-STEP_BYTES: Final = 1 << 20
-"""8,000 usual records. A step costs a request, a round and an entry of the log."""
-FEW_BYTES: Final = 64 << 10
-"""Looked at in one turn of the loop: 500 usual records."""
-KEY_BYTES: Final = 40
-"""What a key counts as."""
+TURN_BYTES: Final = 256 << 10
+"""Keys and values that are looked at in one turn of the loop: 2,000 usual records."""
+STEP_TURNS: Final = 12
+"""A step costs a request, a round and an entry of the log."""
 
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
-_VALUE: Final = itemgetter(1)
-_NEAR: Final = itemgetter(slice(1, 1 + ID_BYTES))
-"""Of an entry without its group: the vertex at which it lies."""
-
-_Ends = tuple[str, Digest, Digest]
 
 
 class _Step(msgspec.Struct, array_like=True, frozen=True):
@@ -86,15 +65,17 @@ class _Vertices:
         self.seen_in = (evaluation, turn)
         self._ids = array("Q")
 
-    def add(self, ids: list[EntityId]) -> None:
+    def add(self, ids: Column) -> None:
         """Ascending. Those of a step that comes again, or too late, are left out."""
-        numbers = list(map(int.from_bytes, ids))
-        self._ids.extend(numbers[bisect_right(numbers, self._ids[-1]) if self._ids else 0 :])
+        self._ids.frombytes((ids[ids > self._ids[-1]] if self._ids else ids).tobytes())
 
-    def __contains__(self, vertex: EntityId) -> bool:
-        number = int.from_bytes(vertex)
-        place = bisect_left(self._ids, number)
-        return place < len(self._ids) and self._ids[place] == number
+    def lacks(self, ids: Column) -> Column:
+        """Those of ``ids`` that were not passed."""
+        passed = np.frombuffer(self._ids, np.uint64)
+        if not len(passed):
+            return ids
+        lacking: Column = ids[passed.take(passed.searchsorted(ids), mode="clip") != ids]
+        return lacking
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -151,91 +132,37 @@ class Checking:
     async def _count(
         self, evaluation: Evaluation, step: _Step, passed: _Vertices
     ) -> tuple[Tally, list[Piece], bytes]:
-        """A few at a time, which stay in the processor's cache."""
         prefix, table = keys.group_prefix(step.group), step.begin[:1]
-        scan = self._engine.scan(DATA, prefix + step.begin, keys.after(prefix + table))
-        tally, size, behind = Tally(), 0, b""
-        pairs: list[bytes] = []
-        while size < STEP_BYTES:
-            versions, read_bytes, behind = _next_versions(scan)
-            if table == keys.ENTITY:
-                records = _living_records(versions)
-                passed.add([key[3:-8] for key, record in records if record_kind(record) == VERTEX])
-                tally += self._of_records(evaluation, records, step.as_of, pairs)
-            else:
-                tally += self._of_entries(step.group, _living_entries(versions), passed)
-            if not behind:
-                break
-            size += read_bytes
-            await asyncio.sleep(0)
-        return tally, pieces_of(pairs, step.turn, lingers=False), behind[len(prefix) :]
-
-    def _of_records(
-        self, evaluation: Evaluation, records: list[Pair], as_of: Timestamp, pairs: list[bytes]
-    ) -> Tally:
-        """The entries by which they are found are added to ``pairs``. All unique keys have one
-        time, so that two vertices with the same meet."""
-        group, count = evaluation.group, self._partitions.count
+        begin, end = prefix + step.begin, keys.after(prefix + table)
         indexes, unique = evaluation.indexes, evaluation.unique_indexes
-        usual, others = count_usual(group, records, {*indexes, *unique}, pairs)
-        total = edges = balance = 0
-        for stored, record in others:
-            name, written = keys.entity_id(stored), keys.split_version(stored)[1]
-            for key, value in entries_of(group, name, record, indexes, unique, count):
-                time = as_of if key[2:3] == keys.UNIQUE else written
-                pairs.append(packed(keys.versioned(key, time), value))
-            row, ends = _row_and_ends(name, written, record)
-            total += int.from_bytes(hash_of(row), "big")
-            if ends:
-                out, back = edge_keys(name, *ends, count)
-                edges, balance = edges + 1, balance + crc32(out[2:]) + crc32(back[2:])
-        vertices = len(others) - edges
-        return usual + Tally(
-            total=sum_bytes(total), vertices=vertices, edges=edges, balance=balance
-        )
+        tally = Tally()
+        pieces: list[Piece] = []
+        for _ in range(STEP_TURNS):
+            names, values = self._engine.read(DATA, begin, end, TURN_BYTES)
+            if not names:
+                return tally, pieces, b""
+            if table == keys.ENTITY:
+                records = Records(step.group, self._partitions.count, indexes, unique, step.as_of)
+                counted, vertices = records.count(names, values)
+                passed.add(vertices)
+                pieces += pieces_of(records.pairs, step.turn, lingers=False)
+            else:
+                counted, vertices = count_entries(names, values)
+                tally += Tally(dangling=self._dangling(step.group, passed.lacks(vertices)))
+            tally += counted
+            begin = keys.split_version(names[-1])[0] + keys.ALL_VERSIONS  # the newest was read
+            await asyncio.sleep(0)
+        return tally, pieces, begin[len(prefix) :]
 
-    def _of_entries(self, group: GroupId, entries: list[bytes], passed: _Vertices) -> Tally:
-        """One that lies in another partition than its vertex dangles."""
-        ends = list(map(_NEAR, entries))
-        unknown = sorted(near for near in set(ends) if near not in passed)
-        absent = {near for near in unknown if not self._has_vertex(group, near)}
-        dangling = sum(near in absent for near in ends) if absent else 0
-        return Tally(balance=-sum(map(crc32, entries)), dangling=dangling)
+    def _dangling(self, group: GroupId, ends: Column) -> int:
+        """Of entries at these vertices. One that lies in another partition than its vertex does."""
+        vertices, counts = np.unique(ends, return_counts=True)
+        return sum(
+            count
+            for vertex, count in zip(vertices.tolist(), counts.tolist(), strict=True)
+            if not self._has_vertex(group, vertex.to_bytes(ID_BYTES))
+        )
 
     def _has_vertex(self, group: GroupId, vertex: EntityId) -> bool:
         found = mvcc.newest(self._engine, keys.entity(group, vertex))
         return found is not None and bool(found[1]) and record_kind(found[1]) == VERTEX
-
-
-def _next_versions(scan: Scan) -> tuple[list[Pair], int, bytes]:
-    """Those of the next keys, the newest of each for certain; what it took to read them, in bytes;
-    and the key behind all their versions, where ``scan`` is now, or none at its end."""
-    versions: list[Pair] = []
-    size, behind = 0, b""
-    while not behind and (fetched := scan.fetch()):
-        versions += fetched
-        size += sum(map(len, map(_VALUE, fetched))) + KEY_BYTES * len(fetched)
-        if size >= FEW_BYTES:
-            behind = versions[-1][0][:-8] + keys.ALL_VERSIONS
-            scan.seek(behind)
-    return versions, size, behind
-
-
-def _living_records(versions: list[Pair]) -> list[Pair]:
-    """Ascending."""
-    newest = {version[0][3:-8]: version for version in reversed(versions)}
-    return list(filter(_VALUE, reversed(newest.values())))
-
-
-def _living_entries(versions: list[Pair]) -> list[bytes]:
-    """Their keys, without group and time."""
-    newest = {key[2:-8]: value for key, value in reversed(versions)}
-    return list(compress(newest, newest.values()))
-
-
-def _row_and_ends(name: EntityId, written: Timestamp, record: bytes) -> tuple[Row, _Ends | None]:
-    """The row as far as it counts for a sum."""
-    entity, ends = record_entity(name, record), edge_ends(record)
-    version = entity if is_first_version(record) else record_version(name, record)
-    row = Row(entity, version, written, record_created_at(record, written))
-    return row, (record_labels(record)[0], ends[0], ends[1]) if ends else None

@@ -23,7 +23,7 @@ __all__ = ["PAGES_GATHERED", "Gathering"]
 
 PAGES_GATHERED: Final = 16
 
-ENTRY_BYTES: Final = 256 << 10
+ENTRY_BYTES: Final = 512 << 10
 """Keys and values in one entry of a log, and one more piece: two milliseconds to sort."""
 
 LINGER_S: Final = 0.25
@@ -52,7 +52,7 @@ class Gathering:
         """Those that take more: none that was proposed."""
         self._under_way = asyncio.Semaphore(ENTRIES_MAX)
 
-    async def add(self, group: GroupId, turn: int, run: bytes, *, lingers: bool) -> None:
+    def add(self, group: GroupId, turn: int, run: bytes, *, lingers: bool) -> Awaitable[None]:
         """As ``load``, of one. ``lingers``: more may come before this is done."""
         entry = self._open.get((group, turn))
         if entry is None or entry.size >= ENTRY_BYTES:
@@ -64,7 +64,7 @@ class Gathering:
         entry.added_at = asyncio.get_running_loop().time()
         if not lingers or len(entry.runs) >= PAGES_GATHERED or entry.size >= ENTRY_BYTES:
             entry.due.set()
-        await asyncio.shield(entry.applied)
+        return asyncio.shield(entry.applied)
 
     async def _propose(self, group: GroupId, turn: int, entry: _Entry) -> None:
         seen = 0

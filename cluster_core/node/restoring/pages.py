@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from itertools import starmap
 from typing import Final
 
 import msgspec
 
 from cluster_core.archive.manifests import Span
-from cluster_core.archive.pages import Page, RequestKey
+from cluster_core.archive.pages import Firsts, Page, RequestKey
 from cluster_core.archive.rows import (
     Row,
     bounded_content_of,
@@ -31,8 +30,8 @@ from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
 from cluster_core.hlc import first_of_ms
 from cluster_core.node.restoring.job import Job, Tally, sum_bytes
+from cluster_core.node.restoring.pairs import Pairs
 from cluster_core.node.restoring.partitions import TIMEOUT_S, Partitions, pieces_of
-from cluster_core.node.restoring.runs import packed
 from cluster_core.node.restoring.usual import Packing
 from cluster_core.replication.mesh import Mesh, decoded
 from cluster_core.txn.memory import Remembered, decode_remembered, encode_remembered, remembered_key
@@ -42,8 +41,8 @@ __all__ = ["Pages", "in_turns", "pairs_of"]
 
 BYTES_PER_TURN: Final = 64 << 10
 """Of blocks between two pauses: 400 small rows take 6 ms, and so many links 15."""
-USUAL_PER_TURN: Final = 1_000
-"""Rows that go the short way: 3 ms, and ten times as long with the most properties."""
+USUAL_PER_TURN: Final = 2_500
+"""Rows that go the short way: 3 ms, and 15 where all have other properties."""
 
 
 class _Fetch(msgspec.Struct, array_like=True, frozen=True):
@@ -149,26 +148,30 @@ class Pages:
     ) -> Tally:
         """Return when the partitions have all of ``page`` up to ``as_of``. Raises BackupDamaged
         before they get anything of it. ``lingers``: as in ``gathering.py``."""
-        pairs, tally = await self._pairs_of(page, as_of, keeps_keys=keeps_keys)
+        rows = [row for row in page.rows if row.written <= as_of]
+        keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
+        later = sum_of([row for row in page.rows if row.written > as_of])
+        tally = Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))
+        pairs = await self._pairs_of(*Firsts.among(rows))
+        if keeps_keys:
+            count = self._partitions.count
+            pairs.append(Pairs.of([pair for key in keys for pair in _remembered(key, count)]))
         pieces = pieces_of(pairs, turn, lingers=lingers)
-        del page, pairs  # tens of thousands of objects, and the pieces will wait
+        del page, rows, pairs  # tens of thousands of objects, and the pieces will wait
         await self._partitions.put(pieces)
         return tally
 
-    async def _pairs_of(
-        self, page: Page, as_of: Timestamp, *, keeps_keys: bool
-    ) -> tuple[list[bytes], Tally]:
-        rows, count = [row for row in page.rows if row.written <= as_of], self._partitions.count
-        packing, others = Packing(count, self._limits), []
-        for first in range(0, len(rows), USUAL_PER_TURN):
+    async def load_firsts(self, firsts: Firsts, turn: int) -> None:
+        """As :meth:`load`, of a page of a first load."""
+        pieces = pieces_of(await self._pairs_of(firsts, []), turn, lingers=True)
+        await self._partitions.put(pieces)
+
+    async def _pairs_of(self, firsts: Firsts, others: list[Row]) -> list[Pairs]:
+        packing = Packing(self._partitions.count, self._limits)
+        for some in firsts.parts(USUAL_PER_TURN):
             await asyncio.sleep(0)
-            others += packing.add(rows[first : first + USUAL_PER_TURN])
-        pairs = packing.pairs
+            others += map(some.row, packing.add(some))
+        pairs: list[Pair] = []
         async for row in in_turns(others):
-            pairs += starmap(packed, pairs_of(row, count, self._limits))
-        keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
-        if keeps_keys:
-            pairs += [packed(*pair) for key in keys for pair in _remembered(key, count)]
-        later = sum_of([row for row in page.rows if row.written > as_of])
-        tally = Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))
-        return pairs, tally
+            pairs += pairs_of(row, self._partitions.count, self._limits)
+        return [*packing.pairs, Pairs.of(pairs)]

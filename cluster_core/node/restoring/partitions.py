@@ -8,10 +8,8 @@ before a partition was found empty, nor after it was opened or emptied, however 
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
-from itertools import chain
 from typing import Annotated, Final, TypeVar
 
 import msgspec
@@ -21,6 +19,7 @@ from cluster_core.errors import (
     AlreadyExists,
     Conflict,
     InvalidRequest,
+    NoLeader,
     OutcomeUnknown,
     Overloaded,
     Unavailable,
@@ -28,13 +27,8 @@ from cluster_core.errors import (
 from cluster_core.graph.unique import index_of
 from cluster_core.hlc import HybridClock
 from cluster_core.node.restoring.gathering import Gathering
-from cluster_core.node.restoring.runs import (
-    by_table,
-    chunks_of,
-    decode_run,
-    encoded_parts,
-    unpacked,
-)
+from cluster_core.node.restoring.pairs import Pairs
+from cluster_core.node.restoring.runs import by_table, chunks_of, encoded_parts
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.history import VERSIONED
 from cluster_core.replication.mesh import decoded
@@ -54,7 +48,10 @@ TRIES_MAX: Final = 4
 RETRY_S: Final = 0.2
 
 PIECE_BYTES: Final = 64 << 10
-"""Keys and values in one request, unless it is a single pair."""
+"""Keys and values in one, unless it is a single pair."""
+
+PARCEL_BYTES: Final = 512 << 10
+"""Pieces in one request, and one more."""
 
 BYTES_UNDER_WAY_MAX: Final = 24 << 20
 """From this node: less than the queue to a peer holds."""
@@ -81,7 +78,7 @@ class _Enter(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Piece(msgspec.Struct, array_like=True, frozen=True):
-    """``run`` is encoded (``runs.py``): many wait, and objects that wait make all others slow."""
+    """``run`` is encoded (``pairs.py``): many wait, and objects that wait make all others slow."""
 
     group: DataGroup
     turn: int
@@ -93,7 +90,7 @@ class Piece(msgspec.Struct, array_like=True, frozen=True):
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_group: Final = msgspec.msgpack.Decoder(DataGroup).decode
 _decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
-_decode_piece: Final = msgspec.msgpack.Decoder(Piece).decode
+_decode_parcel: Final = msgspec.msgpack.Decoder(list[Piece]).decode
 _decode_twins: Final = msgspec.msgpack.Decoder(list[int]).decode
 
 
@@ -124,7 +121,7 @@ class Partitions:
         self._gathering = Gathering(self._load)
         self.serve("restore.empty", self._serve_empty)
         self.serve("restore.enter", self._serve_enter)
-        self.serve("restore.piece", self._serve_piece)
+        self.serve("restore.parcel", self._serve_parcel)
 
     def serve(self, method: str, serve: Callable[[NodeId, bytes], Awaitable[bytes]]) -> None:
         self._served[method] = serve
@@ -133,13 +130,14 @@ class Partitions:
     async def ask(self, group: GroupId, method: str, request: object) -> bytes:
         """What the leader of ``group`` answers."""
         body, deadline = _encode(request), within(TIMEOUT_S)
+        return await self._router.at_leader(
+            group, deadline, lambda node: self._ask_at(node, method, body, deadline)
+        )
 
-        async def ask(node: NodeId) -> bytes:
-            if node == self._router.node_id:
-                return await self._served[method](node, body)
-            return await self._router.mesh.request(node, method, body, deadline=deadline)
-
-        return await self._router.at_leader(group, deadline, ask)
+    async def _ask_at(self, node: NodeId, method: str, body: bytes, deadline: float) -> bytes:
+        if node == self._router.node_id:
+            return await self._served[method](node, body)
+        return await self._router.mesh.request(node, method, body, deadline=deadline)
 
     async def insist(self, group: GroupId, method: str, request: object) -> bytes:
         """As :meth:`ask`, for a step of much work that a passing error would have begun anew."""
@@ -212,42 +210,67 @@ class Partitions:
     async def put(self, pieces: list[Piece]) -> tuple[int, ...]:
         """Return when their groups have them: gathered, or what is contested in its place. The
         answer has the unique indexes in which another vertex has one of these keys."""
-        answers = await all_of(map(self._put, pieces))
+        answers = await all_of(map(self._put, self._parcels(pieces)))
         return tuple(sorted({index for twins in answers for index in twins}))
 
-    async def _put(self, piece: Piece) -> list[int]:
-        size = len(piece.run)
+    def _parcels(self, pieces: list[Piece]) -> list[list[Piece]]:
+        """Those for one node go together: a request costs as much as 200 keys do."""
+        parcels: list[list[Piece]] = []
+        filling: dict[NodeId | None, tuple[list[Piece], int]] = {}
+        for piece in pieces:
+            node = self._router.ready_leader(piece.group)
+            parcel, size = filling.get(node, ([], PARCEL_BYTES))
+            if size >= PARCEL_BYTES or node is None:
+                parcel, size = [], 0
+                parcels.append(parcel)
+            parcel.append(piece)
+            filling[node] = parcel, size + len(piece.run)
+        return parcels
+
+    async def _put(self, parcel: list[Piece]) -> list[int]:
+        size = sum(len(piece.run) for piece in parcel)
         async with self._first_in_line:
             while self._under_way_bytes + size > BYTES_UNDER_WAY_MAX and self._under_way_bytes:
                 self._answered.clear()
                 await self._answered.wait()
             self._under_way_bytes += size
         try:
-            answer = await self.ask(piece.group, "restore.piece", piece)
+            answers = await self._deliver(parcel)
         finally:
             self._under_way_bytes -= size
             self._answered.set()
-        twins: list[int] = decoded(answer, _decode_twins)
-        return twins
+        return [index for answer in answers for index in decoded(answer, _decode_twins)]
 
-    async def _serve_piece(self, peer: NodeId, body: bytes) -> bytes:
-        piece = _decode_piece(body)
-        self.restoring(piece.group, piece.turn)[0].require_room()
+    async def _deliver(self, parcel: list[Piece]) -> list[bytes]:
+        """Where a leader is another by now, each piece looks for its own. Some then come twice."""
+        if (node := self._router.ready_leader(parcel[0].group)) is not None:
+            with suppress(NoLeader, OutcomeUnknown):
+                body = _encode(parcel)
+                return [await self._ask_at(node, "restore.parcel", body, within(TIMEOUT_S))]
+        return await all_of(self.ask(piece.group, "restore.parcel", [piece]) for piece in parcel)
+
+    async def _serve_parcel(self, peer: NodeId, body: bytes) -> bytes:
+        parcel = _decode_parcel(body)
+        for piece in parcel:
+            self.restoring(piece.group, piece.turn)[0].require_room()
+        answers = await all_of(map(self._take, parcel))
+        return _encode([index for twins in answers for index in twins or ()])
+
+    def _take(self, piece: Piece) -> Awaitable[list[int] | None]:
         if piece.is_contested:
-            return _encode(await self._contest(piece))
-        await self._gathering.add(piece.group, piece.turn, piece.run, lingers=piece.lingers)
-        return _encode([])
+            return self._contest(piece)
+        return self._gathering.add(piece.group, piece.turn, piece.run, lingers=piece.lingers)
 
     async def _load(self, group: GroupId, turn: int, runs: list[bytes]) -> None:
         def gather(draft: Draft) -> None:
-            run = sorted(chain.from_iterable(map(decode_run, runs)))
+            run = Pairs.merged(list(map(Pairs.decode, runs)))
             _require_own(group, {table for table, _ in by_table(run)}, _SORTED)
             draft.gather(chunks_of(group, run, draft.index))
 
         await self.propose(group, turn, gather)
 
     async def _contest(self, piece: Piece) -> list[int]:
-        pairs = list(map(unpacked, decode_run(piece.run)))
+        pairs = list(Pairs.decode(piece.run))
         _require_own(piece.group, {key[:3] for key, _ in pairs}, _CONTESTED)
         replica, evaluation = self.restoring(piece.group, piece.turn)
         draft, twins = self._draft(replica), set()
@@ -272,15 +295,15 @@ def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
         )
 
 
-def pieces_of(pairs: list[bytes], turn: int, *, lingers: bool) -> list[Piece]:
-    """Of packed pairs, for the groups that their keys begin with. ``lingers``: as in
-    ``gathering.py``."""
-    found: defaultdict[tuple[GroupId, bool], list[bytes]] = defaultdict(list)
-    for table, own in by_table(sorted(pairs)):
-        found[int.from_bytes(table[:2]), table[2] in _CONTESTED] += own
+def pieces_of(pairs: list[Pairs], turn: int, *, lingers: bool) -> list[Piece]:
+    """For the groups that their keys begin with. ``lingers``: as in ``gathering.py``."""
+    if not (some := list(filter(None, pairs))):
+        return []
+    contested, others = Pairs.merged(some).parted_by(_CONTESTED)
     return [
-        Piece(group, turn, run, is_contested, lingers)
-        for (group, is_contested), own in found.items()
+        Piece(int.from_bytes(group), turn, run, part is contested, lingers)
+        for part in (contested, others)
+        for group, own in part.by_prefix(2)
         for _, run in encoded_parts(own, PIECE_BYTES)
     ]
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from cluster_core.archive.chains import Chain
 from cluster_core.archive.manifests import ArchivedKey
-from cluster_core.archive.pages import decode_page
+from cluster_core.archive.pages import decode_firsts
 from cluster_core.archive.targets import Targets, canonical
 from cluster_core.config import ClusterConfig
 from cluster_core.errors import (
@@ -197,12 +197,10 @@ class Restores:
         """Return how many rows it has, when the partitions have them."""
         job = await self._job(deadline)
         _require_loading(job, initial)
-        page = decode_page(packed)
-        as_of = job.as_of
-        if page.keys or any(row.version != row.entity or row.written != as_of for row in page.rows):
-            raise BackupDamaged("a page of a first load has first versions, all of its as_of")
-        check_size(max([row.block for row in page.rows], key=len, default=b""), self._config.limits)
-        return (await self.pages.load(page, job.turn, job.as_of, keeps_keys=False)).rows
+        firsts = decode_firsts(packed, job.as_of)
+        check_size(max(firsts.blocks, key=len, default=b""), self._config.limits)
+        await self.pages.load_firsts(firsts, job.turn)
+        return len(firsts.names)
 
     async def finish(self, initial: str, total: int, deadline: float) -> RestoreStatus:
         return (await self._ask(_Asked("finish", initial, sum_bytes(total)), deadline)).status()

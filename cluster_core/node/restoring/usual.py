@@ -1,235 +1,233 @@
 """The short way for *usual* rows: first versions that are small, with texts, numbers and booleans.
 
 Nearly all rows of a large graph are such. The long way calls a dozen functions for each, and takes
-four times as long. This one joins and cuts bytes by itself, so it repeats what
-``graph/records.py`` and ``storage/keys.py`` lay down; a test holds both ways against each other.
-What is not usual at one look is left to the long way, which also says what is wrong with it.
+several times as long. This one joins and cuts the bytes of many at once (``matrices.py``), so it
+repeats what ``graph/records.py`` and ``storage/keys.py`` lay down; a test holds both ways against
+each other. What is not usual at one look is left to the long way, which says what is wrong with it.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Set
+from collections.abc import Callable
 from functools import lru_cache
-from hashlib import sha256
+from itertools import chain
+from operator import add
 from struct import Struct
 from typing import Any, Final, NamedTuple
-from zlib import crc32
 
 from libipld import decode_dag_cbor, encode_dag_cbor
 
-from cluster_core.archive.rows import Row, is_label
+from cluster_core.archive.pages import Firsts
+from cluster_core.archive.rows import is_label
 from cluster_core.config import LimitConfig
-from cluster_core.graph.derived import Pair
+from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.indexes import PRESENT
-from cluster_core.graph.records import (
-    EDGE,
-    EDGE_BLOCK,
-    EDGE_PARTS,
-    VERTEX,
-    VERTEX_BLOCK,
-    edge_form,
-    record_entity,
-    record_labels,
+from cluster_core.graph.records import EDGE, EDGE_FIXED, VERTEX, VERTEX_BLOCK
+from cluster_core.graph.values import are_all_scalar
+from cluster_core.node.restoring.matrices import (
+    Column,
+    Matrix,
+    chosen,
+    cut,
+    matrix_of,
+    np,
+    numbers_in,
+    places_by,
+    side_by_side,
+    sizes_of,
+    strings_in,
+    written,
 )
-from cluster_core.graph.values import are_simple
-from cluster_core.node.restoring.job import Tally, sum_bytes
-from cluster_core.node.restoring.runs import packed_end
-from cluster_core.storage import keys
-from cluster_core.storage.keys import ENTITY, IN, OUT, TIMESTAMP_MAX
-from cluster_core.types import ID_BYTES, GroupId, group_of
+from cluster_core.node.restoring.pairs import Pairs
+from cluster_core.storage.keys import ENTITY, IN, OUT
+from cluster_core.types import ID_BYTES, group_of
 
-__all__ = ["Packing", "count_usual"]
+__all__ = ["DIGEST_BYTES", "LABEL_BYTES_MAX", "Edges", "Packing", "label_in", "labels_in"]
+
+DIGEST_BYTES: Final = 32
+LABEL_BYTES_MAX: Final = 255
+"""Encoded; of all that a vertex has."""
 
 _ENCODED_BYTES_MAX: Final = 1 << 10
-_CHARACTER_BYTES_MAX: Final = 4
-_EDGE_LABEL: Final = EDGE_PARTS.size
-_FIRST_GROUP: Final = group_of(0)
-_read_id: Final = Struct(">Q").unpack_from
-_edge_parts: Final = Struct("x16s32s32s").unpack_from
-_INVERTED: Final = bytes(reversed(range(256)))
-"""Makes a timestamp of the end of a key."""
-
-_HEAD: Final = f">Hc{ID_BYTES}sQB"
-"""The key of a record, and its first byte."""
-_vertex_head: Final = Struct(f"{_HEAD}{32 - ID_BYTES}s16sH").pack
-_edge_head: Final = Struct(f"{_HEAD}16s32s32sH").pack
-_RECORD_END: Final = packed_end(keys.ADJACENCY_PREFIX + 8)
+_EMPTY_TEXT: Final = 0x60
+_SHORT_TEXT_MAX: Final = 23
+"""CBOR adds the length of such a text to the first byte; of a longer one it is in the second."""
+_NO_VERTEX: Final = (b"", b"", b"")
+_u16: Final = Struct(">H").pack
 
 
-class _Label(NamedTuple):
-    """Of edges. ``entry`` packs the key of one at an end, without group and time; ``pair`` all of
-    it, and ``end``."""
+class Edges(NamedTuple):
+    """Fields of first versions whose labels, which are encoded, have one length."""
 
-    text: str
-    named: bytes
-    size: int
-    """Encoded."""
-    entry: Callable[..., bytes]
-    pair: Callable[..., bytes]
-    end: bytes
-    block: bytes
-    """With places for nonce, source, target and properties."""
+    label: Matrix
+    nonce: Matrix
+    source: Matrix
+    target: Matrix
+
+    @property
+    def text(self) -> Matrix:
+        """Of their labels."""
+        return (
+            self.label[:, 1:] if self.label.shape[1] <= 1 + _SHORT_TEXT_MAX else self.label[:, 2:]
+        )
+
+    def only(self, which: Column) -> Edges:
+        return self if which.all() else Edges(*(field[which] for field in self))
+
+    def block_heads(self) -> Matrix:
+        """Their blocks up to the properties."""
+        fields: list[Matrix | bytes] = [EDGE_FIXED[0]]
+        for field, fixed in zip(self, EDGE_FIXED[1:], strict=True):
+            fields += (field, fixed)
+        return side_by_side(*fields)
+
+    def record_heads(self) -> Matrix:
+        """Their records, likewise."""
+        label, *rest = self
+        return side_by_side(bytes((EDGE,)), *rest, _u16(label.shape[1]), label)
+
+    def entries(self, table: bytes, names: Matrix) -> tuple[Matrix | bytes, ...]:
+        """The fields of their keys in OUT or IN, without group and time."""
+        near, far = (self.source, self.target) if table == OUT else (self.target, self.source)
+        return table, near[:, :ID_BYTES], self.text, b"\0", far[:, :ID_BYTES], names[:, :ID_BYTES]
 
 
 @lru_cache(maxsize=256)
-def _label(encoded: bytes) -> _Label | None:
-    text = _decoded(encoded)
-    if not is_label(text):
-        return None
-    named = text.encode()
-    entry = f"c{ID_BYTES}s{len(named)}sx{ID_BYTES}s{ID_BYTES}s"
-    key = Struct(f">H{entry}Q")
-    end = PRESENT + packed_end(key.size)
-    pair = Struct(f"{key.format}{len(end)}s")
-    return _Label(text, named, len(encoded), Struct(entry).pack, pair.pack, end, edge_form(encoded))
+def label_in(encoded: bytes) -> str | None:
+    label: str | None = _decoded(encoded)
+    return label if is_label(label) else None
 
 
 @lru_cache(maxsize=256)
-def _label_count(encoded: bytes) -> int | None:
+def labels_in(encoded: bytes) -> tuple[str, ...] | None:
     labels = _decoded(encoded)
     are_labels = type(labels) is list and all(map(is_label, labels))
-    return len(labels) if are_labels and labels == sorted(set(labels)) else None
+    return tuple(labels) if are_labels and labels == sorted(set(labels)) else None
 
 
 def _decoded(encoded: bytes) -> Any:
-    """None unless it is small, and what this database would write."""
+    found = _each_decoded([encoded])
+    return found[0] if found else None
+
+
+def _each_decoded(encoded: list[bytes]) -> list[Any]:
+    """None of them unless all are small, and what this database would write."""
+    if max(map(len, encoded)) > _ENCODED_BYTES_MAX:
+        return []
     try:
-        content = decode_dag_cbor(encoded) if len(encoded) <= _ENCODED_BYTES_MAX else None
-        return content if encode_dag_cbor(content) == encoded else None
+        contents = list(map(decode_dag_cbor, encoded))
+        return contents if list(map(encode_dag_cbor, contents)) == encoded else []
     except Exception:  # whatever a decoder makes of bytes that were made to harm it
-        return None
+        return []
+
+
+def _passing(items: list[bytes], pass_all: Callable[[list[bytes]], bool]) -> Column:
+    """Of each whether it does. Many are the same, and seldom one fails."""
+    distinct = list(dict.fromkeys(items))
+    if pass_all(distinct):
+        return np.ones(len(items), bool)
+    passes = {item: pass_all([item]) for item in distinct}
+    return np.fromiter(map(passes.get, items), bool, len(items))
 
 
 class Packing:
-    """Adds to ``pairs`` those of usual rows, packed, for ``count`` partitions."""
+    """Adds to ``pairs`` those of usual rows, for ``count`` partitions."""
 
     def __init__(self, count: int, limits: LimitConfig) -> None:
-        self.pairs: list[bytes] = []
+        self.pairs: list[Pairs] = []
         self._count = count
         self._limits = limits
-        self._simple: set[bytes] = set()
-        """Properties that have passed."""
 
-    def add(self, rows: list[Row]) -> list[Row]:
-        """Those that are not usual."""
-        size_max = self._limits.entity_bytes_max
-        others = [row for row in rows if row.version != row.entity or len(row.block) > size_max]
-        if others:
-            rows = [row for row in rows if row.version == row.entity and len(row.block) <= size_max]
-        return others + self._add_vertices(self._add_edges(rows))
-
-    def _add_edges(self, rows: list[Row]) -> list[Row]:
-        pairs, count, simple, others = self.pairs, self._count, self._simple, []
-        known = b""
-        for row in rows:
-            if (found := EDGE_BLOCK(row.block)) is None:
-                others.append(row)
-                continue
-            encoded, nonce, source, target, properties = found.groups()
-            if encoded != known:
-                if len(encoded) > self._limits.label_bytes_max or not (label := _label(encoded)):
-                    others.append(row)
-                    continue
-                known, named, pair, end = encoded, label.named, label.pair, label.end
-            if not (properties in simple or self._passes(properties)):
-                others.append(row)
-                continue
-            name, time = row.entity, TIMESTAMP_MAX - row.written
-            near = _read_id(source)[0] % count + _FIRST_GROUP
-            far = _read_id(target)[0] % count + _FIRST_GROUP
-            head = _edge_head(near, ENTITY, name, time, EDGE, nonce, source, target, len(encoded))
-            pairs += (
-                b"".join((head, encoded, properties, _RECORD_END)),
-                pair(near, OUT, source, named, target, name, time, end),
-                pair(far, IN, target, named, source, name, time, end),
-            )
+    def add(self, firsts: Firsts) -> list[int]:
+        """The places of those that are not usual."""
+        blocks, names = firsts.blocks, matrix_of(firsts.names, DIGEST_BYTES)
+        times = written(~np.array(firsts.written, np.uint64), 8)
+        are_small = sizes_of(blocks) <= self._limits.entity_bytes_max
+        label_sizes, are_added = _label_sizes(blocks) * are_small, np.zeros(len(blocks), bool)
+        for size, at in places_by(label_sizes):
+            are_added[at] = self._add_edges(chosen(blocks, at), size, names[at], times[at])
+        if len(at := np.flatnonzero(are_small & (label_sizes == 0))):
+            are_added[at] = self._add_vertices(chosen(blocks, at), names[at], times[at])
+        others: list[int] = np.flatnonzero(~are_added).tolist()
         return others
 
-    def _add_vertices(self, rows: list[Row]) -> list[Row]:
-        limits, others = self._limits, []
-        for row in rows:
-            if (found := VERTEX_BLOCK(row.block)) is None:
-                others.append(row)
-                continue
-            nonce, labels, properties = found.groups()
-            count = _label_count(labels) if len(labels) <= limits.label_bytes_max else None
-            if count is None or count > limits.label_count_max or not self._passes(properties):
-                others.append(row)
-                continue
-            name, time = row.entity, TIMESTAMP_MAX - row.written
-            home, rest = _read_id(name)[0] % self._count + _FIRST_GROUP, name[ID_BYTES:]
-            head = _vertex_head(home, ENTITY, name, time, VERTEX, rest, nonce, len(labels))
-            self.pairs.append(b"".join((head, labels, properties, _RECORD_END)))
-        return others
+    def _add_edges(self, blocks: list[bytes], size: int, names: Matrix, times: Matrix) -> Column:
+        """Of each whether it is usual, here and below. ``size``: of their encoded labels."""
+        fields = (size, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, 0)
+        sizes = list(chain(*zip(map(len, EDGE_FIXED), fields, strict=True)))
+        heads = matrix_of(blocks, width := sum(sizes))
+        edges = Edges(*cut(heads, *sizes)[1:-1:2])
+        properties = [block[width:] for block in blocks]
+        are_usual: Column = (
+            (edges.block_heads() == heads).all(axis=1)
+            & _passing(strings_in(edges.label), self._are_labels)
+            & _passing(properties, self._are_properties)
+        )
+        at = np.flatnonzero(are_usual)
+        edges, names, times = edges.only(are_usual), names[at], times[at]
+        records = list(map(add, strings_in(edges.record_heads()), chosen(properties, at)))
+        near, far, present = (
+            self._homes(edges.source),
+            self._homes(edges.target),
+            [PRESENT] * len(at),
+        )
+        self.pairs += (
+            Pairs.of_fields(near, ENTITY, names[:, :ID_BYTES], times, values=records),
+            Pairs.of_fields(near, *edges.entries(OUT, names), times, values=present),
+            Pairs.of_fields(far, *edges.entries(IN, names), times, values=present),
+        )
+        return are_usual
 
-    def _passes(self, encoded: bytes) -> bool:
-        """Whether these are simple properties, surely within the limits."""
-        properties, limits = _decoded(encoded), self._limits
-        if type(properties) is not dict or not are_simple(properties):
+    def _add_vertices(self, blocks: list[bytes], names: Matrix, times: Matrix) -> Column:
+        parts = [found.groups() if found else _NO_VERTEX for found in map(VERTEX_BLOCK, blocks)]
+        are_usual: Column = _passing([part[1] for part in parts], self._are_lists_of_labels)
+        are_usual &= _passing([part[2] for part in parts], self._are_properties)
+        at = np.flatnonzero(are_usual)
+        names, times = names[at], times[at]
+        heads = strings_in(side_by_side(bytes((VERTEX,)), names[:, ID_BYTES:]))
+        records = [
+            b"".join((head, nonce, _u16(len(labels)), labels, properties))
+            for head, (nonce, labels, properties) in zip(heads, chosen(parts, at), strict=True)
+        ]
+        ids = names[:, :ID_BYTES]
+        self.pairs.append(Pairs.of_fields(self._homes(ids), ENTITY, ids, times, values=records))
+        return are_usual
+
+    def _homes(self, vertices: Matrix) -> Matrix:
+        """Their groups."""
+        return written(numbers_in(vertices[:, :ID_BYTES]) % self._count + group_of(0), 2)
+
+    # Whether all of some that are encoded are usual, and surely within the limits.
+
+    def _are_labels(self, encoded: list[bytes]) -> bool:
+        return len(encoded[0]) <= self._limits.label_bytes_max and all(map(label_in, encoded))
+
+    def _are_lists_of_labels(self, encoded: list[bytes]) -> bool:
+        return max(map(len, encoded)) <= self._limits.label_bytes_max and all(
+            labels is not None and len(labels) <= self._limits.label_count_max
+            for labels in map(labels_in, encoded)
+        )
+
+    def _are_properties(self, encoded: list[bytes]) -> bool:
+        found, limits = _each_decoded(encoded), self._limits
+        if set(map(type, found)) != {dict}:
             return False
-        if "" in properties or "\0" in "".join(properties):
+        if not are_all_scalar(list(chain.from_iterable(map(dict.values, found)))):
             return False
-        if len(properties) > limits.property_count_max or (
-            len(encoded) > limits.property_name_bytes_max
-            and _CHARACTER_BYTES_MAX * max(map(len, properties)) > limits.property_name_bytes_max
-        ):
+        names = set(chain.from_iterable(found))
+        if "" in names or "\0" in "".join(names):
             return False
-        self._simple.add(encoded)
-        return True
+        longest = max([len(name.encode()) for name in names], default=0)
+        are_few = max(map(len, found)) <= limits.property_count_max
+        return are_few and longest <= limits.property_name_bytes_max
 
 
-@lru_cache(maxsize=4096)
-def _labelled(group: GroupId, kind: int, label: str) -> tuple[bytes, bytes]:
-    """What stands before id and time in the packed entry of a label, and behind them."""
-    prefix = keys.label_prefix(group, kind, label)
-    return prefix, PRESENT + packed_end(len(prefix) + ID_BYTES + 8)
-
-
-def count_usual(
-    group: GroupId, records: list[Pair], indexed: Set[str], pairs: list[bytes]
-) -> tuple[Tally, list[Pair]]:
-    """The tally of those stored records that are first versions without an ``indexed`` label, and
-    the others. The packed entries of their labels are added to ``pairs``."""
-    edges: defaultdict[bytes, list[Pair]] = defaultdict(list)
-    rows: list[bytes] = []
-    others = []
-    for pair in records:
-        key, record = pair
-        if record[0] == EDGE:  # a label of more than 255 bytes is cut, and then is none
-            edges[record[_EDGE_LABEL : _EDGE_LABEL + record[_EDGE_LABEL - 1]]].append(pair)
-        elif record[0] == VERTEX and indexed.isdisjoint(labels := record_labels(record)):
-            pairs += [key[3:].join(_labelled(group, VERTEX, text)) for text in labels]
-            rows.append(record_entity(key[3:-8], record) * 2 + key[-8:].translate(_INVERTED) * 2)
-        else:
-            others.append(pair)
-    vertices, balance = len(rows), 0
-    for encoded, own in edges.items():
-        label = _label(encoded)
-        counted = None if label is None or label.text in indexed else _count_edges(label, own)
-        if label is None or counted is None:
-            others += own
-            continue
-        rows += counted[0]
-        balance += counted[1]
-        around = _labelled(group, EDGE, label.text)
-        pairs += [key[3:].join(around) for key, _ in own]
-    total = sum_bytes(sum(map(int.from_bytes, [sha256(row).digest() for row in rows])))
-    tally = Tally(total=total, vertices=vertices, edges=len(rows) - vertices, balance=balance)
-    return tally, others
-
-
-def _count_edges(label: _Label, records: list[Pair]) -> tuple[list[bytes], int] | None:
-    """What the hashes of their rows are of, and the checksums of their entries; None where a record
-    is not what its key calls it."""
-    named, entry, block, end = label.named, label.entry, label.block, _EDGE_LABEL + label.size
-    rows, balance = [], 0
-    for key, record in records:
-        nonce, source, target = _edge_parts(record)
-        name = sha256(block % (nonce, source, target, record[end:])).digest()
-        if name[:ID_BYTES] != key[3:-8]:
-            return None
-        balance += crc32(entry(OUT, source, named, target, name))
-        balance += crc32(entry(IN, target, named, source, name))
-        rows.append(name * 2 + key[-8:].translate(_INVERTED) * 2)
-    return rows, balance
+def _label_sizes(blocks: list[bytes]) -> Column:
+    """Of those that begin as the blocks of edges do, how long the encoded label says that it is; of
+    the others 0."""
+    head = EDGE_FIXED[0]
+    begins, first, second = cut(matrix_of(blocks, len(head) + 2), len(head), 1, 1)
+    short = first[:, 0].astype(int) - _EMPTY_TEXT
+    sizes = np.where(short <= _SHORT_TEXT_MAX, short + 1, second[:, 0].astype(int) + 2)
+    are_edges = begins.view(f"S{len(head)}")[:, 0] == head
+    return np.where(are_edges & (sizes > 1) & (sizes <= LABEL_BYTES_MAX), sizes, 0)

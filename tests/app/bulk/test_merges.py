@@ -10,7 +10,7 @@ import pytest
 from app.bulk.columns import parse_column
 from app.bulk.ledger import Counts, Ledger, RowError
 from app.bulk.merges import Keys, Merges
-from app.bulk.sources import BadRow, EdgeRow, NodeRow, Row
+from app.bulk.rows import BadRow, EdgeRow, NodeRow, Row
 from cluster_core.graph.cid import parse_cid
 from tests.app.bulk.fake_node import cid_of
 

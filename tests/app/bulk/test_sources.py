@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import gzip
 from contextlib import closing
-from itertools import accumulate, product
+from itertools import accumulate, chain, product
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -10,16 +10,8 @@ from unittest.mock import patch
 import pytest
 
 from app.bulk import sources
-from app.bulk.sources import (
-    ROW_BYTES_MAX,
-    BadRow,
-    BadSource,
-    EdgeRow,
-    NodeRow,
-    Row,
-    Source,
-    guess_format,
-)
+from app.bulk.rows import BadRow, EdgeRow, NodeRow, Row
+from app.bulk.sources import ROW_BYTES_MAX, BadSource, Source, guess_format
 
 
 def rows(tmp_path: Path, content: str | bytes, name: str = "a.csv", **options: Any) -> list[Row]:
@@ -99,7 +91,7 @@ def test_rows_that_are_made_together_are_cut_as_if_one_by_one(
             expected.append([])
             began = end
     with closing(Source(path=path, kind="nodes", format="csv").rows()) as reading:
-        found = [[row.line for row in rows] for rows in reading.chunks(rows_max, bytes_max)]
+        found = [[row.line for row in chain(*rows)] for rows in reading.chunks(rows_max, bytes_max)]
     assert found == list(filter(None, expected))
 
 

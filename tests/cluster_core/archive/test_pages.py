@@ -11,9 +11,11 @@ from msgspec import msgpack
 
 from cluster_core.archive import pages
 from cluster_core.archive.pages import (
+    Firsts,
     Page,
     PageDraft,
     RequestKey,
+    decode_firsts,
     decode_page,
     encode_page,
     pages_of_firsts,
@@ -112,6 +114,22 @@ def test_first_versions_are_cut_into_pages_that_have_their_rows(at: int) -> None
         assert sum_of_firsts(digests, at) == sum_of(rows)
         for page in sent:
             assert decode_page(page, encode_page(decode_page(page))[0])
+            assert decode_firsts(page, at) == Firsts.among(decode_page(page).rows)[0]
+
+
+def test_a_page_of_a_first_load_has_nothing_else_and_nothing_damaged() -> None:
+    at = 1 << 60
+    rows = [vertex("Ada", at), vertex("Bob", at)]
+    assert decode_firsts(encode_page(Page())[1], at) == Firsts([], [], [])
+    for other in (PAGE, Page([*rows, vertex("Eve", at - 1)]), Page(rows, PAGE.keys)):
+        with pytest.raises(BackupDamaged, match="has first versions, all of its as_of"):
+            decode_firsts(encode_page(other)[1], at)
+    unpacked = zstd.decompress(encode_page(Page(rows))[1])
+    for place in range(len(unpacked)):
+        flipped = unpacked[:place] + bytes([unpacked[place] ^ 1]) + unpacked[place + 1 :]
+        for damaged in (flipped, unpacked[:place], unpacked + unpacked[place:]):
+            with pytest.raises(BackupDamaged, match="is damaged"):
+                decode_firsts(zstd.compress(damaged), at)
 
 
 def test_a_row_comes_back_from_its_record() -> None:

@@ -50,6 +50,17 @@ def test_any_bytes_are_a_key_and_a_value(engine: Engine) -> None:
     assert engine.get(DATA, b"\xff" * 40) == b"\0"
 
 
+@pytest.mark.parametrize(("size", "count"), [(1, 1), (23, 1), (24, 2), (10**6, 280)])
+def test_a_read_has_the_first_pairs_of_a_scan(engine: Engine, size: int, count: int) -> None:
+    pairs = numbered(300, b"0123456789k")
+    write(engine, *pairs[::2])
+    flush_to_files(engine)
+    write(engine, *pairs[1::2])
+    keys, values = engine.read(DATA, pairs[5][0], pairs[285][0], size)
+    assert list(zip(keys, values, strict=True)) == pairs[5 : 5 + count]
+    assert engine.read(DATA, pairs[5][0] + b"\0", pairs[6][0], size) == ([], [])
+
+
 def test_within_a_batch_the_later_change_wins(engine: Engine) -> None:
     batch = engine.batch()
     batch.put(DATA, b"a", b"1")

@@ -37,6 +37,19 @@ def all_of(engine: Engine) -> Pairs:
     return list(engine.scan(DATA, b"", b"\xff"))
 
 
+def test_a_damaged_block_is_not_read_as_the_end(tmp_path: Path) -> None:
+    engine, pairs = RocksEngine(tmp_path), records(1, 20_000)
+    ingest(engine, pairs)
+    with next(tmp_path.glob("*.sst")).open("r+b") as file:
+        file.seek(10_000)
+        file.write(b"rot")
+    before, _ = engine.read(DATA, b"", b"\xff", 1 << 30)
+    assert 0 < len(before) < len(pairs)
+    with pytest.raises(StorageFailed, match="a read failed"):
+        engine.read(DATA, before[-1] + b"\0", b"\xff", 1 << 30)
+    engine.close()
+
+
 def test_a_table_stands_in_its_batch_where_it_was_put(engine: Engine) -> None:
     first, second, third = records(1, 3)
     before, batch = engine.scan(DATA, b"", b"\xff"), engine.batch()

@@ -56,6 +56,7 @@ def test_a_restore_goes_on_whoever_crashes_at_whichever_step(seed: int, nodes: i
         restoring.crash_with_gathered_keys,
         restoring.give_up_with_gathered_keys,
         restoring.give_up_with_pages_answered,
+        restoring.move_under_a_parcel,
         restoring.lead_again_with_a_table,
         restoring.bring_what_has_not_expired,
         restoring.bring_half_edges,
@@ -72,6 +73,10 @@ def test_a_restore_keeps_its_rules(schedule: Schedule) -> None:
 )
 def test_a_retry_is_not_executed_again_by_a_restored_cluster(schedule: Schedule) -> None:
     play(0, schedule, config=successors.REMEMBERS_A_MINUTE)
+
+
+def test_logs_are_short_only_while_all_keep_up() -> None:
+    play(0, restoring.come_back_to_short_logs, config=restoring.LONG_LOGS)
 
 
 def test_a_snapshot_has_what_was_gathered() -> None:

@@ -94,6 +94,8 @@ SHORT_LOGS: Final = replace(
     SIM_CONFIG, raft=replace(SIM_CONFIG.raft, log_keep_bytes=64, log_bytes_max=256)
 )
 
+LONG_LOGS: Final = replace(SIM_CONFIG, raft=replace(SIM_CONFIG.raft, log_keep_bytes=16_000))
+
 STEPS: Final = ("preparing", "indexing", "loading", "checking", "waiting", "opening")
 
 _LOST: Final = (ProcessDied, RetryError, OutcomeUnknown)
@@ -374,6 +376,44 @@ async def lead_by_a_snapshot(world: World) -> None:
     await _hand_over(world, away)
     await _finish(world, "first", rows, "a snapshot lacks pages")
     await at_rest(world, watch, History())
+
+
+async def come_back_to_short_logs(world: World) -> None:
+    """Logs keep next to nothing while all keep up, and what they would for one who is away; with
+    ``LONG_LOGS``."""
+    watch = Watch(world)
+    await settle(world, AT_HOME_S)
+    rows = await _begin_load(world, "first")
+    for _ in range(12):
+        await _send(world, "first", rows[::2])
+    await asyncio.sleep(1.0)
+    for node in world.nodes:
+        assert node.cluster.node.host.replicas[group_of(0)].log.first_index() > 6
+    away, _ = leading(world, group_of(0))
+    await away.crash()
+    for _ in range(12):
+        await _send(world, "first", rows[1::2])
+    world.start_all()
+    await settle(world, AT_HOME_S)
+    assert not away.cluster.node.incoming.installed, "the logs were not enough"
+    await _finish(world, "first", rows, "pages are lost")
+    await at_rest(world, watch, History())
+
+
+async def move_under_a_parcel(world: World) -> None:
+    """The pieces for one node go together, and a partition is led elsewhere when they come."""
+    await settle(world, AT_HOME_S)
+    rows = await _begin_load(world, "first")
+    leader, _ = leading(world, group_of(0))
+    sender = next(node for node in world.nodes if node is not leader)
+    held = HeldUp(sender.cluster.node.restores.partitions, "_ask_at")
+    page = encode_page(Page(rows))[1]
+    sending = asyncio.ensure_future(sender.ask(lambda cluster: cluster.load_page("first", page)))
+    await held.begun()
+    await _hand_over(world, sender)
+    held.release()
+    assert await sending == len(rows)
+    await _finish(world, "first", rows, "a piece is lost")
 
 
 async def lead_again_with_a_table(world: World) -> None:

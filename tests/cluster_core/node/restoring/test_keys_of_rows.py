@@ -4,29 +4,33 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from itertools import starmap
+from itertools import chain
 from types import SimpleNamespace
 from typing import Any
+from zlib import crc32
 
+import numpy as np
 import pytest
 
+from cluster_core.archive.pages import Firsts
+from cluster_core.archive.rows import Row
 from cluster_core.config import LimitConfig
-from cluster_core.errors import Conflict
+from cluster_core.errors import Conflict, StorageFailed
 from cluster_core.graph.blocks import (
-    encode_each,
+    encode_columns,
     encode_label,
     encode_labels,
     first_edge_block,
     first_node_block,
 )
-from cluster_core.graph.records import edge_form, vertex_form
-from cluster_core.graph.values import are_all_simple, are_simple
+from cluster_core.graph.derived import Pair
+from cluster_core.graph.records import VERTEX, edge_form, record_kind, vertex_form
+from cluster_core.graph.values import are_all_scalar, are_simple
 from cluster_core.node.restoring import checking, gathering, partitions
-from cluster_core.node.restoring.checking import Checking
+from cluster_core.node.restoring.counting import Records, count_entries
 from cluster_core.node.restoring.gathering import LINGER_S, PAGES_GATHERED, Gathering
-from cluster_core.node.restoring.job import Tally
 from cluster_core.node.restoring.pages import pairs_of
-from cluster_core.node.restoring.runs import decode_run, packed
+from cluster_core.node.restoring.pairs import Pairs
 from cluster_core.node.restoring.usual import Packing
 from cluster_core.storage import keys
 from cluster_core.types import GroupId
@@ -43,6 +47,8 @@ USUAL = [
     first_node_block([], {}, bytes(16)),
     first_node_block(["A"], {"text": "x" * 900}, bytes(16)),
     *(first_edge_block(label, BOB, ADA, {}, bytes(16)) for label in ("é" * 12, "100%b", "L" * 250)),
+    *(first_edge_block(letter * 23, ADA, ADA, {"é" * 128: 1}, bytes(16)) for letter in "AB"),
+    first_edge_block("B", BOB, BOB, {}, bytes(16)),
 ]
 UNUSUAL = [
     first_edge_block("A", ADA, BOB, {"n" * 257: 1}, bytes(16)),
@@ -63,47 +69,91 @@ def damaged(block: bytes) -> Iterator[bytes]:
             yield block[:at] + bytes([block[at] ^ bits]) + block[at + 1 :]
 
 
+def sorted_pairs(some: list[Pairs]) -> list[Pair]:
+    return sorted(pair for pairs in some for pair in pairs)
+
+
+def packed(rows: list[Row]) -> tuple[list[Pair], list[Row]]:
+    """The pairs of those that go the short way, and the others."""
+    packing = Packing(7, LIMITS)
+    others = [rows[place] for place in packing.add(Firsts.among(rows)[0])]
+    return sorted_pairs(packing.pairs), others
+
+
 def test_what_goes_the_short_way_has_the_keys_that_the_long_one_gives_it() -> None:
-    for block in (*USUAL, *UNUSUAL, *damaged(USUAL[0]), *damaged(USUAL[1])):
-        row, packing = created(block, 5), Packing(7, LIMITS)
-        if packing.add([row]):
-            assert block not in USUAL
-            assert not packing.pairs
-        else:
-            assert block not in UNUSUAL
-            assert packing.pairs == list(starmap(packed, pairs_of(row, 7, LIMITS)))
+    blocks = dict.fromkeys((*USUAL, *UNUSUAL, *damaged(USUAL[0]), *damaged(USUAL[1])))
+    rows = [created(block, 255 + number) for number, block in enumerate(blocks)]
+    pairs, others = packed(rows)
+    left = {row.block for row in others}
+    assert left.isdisjoint(USUAL)
+    assert left.issuperset(UNUSUAL)
+    usual = [row for row in rows if row.block not in left]
+    assert pairs == sorted(pair for row in usual for pair in pairs_of(row, 7, LIMITS))
+    for row in rows:  # whatever comes with it
+        alone = ([], [row]) if row.block in left else (sorted(pairs_of(row, 7, LIMITS)), [])
+        assert packed([row]) == alone
+
+
+def stored(table: bytes) -> tuple[list[Pair], list[Pair]]:
+    """All versions in order, and those that live. Of each third key the newest is a deletion, and
+    of each third an older one is."""
+    rows = [created(block, 5) for block in (*USUAL, *UNUSUAL[2:5:2])]
+    pairs = [pair for row in rows for pair in pairs_of(row, 1, LIMITS) if pair[0][2:3] == table]
+    times = [None, 9, 2] * len(pairs)
+    deletions = [
+        (keys.versioned(key[:-8], time), b"")
+        for (key, _), time in zip(pairs, times, strict=False)
+        if time
+    ]
+    living = [pair for pair, time in zip(pairs, times, strict=False) if time != 9]
+    return sorted(pairs + deletions), sorted(living)
+
+
+def columns(pairs: list[Pair]) -> tuple[list[bytes], list[bytes]]:
+    return [key for key, _ in pairs], [value for _, value in pairs]
 
 
 @pytest.mark.parametrize("indexes", [{}, {"A": (("a", 1),)}])
-def test_records_count_the_same_either_way(indexes: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    records = [pairs_of(created(block, 5), 1, LIMITS)[0] for block in (*USUAL, *UNUSUAL[2:5:2])]
-    stand_in: Any = SimpleNamespace(_partitions=SimpleNamespace(count=1))
-    evaluation: Any = SimpleNamespace(group=1, indexes=indexes, unique_indexes={})
+def test_records_count_the_same_either_way(indexes: Any) -> None:
+    versions, living = stored(keys.ENTITY)
+    quickly, slowly = (Records(1, 1, indexes, {}, 9) for _ in range(2))
+    tally, vertices = quickly.count(*columns(versions))
+    assert tally == slowly._count_each(living)
+    assert sorted_pairs(quickly.pairs) == sorted_pairs(slowly.pairs)
+    ids = [keys.entity_id(key) for key, record in living if record_kind(record) == VERTEX]
+    assert vertices.tolist() == list(map(int.from_bytes, ids))
+    assert (tally.vertices, tally.edges) == (3, 5)
 
-    def count() -> tuple[Tally, list[bytes]]:
-        pairs: list[bytes] = []
-        return Checking._of_records(stand_in, evaluation, records, 9, pairs), sorted(pairs)
 
-    quickly = count()
-    monkeypatch.setattr(checking, "count_usual", lambda group, all_, *_: (Tally(), all_))
-    assert count() == quickly
-    assert (quickly[0].vertices, quickly[0].edges) == (4, 5)
+def test_an_edge_whose_record_has_changed_is_not_counted() -> None:
+    key, record = pairs_of(created(USUAL[0], 5), 1, LIMITS)[0]
+    with pytest.raises(StorageFailed, match="damaged"):
+        Records(1, 1, {}, {}, 9).count([key], [record[:5] + b"x" + record[6:]])
+
+
+def test_entries_count_while_they_live() -> None:
+    versions, living = stored(keys.OUT)
+    tally, vertices = count_entries(*columns(versions))
+    assert tally.balance == -sum(crc32(key[2:-8]) for key, _ in living)
+    assert sorted(vertices.tolist()) == [int.from_bytes(key[3:11]) for key, _ in living]
 
 
 def test_a_vertex_counts_as_there_only_if_it_was_passed() -> None:
-    ids = [number.to_bytes(8) for number in (0, 5, 7, 1 << 63, (1 << 64) - 1)]
+    ids = np.array([0, 5, 7, 1 << 63, (1 << 63) + 1, (1 << 64) - 1], np.uint64)
     passed = checking._Vertices(SimpleNamespace(), 1)  # type: ignore[arg-type]
-    assert ids[0] not in passed
-    for step in (ids[:2], [], ids[:2], ids[3:4], ids[1:4]):  # again, and too late
+    assert passed.lacks(ids).tolist() == ids.tolist()
+    for step in (ids[:2], ids[:0], ids[:2], ids[3:4], ids[1:4]):  # again, and too late
         passed.add(step)
-    assert [one in passed for one in ids] == [True, True, False, True, False]
+    assert passed.lacks(ids).tolist() == ids[[2, 4, 5]].tolist()
 
 
 def test_the_blocks_of_a_first_load_are_those_that_operations_make() -> None:
     nonce = b"%b" * 8
     plain: list[dict[str, Any]] = [{}, {"b": "%", "aa": -1, "c": True}]
-    for properties in (plain, [*plain, SIMPLE, {"zero": -0.0}]):
-        for one, encoded in zip(properties, encode_each(properties), strict=True):
+    many = {"é" * number: 1e300 for number in range(1, 30)}
+    for properties in (plain[:1], [SIMPLE] * 2, plain, [*plain, SIMPLE, {"a": -0.0}, many]):
+        fields = {name: [one.get(name) for one in properties] for name in chain(*properties)}
+        for one, encoded in zip(properties, encode_columns(fields, len(properties)), strict=True):
             edge = edge_form(encode_label("100%b")) % (nonce, ADA, BOB, encoded)
             assert edge == first_edge_block("100%b", ADA, BOB, one, nonce)
             node = vertex_form(encode_labels(["B", "%s", "B"])) % (nonce, encoded)
@@ -114,18 +164,18 @@ def test_the_blocks_of_a_first_load_are_those_that_operations_make() -> None:
     "value", ["x", "José", "\ud800", 1 << 63, 0.5, float("nan"), None, [1], b""]
 )
 def test_properties_are_simple_together_if_each_is(value: Any) -> None:
-    assert are_all_simple([SIMPLE, {}, {"v": value}]) == are_simple({"v": value})
+    assert are_all_scalar([*SIMPLE.values(), value]) == are_simple({"v": value})
 
 
 def test_pieces_are_small_and_have_all_pairs() -> None:
     sizes = [10, 1 << 20, *[1_000] * 500]
-    pairs = [packed(keys.entity(1 + n % 2, n.to_bytes(8)), bytes(s)) for n, s in enumerate(sizes)]
-    pairs.append(packed(keys.unique(1, b"key"), ADA))
-    found: list[bytes] = []
-    for piece in partitions.pieces_of(pairs, 1, lingers=False):
-        run = decode_run(piece.run)
-        assert len(run) == 1 or sum(map(len, run)) <= partitions.PIECE_BYTES
-        assert {pair[:2] for pair in run} == {keys.group_prefix(piece.group)}
+    pairs = [(keys.entity(1 + n % 2, n.to_bytes(8)), bytes(s)) for n, s in enumerate(sizes)]
+    pairs.append((keys.unique(1, b"key"), ADA))
+    found: list[Pair] = []
+    for piece in partitions.pieces_of([Pairs.of(pairs), Pairs.of([])], 1, lingers=False):
+        run = list(Pairs.decode(piece.run))
+        assert len(run) == 1 or len(piece.run) <= partitions.PIECE_BYTES
+        assert {key[:2] for key, _ in run} == {keys.group_prefix(piece.group)}
         assert piece.is_contested == (run == pairs[-1:])
         found += run
     assert sorted(found) == sorted(pairs)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from itertools import starmap
 from unittest.mock import patch
 
 from hypothesis import given
@@ -11,7 +10,8 @@ from hypothesis import strategies as st
 
 from cluster_core.graph.derived import Pair
 from cluster_core.node.restoring import runs
-from cluster_core.node.restoring.runs import STRETCHES, Merge, chunks_of, packed
+from cluster_core.node.restoring.pairs import Pairs
+from cluster_core.node.restoring.runs import STRETCHES, Merge, chunks_of
 from cluster_core.ports import GATHERED
 from cluster_core.storage import MemoryEngine, keys
 
@@ -19,14 +19,15 @@ GROUP = 3
 
 
 def pair_of(table: bytes, number: int) -> Pair:
-    """Keys of several lengths, of which none begins another."""
-    return keys.table_prefix(GROUP, table) + b"%d." % number, b"v" * (number % 9)
+    """Keys of several lengths, of which none begins another, with zeros at both ends."""
+    key = bytes(number % 3) + b"%d." % number + bytes(number % 4)
+    return keys.table_prefix(GROUP, table) + key, b"v" * (number % 9)
 
 
 def gathered(all_: list[list[Pair]]) -> MemoryEngine:
     engine = MemoryEngine()
     for index, pairs in enumerate(all_):
-        chunks, batch = chunks_of(GROUP, sorted(starmap(packed, pairs)), index), engine.batch()
+        chunks, batch = chunks_of(GROUP, Pairs.of(sorted(pairs)), index), engine.batch()
         batch.put_all(GATHERED, chunks[::2], chunks[1::2])
         engine.write(batch)
     return engine
@@ -53,11 +54,12 @@ def test_a_merge_has_each_key_of_its_stretch_once(
 
 def test_a_merge_holds_a_chunk_of_each_run_and_no_more() -> None:
     numbers = random.Random(0).sample(range(10**6), 40_000)
-    engine = gathered([[pair_of(b"E", n) for n in numbers[run::4]] for run in range(4)])
+    with patch.object(runs, "CHUNK_BYTES_MAX", size := 8 << 10):
+        engine = gathered([[pair_of(b"E", n) for n in numbers[run::4]] for run in range(4)])
     merge = Merge(engine, GROUP, STRETCHES[0], b"")
     with (
-        patch.object(runs, "TURN_BYTES", runs.CHUNK_BYTES_MAX),
-        patch.object(runs, "decode_run", wraps=runs.decode_run) as decode,
+        patch.object(runs, "TURN_BYTES", size),
+        patch.object(Pairs, "decode", wraps=Pairs.decode) as decode,
     ):
         first = next(filter(None, map(list, iter(merge.take, None))))
     assert first[0] == min(pair_of(b"E", n) for n in numbers)
@@ -67,7 +69,7 @@ def test_a_merge_holds_a_chunk_of_each_run_and_no_more() -> None:
 def test_no_turn_of_a_merge_grows_with_the_number_of_runs() -> None:
     numbers = random.Random(0).sample(range(10**6), 60_000)
     engine = gathered([[pair_of(b"I", n) for n in numbers[run::2_000]] for run in range(2_000)])
-    with patch.object(runs, "LIST_PAIRS", 4_000):
+    with patch.object(runs, "LIST_PAIRS", 1_000):
         merged = turns(Merge(engine, GROUP, STRETCHES[1], b""))
     assert [pair for pairs in merged for pair in pairs] == sorted(pair_of(b"I", n) for n in numbers)
     assert max(map(len, merged)) < 1_000
