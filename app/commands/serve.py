@@ -76,6 +76,8 @@ def _run_node(settings: NodeSettings) -> None:
     tls = _tls(settings)
     _check_data_path(settings.data_path)
     raise_limit()
+    # A restore loads numpy, which would start a thread for each core that only algebra needs.
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     configure_logs(settings.log_level, settings.log_format)
     _close_data_path(settings.data_path)
     send_last_traces = _start_traces(settings.node_id)

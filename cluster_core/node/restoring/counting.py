@@ -36,6 +36,7 @@ from cluster_core.node.restoring.matrices import (
     matrix_of,
     np,
     numbers_in,
+    passing,
     places_by,
     side_by_side,
     sizes_of,
@@ -139,7 +140,7 @@ class Records:
         """And of each whether it was counted, here and below. ``size``: of their labels."""
         heads = matrix_of(records, width := sum(_EDGE_RECORD) + size)
         _, nonce, source, target, _, label = cut(heads, *_EDGE_RECORD, size)
-        are_usual = self._are_plain(strings_in(label))
+        are_usual = passing(strings_in(label), self._is_plain)
         edges, at = Edges(label, nonce, source, target).only(are_usual), np.flatnonzero(are_usual)
         properties = [record[width:] for record in chosen(records, at)]
         blocks = map(add, strings_in(edges.block_heads()), properties)
@@ -153,11 +154,10 @@ class Records:
         balance = sum(map(_checksum, entries))
         return Tally(total=_sum(names, times), edges=len(at), balance=balance), are_usual
 
-    def _are_plain(self, labels: list[bytes]) -> Column:
-        """Of edges: whether each is one that has no index."""
-        odd = {None, *self._indexed}
-        are_plain = {label: label_in(label) not in odd for label in set(labels)}
-        return np.fromiter(map(are_plain.get, labels), bool, len(labels))
+    def _is_plain(self, encoded: bytes) -> bool:
+        """Whether this is the label of edges without an index."""
+        label = label_in(encoded)
+        return label is not None and label not in self._indexed
 
     def _count_vertices(
         self, records: list[bytes], size: int, ids: Matrix, times: Matrix

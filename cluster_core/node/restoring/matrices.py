@@ -7,7 +7,7 @@ Each call takes microseconds, though: it pays from some hundred rows on.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from importlib import import_module
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
@@ -20,6 +20,7 @@ __all__ = [
     "matrix_of",
     "np",
     "numbers_in",
+    "passing",
     "places_by",
     "side_by_side",
     "sizes_of",
@@ -89,6 +90,14 @@ def side_by_side(*fields: Matrix | bytes) -> Matrix:
 
 def sizes_of(strings: Sequence[bytes]) -> Column:
     return np.fromiter(map(len, strings), np.intp, len(strings))
+
+
+def passing(strings: list[bytes], passes: Callable[[bytes], bool]) -> Column:
+    """Of each whether it does. Many are the same, and each is asked once."""
+    failing = {string for string in dict.fromkeys(strings) if not passes(string)}
+    if not failing:
+        return np.ones(len(strings), bool)
+    return np.array([string not in failing for string in strings])
 
 
 def places_by(numbers: Column) -> Iterator[tuple[int, Column]]:

@@ -8,7 +8,6 @@ each other. What is not usual at one look is left to the long way, which says wh
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import lru_cache
 from itertools import chain
 from operator import add
@@ -23,7 +22,7 @@ from cluster_core.config import LimitConfig
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.indexes import PRESENT
 from cluster_core.graph.records import EDGE, EDGE_FIXED, VERTEX, VERTEX_BLOCK
-from cluster_core.graph.values import are_all_scalar
+from cluster_core.graph.values import are_simple
 from cluster_core.node.restoring.matrices import (
     Column,
     Matrix,
@@ -32,6 +31,7 @@ from cluster_core.node.restoring.matrices import (
     matrix_of,
     np,
     numbers_in,
+    passing,
     places_by,
     side_by_side,
     sizes_of,
@@ -106,28 +106,12 @@ def labels_in(encoded: bytes) -> tuple[str, ...] | None:
 
 
 def _decoded(encoded: bytes) -> Any:
-    found = _each_decoded([encoded])
-    return found[0] if found else None
-
-
-def _each_decoded(encoded: list[bytes]) -> list[Any]:
-    """None of them unless all are small, and what this database would write."""
-    if max(map(len, encoded)) > _ENCODED_BYTES_MAX:
-        return []
+    """None unless it is small, and what this database would write."""
     try:
-        contents = list(map(decode_dag_cbor, encoded))
-        return contents if list(map(encode_dag_cbor, contents)) == encoded else []
+        content = decode_dag_cbor(encoded) if len(encoded) <= _ENCODED_BYTES_MAX else None
+        return content if encode_dag_cbor(content) == encoded else None
     except Exception:  # whatever a decoder makes of bytes that were made to harm it
-        return []
-
-
-def _passing(items: list[bytes], pass_all: Callable[[list[bytes]], bool]) -> Column:
-    """Of each whether it does. Many are the same, and seldom one fails."""
-    distinct = list(dict.fromkeys(items))
-    if pass_all(distinct):
-        return np.ones(len(items), bool)
-    passes = {item: pass_all([item]) for item in distinct}
-    return np.fromiter(map(passes.get, items), bool, len(items))
+        return None
 
 
 class Packing:
@@ -137,6 +121,8 @@ class Packing:
         self.pairs: list[Pairs] = []
         self._count = count
         self._limits = limits
+        self._names: set[str] = set()
+        """Of properties, that have passed."""
 
     def add(self, firsts: Firsts) -> list[int]:
         """The places of those that are not usual."""
@@ -160,8 +146,8 @@ class Packing:
         properties = [block[width:] for block in blocks]
         are_usual: Column = (
             (edges.block_heads() == heads).all(axis=1)
-            & _passing(strings_in(edges.label), self._are_labels)
-            & _passing(properties, self._are_properties)
+            & passing(strings_in(edges.label), self._is_label)
+            & passing(properties, self._are_properties)
         )
         at = np.flatnonzero(are_usual)
         edges, names, times = edges.only(are_usual), names[at], times[at]
@@ -180,8 +166,8 @@ class Packing:
 
     def _add_vertices(self, blocks: list[bytes], names: Matrix, times: Matrix) -> Column:
         parts = [found.groups() if found else _NO_VERTEX for found in map(VERTEX_BLOCK, blocks)]
-        are_usual: Column = _passing([part[1] for part in parts], self._are_lists_of_labels)
-        are_usual &= _passing([part[2] for part in parts], self._are_properties)
+        are_usual: Column = passing([part[1] for part in parts], self._are_labels)
+        are_usual &= passing([part[2] for part in parts], self._are_properties)
         at = np.flatnonzero(are_usual)
         names, times = names[at], times[at]
         heads = strings_in(side_by_side(bytes((VERTEX,)), names[:, ID_BYTES:]))
@@ -197,29 +183,28 @@ class Packing:
         """Their groups."""
         return written(numbers_in(vertices[:, :ID_BYTES]) % self._count + group_of(0), 2)
 
-    # Whether all of some that are encoded are usual, and surely within the limits.
+    # Whether what is encoded is usual, and within the limits.
 
-    def _are_labels(self, encoded: list[bytes]) -> bool:
-        return len(encoded[0]) <= self._limits.label_bytes_max and all(map(label_in, encoded))
+    def _is_label(self, encoded: bytes) -> bool:
+        return len(encoded) <= self._limits.label_bytes_max and label_in(encoded) is not None
 
-    def _are_lists_of_labels(self, encoded: list[bytes]) -> bool:
-        return max(map(len, encoded)) <= self._limits.label_bytes_max and all(
-            labels is not None and len(labels) <= self._limits.label_count_max
-            for labels in map(labels_in, encoded)
-        )
+    def _are_labels(self, encoded: bytes) -> bool:
+        labels = labels_in(encoded) if len(encoded) <= self._limits.label_bytes_max else None
+        return labels is not None and len(labels) <= self._limits.label_count_max
 
-    def _are_properties(self, encoded: list[bytes]) -> bool:
-        found, limits = _each_decoded(encoded), self._limits
-        if set(map(type, found)) != {dict}:
+    def _are_properties(self, encoded: bytes) -> bool:
+        properties = _decoded(encoded)
+        if type(properties) is not dict or not are_simple(properties):
             return False
-        if not are_all_scalar(list(chain.from_iterable(map(dict.values, found)))):
-            return False
-        names = set(chain.from_iterable(found))
-        if "" in names or "\0" in "".join(names):
-            return False
-        longest = max([len(name.encode()) for name in names], default=0)
-        are_few = max(map(len, found)) <= limits.property_count_max
-        return are_few and longest <= limits.property_name_bytes_max
+        if not self._names.issuperset(properties):
+            longest = self._limits.property_name_bytes_max
+            self._names.update(
+                name
+                for name in properties
+                if 0 < len(name.encode()) <= longest and "\0" not in name
+            )
+        are_few = len(properties) <= self._limits.property_count_max
+        return are_few and self._names.issuperset(properties)
 
 
 def _label_sizes(blocks: list[bytes]) -> Column:

@@ -18,6 +18,7 @@ HEAVY: Final = {
     "fastapi": "the server",
     "httpx._main": "the command line of httpx, with pygments and most of rich",
     "libipld": "what encodes blocks",
+    "numpy": "what a restore sorts with",
     "pydantic_settings": "settings of a node",
     "rich.live": "what --watch needs alone",
     "rocksdict": "the store",
@@ -46,3 +47,8 @@ def test_nothing_heavy_is_imported(command: str) -> None:
         check=False,
     )
     assert done.stdout.splitlines()[-1:] == ["HEAVY"], done.stderr
+
+
+def test_a_node_loads_numpy_only_for_a_restore() -> None:
+    program = "import sys, cluster_core.cluster, app.gateway.main; sys.exit('numpy' in sys.modules)"
+    subprocess.run([sys.executable, "-c", program], env=child_environment(), check=True)
