@@ -25,12 +25,12 @@ from cluster_core.wire import UNREADABLE
 
 __all__ = ["FORMAT_VERSION", "OLDEST_READ", "begin_folder", "check_folder", "has_data"]
 
-FORMAT_VERSION: Final = 5
+FORMAT_VERSION: Final = 6
 """Counts the changes after which older data cannot be read, or older programs would misread it.
 
 2: keys name entities by 8 bytes. 3: unique indexes, which an older program takes for plain ones
 without entries. 4: temporal values, which it takes for maps. 5: table files in logs, which it
-passes over, and a third column family.
+passes over, and a third column family. 6: what a restore has gathered there lies by columns.
 """
 
 OLDEST_READ: Final = 2

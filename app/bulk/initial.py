@@ -8,7 +8,9 @@ page, and changes nothing.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from hashlib import sha256
+from itertools import starmap
 from operator import mod
 from typing import Any, Final, NamedTuple
 
@@ -17,7 +19,7 @@ from app.bulk.ledger import Ledger, Place, RowError
 from app.bulk.loader import Arrived
 from app.bulk.progress import Meter
 from app.bulk.restoring import last_restore, require_done, watch
-from app.bulk.rows import BadRow, EdgeRow, Key, NodeRow, Row, Rows, Sheet
+from app.bulk.rows import BadRow, EdgeRow, Key, Names, NodeRow, Row, Rows, Sheet
 from app.client.api import Api
 from cluster_core.archive import rows as archived
 from cluster_core.archive.pages import PAGE_ROWS_MAX, pages_of_firsts
@@ -51,11 +53,12 @@ _LIMITS: Final = LimitConfig()
 _LINE_BYTES: Final = 6
 """The end of a nonce."""
 
+_Ends = dict[Key, bytes | None]
 _Labels = str | tuple[str, ...]
 """Of an edge, or of a node."""
 _Shape = tuple[_Labels, tuple[str, ...]]
 """The labels of a row, and the names of its properties."""
-_SHAPES_MAX: Final = 256
+_SHAPES_MAX: Final = 2_048
 
 
 class _Made(NamedTuple):
@@ -176,8 +179,9 @@ class FirstLoad:
 
     def _row_by_row(self, file: int, rows: Rows, stem: bytes) -> _Made:
         made = _Made([], [], [], [])
+        ends = self._ends_of(rows := list(rows))
         for row in rows:
-            block = self._judged(file, row, stem + row.line.to_bytes(_LINE_BYTES))
+            block = self._judged(file, row, ends, stem + row.line.to_bytes(_LINE_BYTES))
             if isinstance(block, RowError):
                 made.errors.append(block)
                 continue
@@ -187,10 +191,20 @@ class FirstLoad:
                 made.nodes.append((row.key, digest))
         return made
 
-    def _judged(self, file: int, row: Row, nonce: bytes) -> bytes | RowError:
+    def _ends_of(self, rows: list[Row]) -> _Ends:
+        names: defaultdict[str, list[str]] = defaultdict(list)
+        for row in rows:
+            for space, name in (row.source, row.target) if type(row) is EdgeRow else ():
+                names[space].append(name)
+        ends: _Ends = {}
+        for named in starmap(Names, names.items()):
+            ends.update(zip(named.keys, self._ledger.digests(named), strict=True))
+        return ends
+
+    def _judged(self, file: int, row: Row, ends: _Ends, nonce: bytes) -> bytes | RowError:
         try:
             if isinstance(row, EdgeRow):
-                return self._edge(row, nonce)
+                return self._edge(row, ends[row.source], ends[row.target], nonce)
             return self._node(file, row, nonce)
         except RequestError as error:
             return RowError(row.line, error.code, error.detail)
@@ -218,8 +232,9 @@ class FirstLoad:
                 return _twin(file, row.line, first)
         return block
 
-    def _edge(self, row: EdgeRow, nonce: bytes) -> bytes | RowError:
-        source, target = self._ledger.digest(row.source), self._ledger.digest(row.target)
+    def _edge(
+        self, row: EdgeRow, source: bytes | None, target: bytes | None, nonce: bytes
+    ) -> bytes | RowError:
         if source is None or target is None:
             return unknown(row.line, row.source if source is None else row.target)
         label, properties = row.label, row.properties

@@ -72,26 +72,26 @@ class Sheet:
     @staticmethod
     def of(rows: list[Row]) -> Sheet | None:
         """None unless they are alike."""
+        edges = [row for row in rows if type(row) is EdgeRow]
+        nodes = [row for row in rows if type(row) is NodeRow]
+        if len(rows) not in (len(edges), len(nodes)):
+            return None
+        properties = _by_columns([row.properties for row in edges or nodes])
+        if properties is None:
+            return None
         labels: list[Any]
-        if len(edges := [row for row in rows if type(row) is EdgeRow]) == len(rows):
+        if edges:
             keys = [[row.source for row in edges], [row.target for row in edges]]
             labels = texts = [row.label for row in edges]
-            properties = [row.properties for row in edges]
-        elif len(nodes := [row for row in rows if type(row) is NodeRow]) == len(rows):
-            own = [row.key for row in nodes if row.key is not None]
-            keys, labels = [own] if own else [], [tuple(row.labels) for row in nodes]
-            texts, properties = list(chain(*labels)), [row.properties for row in nodes]
         else:
-            return None
-        named = [Names(one[0][0], [key[1] for key in one if key[0] == one[0][0]]) for one in keys]
+            own = [row.key for row in nodes if row.key is not None]
+            keys = [own] if own else []
+            labels = [tuple(row.labels) for row in nodes]
+            texts = list(chain(*labels))
+        named = tuple(map(_in_first_space, keys))
         if any(len(one.names) < len(rows) for one in named) or set(map(type, texts)) - {str}:
             return None
-        names = dict.fromkeys(chain(*properties))
-        if len(names) * len(rows) > _SPARSE * sum(map(len, properties)):
-            return None
-        columns: dict[str, Sequence[Any]]
-        columns = {name: list(map(dict.get, properties, repeat(name))) for name in names}
-        return Sheet([row.line for row in rows], tuple(named), labels, columns)
+        return Sheet([row.line for row in rows], named, labels, properties)
 
     @property
     def has_edges(self) -> bool:
@@ -119,3 +119,15 @@ class Sheet:
 
 
 Rows = Sheet | list[Row]
+
+
+def _by_columns(properties: list[dict[str, Any]]) -> dict[str, Sequence[Any]] | None:
+    names = dict.fromkeys(chain(*properties))
+    if len(names) * len(properties) > _SPARSE * sum(map(len, properties)):
+        return None
+    return {name: list(map(dict.get, properties, repeat(name))) for name in names}
+
+
+def _in_first_space(keys: list[Key]) -> Names:
+    first = keys[0][0]
+    return Names(first, [name for space, name in keys if space == first])

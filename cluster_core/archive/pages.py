@@ -116,9 +116,11 @@ class Firsts(NamedTuple):
         name, written = self.names[place], self.written[place]
         return Row(name, name, written, written, self.blocks[place])
 
-    def parts(self, size: int) -> Iterator[Firsts]:
-        for begin in range(0, len(self.names), size):
-            some = slice(begin, begin + size)
+    def parts(self, bytes_max: int) -> Iterator[Firsts]:
+        """Whose blocks have no more, on average."""
+        count = len(self.names) // (sum(map(len, self.blocks)) // bytes_max + 1) + 1
+        for begin in range(0, len(self.names), count):
+            some = slice(begin, begin + count)
             yield Firsts(self.names[some], self.blocks[some], self.written[some])
 
 

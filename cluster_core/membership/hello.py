@@ -32,7 +32,7 @@ __all__ = ["SESSION_BYTES", "SPOKEN", "Welcome", "judge", "too_old"]
 SESSION_BYTES: Final = 16
 
 
-SPOKEN: Final = Protocols(6, 6)
+SPOKEN: Final = Protocols(7, 7)
 """A protocol is what may be said in frames and calls. Its number grows where an older program would
 not understand, or misunderstand, what a newer one says (``docs/architecture.md``, *Formats*).
 
@@ -40,6 +40,7 @@ not understand, or misunderstand, what a newer one says (``docs/architecture.md`
 5: premises in intents, and temporal values. Who speaks 4 would write past the one, and fail at
 the other.
 6: table files in entries. Who speaks 5 would pass over them, and lack what was restored.
+7: the keys of a restore by columns. Who speaks 6 could not read them.
 """
 
 

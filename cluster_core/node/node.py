@@ -574,7 +574,8 @@ class ClusterNode:
             self.host.truncate(replica, raft.log_keep_bytes // 8 if is_short else keep, most)
 
     def _do_all_keep_up(self, replica: Replica) -> bool:
-        """The others of its group; a follower knows no more than that they are in reach."""
+        """The others of its group. A follower sees only who is in reach; Raft keeps what these
+        lack in any case."""
         raft = replica.raft
         others = set(raft.configuration.members) - {replica.id}
         if replica.is_leader:

@@ -34,7 +34,8 @@ from cluster_core.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
 __all__ = ["Checking"]
 
 TURN_BYTES: Final = 256 << 10
-"""Keys and values that are looked at in one turn of the loop: 2,000 usual records."""
+"""Keys and values that are looked at in one turn of the loop: 2,000 usual records. Of
+records that have indexes a quarter: they go the long way."""
 STEP_TURNS: Final = 12
 """A step costs a request, a round and an entry of the log."""
 
@@ -135,10 +136,11 @@ class Checking:
         prefix, table = keys.group_prefix(step.group), step.begin[:1]
         begin, end = prefix + step.begin, keys.after(prefix + table)
         indexes, unique = evaluation.indexes, evaluation.unique_indexes
+        size = TURN_BYTES // 4 if table == keys.ENTITY and (indexes or unique) else TURN_BYTES
         tally = Tally()
         pieces: list[Piece] = []
         for _ in range(STEP_TURNS):
-            names, values = self._engine.read(DATA, begin, end, TURN_BYTES)
+            names, values = self._engine.read(DATA, begin, end, size)
             if not names:
                 return tally, pieces, b""
             if table == keys.ENTITY:

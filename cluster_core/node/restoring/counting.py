@@ -60,7 +60,7 @@ _RECORD_KEY: Final = (3, ID_BYTES, _TIME_BYTES)
 _EDGE_RECORD: Final = (1, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, 2)
 _VERTEX_RECORD: Final = (1, DIGEST_BYTES - ID_BYTES, NONCE_BYTES, 2)
 """The sizes of their fields; the last one of a record says how long its labels are."""
-_KIND_BITS: Final = 3
+_KIND_MASK: Final = 0b11
 
 
 class Counted(NamedTuple):
@@ -106,11 +106,16 @@ class Records:
     unique keys get one time, ``as_of``, so that two vertices with the same meet."""
 
     def __init__(
-        self, group: GroupId, count: int, indexes: Indexes, unique: UniqueIndexes, as_of: Timestamp
+        self,
+        group: GroupId,
+        partition_count: int,
+        indexes: Indexes,
+        unique: UniqueIndexes,
+        as_of: Timestamp,
     ) -> None:
         self.pairs: list[Pairs] = []
         self._group = group
-        self._count = count
+        self._partition_count = partition_count
         self._indexes = indexes
         self._unique = unique
         self._as_of = as_of
@@ -122,17 +127,18 @@ class Records:
         heads = matrix_of(records, sum(_EDGE_RECORD))
         forms = heads[:, 0] * _are_newest(ids)  # 0 of what does not live
         tally, are_counted = Tally(), forms == 0
-        for form, fields, count in (
+        for form, fields, short_way in (
             (EDGE, _EDGE_RECORD, self._count_edges),
             (VERTEX, _VERTEX_RECORD, self._count_vertices),
         ):
             sizes = numbers_in(cut(heads, *fields)[-1])
             for size, at in places_by(sizes * ((forms == form) & (sizes <= LABEL_BYTES_MAX))):
-                counted, are_counted[at] = count(chosen(records, at), size, ids[at], times[at])
+                counted, are_usual = short_way(chosen(records, at), size, ids[at], times[at])
+                are_counted[at] = are_usual
                 tally += counted
         at = np.flatnonzero(~are_counted)
         tally += self._count_each(zip(chosen(names, at), chosen(records, at), strict=True))
-        return Counted(tally, numbers_in(ids[forms & _KIND_BITS == VERTEX]))
+        return Counted(tally, numbers_in(ids[(forms & _KIND_MASK) == VERTEX]))
 
     def _count_edges(
         self, records: list[bytes], size: int, ids: Matrix, times: Matrix
@@ -179,7 +185,7 @@ class Records:
 
     def _count_each(self, records: Iterable[Pair]) -> Tally:
         """The long way."""
-        group, count = self._group, self._count
+        group, count = self._group, self._partition_count
         total = vertices = edges = balance = 0
         pairs = []
         for stored, record in records:

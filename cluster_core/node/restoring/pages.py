@@ -41,8 +41,8 @@ __all__ = ["Pages", "in_turns", "pairs_of"]
 
 BYTES_PER_TURN: Final = 64 << 10
 """Of blocks between two pauses: 400 small rows take 6 ms, and so many links 15."""
-USUAL_PER_TURN: Final = 2_500
-"""Rows that go the short way: 3 ms, and 15 where all have other properties."""
+USUAL_BYTES_PER_TURN: Final = 384 << 10
+"""Of those that go the short way: 2,500 edges take 4 ms, and rows with many properties 20."""
 
 
 class _Fetch(msgspec.Struct, array_like=True, frozen=True):
@@ -168,7 +168,7 @@ class Pages:
 
     async def _pairs_of(self, firsts: Firsts, others: list[Row]) -> list[Pairs]:
         packing = Packing(self._partitions.count, self._limits)
-        for some in firsts.parts(USUAL_PER_TURN):
+        for some in firsts.parts(USUAL_BYTES_PER_TURN):
             await asyncio.sleep(0)
             others += map(some.row, packing.add(some))
         pairs: list[Pair] = []

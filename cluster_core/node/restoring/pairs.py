@@ -51,7 +51,7 @@ class Pairs:
 
     @classmethod
     def merged(cls, some: Sequence[Pairs]) -> Pairs:
-        """All that are in at least one, in order. It is fastest where each is sorted."""
+        """Those of all, in order; twice what two have. It is fastest where each is sorted."""
         keys = np.concatenate([one._keys for one in some])
         values = np.concatenate([one._values for one in some])
         return cls(keys, values)[keys.argsort(kind="stable")]
@@ -87,8 +87,14 @@ class Pairs:
 
     @property
     def size(self) -> int:
-        """In bytes, with what fills the keys."""
-        return self._keys.nbytes + sum(map(len, self._values.tolist()))
+        """Of keys and values, in bytes."""
+        keys = int(np.strings.str_len(self._keys).sum()) - len(self) * len(_MARK)
+        return keys + sum(map(len, self._values.tolist()))
+
+    @property
+    def width(self) -> int:
+        """What each key takes in memory."""
+        return self._keys.itemsize
 
     def key(self, place: int) -> bytes:
         return bytes(self._keys[place])[:-1]

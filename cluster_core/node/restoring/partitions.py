@@ -117,7 +117,7 @@ class Partitions:
         self._under_way_bytes = 0
         self._answered = asyncio.Event()
         self._first_in_line = asyncio.Lock()
-        """Thousands of pieces may wait: an answer wakes one."""
+        """Hundreds of parcels may wait: an answer wakes one."""
         self._gathering = Gathering(self._load)
         self.serve("restore.empty", self._serve_empty)
         self.serve("restore.enter", self._serve_enter)
@@ -244,7 +244,7 @@ class Partitions:
     async def _deliver(self, parcel: list[Piece]) -> list[bytes]:
         """Where a leader is another by now, each piece looks for its own. Some then come twice."""
         if (node := self._router.ready_leader(parcel[0].group)) is not None:
-            with suppress(NoLeader, OutcomeUnknown):
+            with suppress(NoLeader):
                 body = _encode(parcel)
                 return [await self._ask_at(node, "restore.parcel", body, within(TIMEOUT_S))]
         return await all_of(self.ask(piece.group, "restore.parcel", [piece]) for piece in parcel)

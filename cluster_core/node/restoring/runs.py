@@ -7,10 +7,14 @@ chunk, every key below its first. So he keeps no more of a run than one chunk.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+import msgspec
+
 from cluster_core.archive.compression import zstd
+from cluster_core.errors import StorageFailed
 from cluster_core.graph.derived import Pair
 from cluster_core.node.restoring.pairs import Pairs
 from cluster_core.ports import GATHERED, Engine
@@ -80,16 +84,43 @@ def chunks_of(group: GroupId, run: Pairs, index: int) -> list[bytes]:
     return chunks
 
 
+def _decoded(encoded: bytes) -> Pairs:
+    try:
+        return Pairs.decode(encoded)
+    except msgspec.ValidationError:
+        raise StorageFailed(
+            "an earlier version of the program began this restore: end it with kotoba restore "
+            "--give-up, and begin anew"
+        ) from None
+
+
+def _breadth(pairs: Pairs) -> int:
+    """The same for widths of which none is twice another, and for all of the usual ones."""
+    return (pairs.width // 64).bit_length()
+
+
 class _Waiting:
-    """Pairs that were read, in sorted lists that are short enough to be sorted in a turn."""
+    """Pairs that were read, in sorted lists that are short enough to be sorted in a turn.
+
+    Only those of one breadth share a list: a long key makes all others as wide.
+    """
 
     def __init__(self) -> None:
         self._lists: list[Pairs] = []
 
     def add(self, chunks: list[Pairs]) -> None:
-        if chunks:
-            is_short = self._lists and len(self._lists[-1]) < LIST_PAIRS
-            self._lists.append(Pairs.merged([self._lists.pop(), *chunks] if is_short else chunks))
+        alike: defaultdict[int, list[Pairs]] = defaultdict(list)
+        for chunk in chunks:
+            alike[_breadth(chunk)].append(chunk)
+        for some in alike.values():
+            self._add_alike(some)
+
+    def _add_alike(self, chunks: list[Pairs]) -> None:
+        own = [one for one in self._lists if _breadth(one) == _breadth(chunks[0])]
+        if own and len(own[-1]) < LIST_PAIRS:
+            self._lists.remove(own[-1])
+            chunks = [own[-1], *chunks]
+        self._lists.append(Pairs.merged(chunks))
 
     def take_below(self, end: bytes) -> Iterator[Pairs]:
         """In order, a turn's at a time."""
@@ -130,7 +161,7 @@ class Merge:
                 yield from map(self._new, waiting.take_below(keys.first_gathered(name)))
             encoded = zstd.decompress(chunk)
             size += len(encoded)
-            if (pairs := Pairs.decode(encoded)).key(-1) > self.last:
+            if (pairs := _decoded(encoded)).key(-1) > self.last:
                 read.append(pairs)
         waiting.add(read)
         yield from map(self._new, waiting.take_below(_ABOVE_ALL))

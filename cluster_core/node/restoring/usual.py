@@ -8,11 +8,12 @@ each other. What is not usual at one look is left to the long way, which says wh
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import lru_cache
 from itertools import chain
 from operator import add
 from struct import Struct
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 from libipld import decode_dag_cbor, encode_dag_cbor
 
@@ -55,6 +56,8 @@ _SHORT_TEXT_MAX: Final = 23
 _NO_VERTEX: Final = (b"", b"", b"")
 _u16: Final = Struct(">H").pack
 
+_T = TypeVar("_T")
+
 
 class Edges(NamedTuple):
     """Fields of first versions whose labels, which are encoded, have one length."""
@@ -76,9 +79,7 @@ class Edges(NamedTuple):
 
     def block_heads(self) -> Matrix:
         """Their blocks up to the properties."""
-        fields: list[Matrix | bytes] = [EDGE_FIXED[0]]
-        for field, fixed in zip(self, EDGE_FIXED[1:], strict=True):
-            fields += (field, fixed)
+        fields: list[Matrix | bytes] = _among_fixed(EDGE_FIXED, self)
         return side_by_side(*fields)
 
     def record_heads(self) -> Matrix:
@@ -90,6 +91,12 @@ class Edges(NamedTuple):
         """The fields of their keys in OUT or IN, without group and time."""
         near, far = (self.source, self.target) if table == OUT else (self.target, self.source)
         return table, near[:, :ID_BYTES], self.text, b"\0", far[:, :ID_BYTES], names[:, :ID_BYTES]
+
+
+def _among_fixed(fixed: Iterable[_T], fields: Iterable[_T]) -> list[_T]:
+    """As they stand in a block: in turn, and what is fixed at both ends."""
+    first, *rest = fixed
+    return [first, *chain(*zip(fields, rest, strict=True))]
 
 
 @lru_cache(maxsize=256)
@@ -139,10 +146,9 @@ class Packing:
 
     def _add_edges(self, blocks: list[bytes], size: int, names: Matrix, times: Matrix) -> Column:
         """Of each whether it is usual, here and below. ``size``: of their encoded labels."""
-        fields = (size, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, 0)
-        sizes = list(chain(*zip(map(len, EDGE_FIXED), fields, strict=True)))
+        sizes = _among_fixed(map(len, EDGE_FIXED), (size, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES))
         heads = matrix_of(blocks, width := sum(sizes))
-        edges = Edges(*cut(heads, *sizes)[1:-1:2])
+        edges = Edges(*cut(heads, *sizes)[1::2])
         properties = [block[width:] for block in blocks]
         are_usual: Column = (
             (edges.block_heads() == heads).all(axis=1)

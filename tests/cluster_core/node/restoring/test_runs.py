@@ -5,9 +5,13 @@ from __future__ import annotations
 import random
 from unittest.mock import patch
 
+import msgspec
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster_core.archive.compression import zstd
+from cluster_core.errors import StorageFailed
 from cluster_core.graph.derived import Pair
 from cluster_core.node.restoring import runs
 from cluster_core.node.restoring.pairs import Pairs
@@ -73,3 +77,24 @@ def test_no_turn_of_a_merge_grows_with_the_number_of_runs() -> None:
         merged = turns(Merge(engine, GROUP, STRETCHES[1], b""))
     assert [pair for pairs in merged for pair in pairs] == sorted(pair_of(b"I", n) for n in numbers)
     assert max(map(len, merged)) < 1_000
+
+
+def test_a_long_key_makes_few_others_as_wide_and_no_table_shorter() -> None:
+    numbers = random.Random(0).sample(range(10**6), 60_000)
+    all_ = [[pair_of(b"P", n) for n in numbers[run::20]] for run in range(20)]
+    all_[0][0] = (all_[0][0][0] + b"x" * 500, b"")
+    merge, wide = Merge(gathered(all_), GROUP, STRETCHES[1], b""), 0
+    for part in iter(merge.take, None):
+        wide += len(part) if isinstance(part, Pairs) and part.width > 500 else 0
+    assert wide < len(numbers) / 4
+    assert merge.taken_bytes == sum(len(key + value) for pairs in all_ for key, value in pairs)
+
+
+def test_what_format_5_has_gathered_is_refused_with_what_to_do() -> None:
+    engine, (key, _) = MemoryEngine(), pair_of(b"E", 1)
+    batch = engine.batch()
+    chunk = zstd.compress(msgspec.msgpack.encode([key + len(key).to_bytes(2)]))
+    batch.put(GATHERED, keys.gathered(GROUP, key, 1, 0), chunk)
+    engine.write(batch)
+    with pytest.raises(StorageFailed, match="--give-up"):
+        turns(Merge(engine, GROUP, STRETCHES[0], b""))
