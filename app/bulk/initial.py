@@ -9,6 +9,7 @@ page, and changes nothing.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Sequence
 from hashlib import sha256
 from itertools import starmap
 from operator import mod
@@ -16,11 +17,13 @@ from typing import Any, Final, NamedTuple
 
 from app.bulk.creations import Creations, unknown
 from app.bulk.ledger import Ledger, Place, RowError
-from app.bulk.loader import Arrived
+from app.bulk.loader import Arrived, FileReport, Loader
 from app.bulk.progress import Meter
-from app.bulk.restoring import last_restore, require_done, watch
+from app.bulk.restoring import PATH, last_restore, require_done, watch
 from app.bulk.rows import BadRow, EdgeRow, Key, Names, NodeRow, Row, Rows, Sheet
-from app.client.api import Api
+from app.bulk.sources import Source
+from app.client import CommandFailed
+from app.client.api import Api, GaveUp
 from cluster_core.archive import rows as archived
 from cluster_core.archive.pages import PAGE_ROWS_MAX, pages_of_firsts
 from cluster_core.config import LimitConfig
@@ -48,6 +51,9 @@ PAGES_AT_ONCE: Final = 32
 
 _FEW_ROWS: Final = 500
 """Judged together: they stay in the processor's cache meanwhile."""
+
+_TOO_LATE: Final = ("opening", "done")
+"""To give it up."""
 
 _LIMITS: Final = LimitConfig()
 _LINE_BYTES: Final = 6
@@ -77,7 +83,7 @@ class _Made(NamedTuple):
 
 
 class FirstLoad:
-    """See the module: :meth:`begin`, :meth:`carry` for each chunk, :meth:`finish`."""
+    """See the module: :meth:`begin`, then :meth:`load`."""
 
     def __init__(self, api: Api, ledger: Ledger, meter: Meter) -> None:
         self._api = api
@@ -93,24 +99,44 @@ class FirstLoad:
     def _path(self) -> str:
         return f"/v1/loads/{self._ledger.import_id}"
 
-    async def begin(self) -> None:
-        """Or go on. Raises CommandFailed where the cluster has data."""
-        self._ledger.bind(self._api.cluster_id)
+    async def begin(self, *, again: bool) -> None:
+        """Or go on; ``again``: give up what this import has begun. Raises CommandFailed where the
+        cluster has data, and leaves the ledger as it is."""
+        if not again:
+            self._ledger.bind(self._api.cluster_id)
+            self._ledger.require_no_other_import()
         status = await last_restore(self._api)
         is_ours = status is not None and status["initial"] == self._ledger.import_id
+        if again and is_ours and status is not None and status["state"] not in _TOO_LATE:
+            status = (await self._api.request("DELETE", PATH)).json()
         if status is not None and status["state"] == "emptying":
             status = await watch(self._api, self._meter, status)
-        if status is None or not is_ours or status["state"] == "given_up":
+        if again or status is None or not is_ours or status["state"] == "given_up":
+            path = f"/v1/loads/{self._ledger.next_import_id}"
+            status = (await self._api.request("PUT", path)).json()
             self._ledger.begin_first_load()
-            status = (await self._api.request("PUT", self._path)).json()
         status = await watch(self._api, self._meter, status, until=("loading",))
         require_done(status)
         self._as_of = parse_timestamp(status["as_of"])
         indexes = (await self._api.request("GET", "/v1/indexes")).json()["indexes"]
         self._unique = _unique_among(indexes)
 
-    async def finish(self) -> None:
-        """Return when the cluster has checked all, and is open."""
+    async def load(self, loader: Loader, sources: Sequence[Source]) -> list[FileReport]:
+        """Return when the cluster has checked all, and is open. ``loader`` has :meth:`carry`."""
+        try:
+            reports = await loader.load(sources)
+        except GaveUp:
+            raise
+        except CommandFailed as error:
+            raise CommandFailed(
+                f"{error}. Until this load ends the cluster stays shut; --again begins it anew, "
+                "also of files that you have mended",
+                exit_code=error.exit_code,
+            ) from None
+        await self._finish()
+        return reports
+
+    async def _finish(self) -> None:
         total = archived.added(*self._ledger.sums())
         body = {"sum": f"{total:064x}"}
         answer = await self._api.request("POST", f"{self._path}/finish", body=body)

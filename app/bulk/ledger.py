@@ -15,6 +15,7 @@ import secrets
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from hashlib import sha256
 from itertools import repeat
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -132,11 +133,14 @@ class Ledger:
 
     def forget(self) -> None:
         """Be as new: what is imported now is imported once more."""
+        self._empty()
+        self._commit()
+
+    def _empty(self) -> None:
         self._recent.clear()
         for table in _TABLES:
             self._db.execute(f"DELETE FROM {table}")
         self._begin()
-        self._commit()
 
     def close(self) -> None:
         """What was not recorded as finished is forgotten."""
@@ -169,13 +173,23 @@ class Ledger:
         assert began is not None
         return began
 
-    def begin_first_load(self) -> None:
-        """What is left of an earlier one is forgotten: it was given up. Raises LedgerFailed where
-        another import has done something."""
-        if self._fact("initial") is not None:
-            self.forget()
-        elif self._db.execute("SELECT 1 FROM files").fetchone() is not None:
+    def require_no_other_import(self) -> None:
+        """Raise LedgerFailed where one without --initial has done something."""
+        has_files = self._db.execute("SELECT 1 FROM files").fetchone() is not None
+        if has_files and self._fact("initial") is None:
             raise LedgerFailed(f"{self.path} is of an import without --initial, which goes on")
+
+    @property
+    def next_import_id(self) -> str:
+        """That of a first load which begins now. The cluster is asked first, for it may refuse; who
+        has not heard its answer comes to the same id again."""
+        return sha256(self.import_id.encode()).hexdigest()[:32]
+
+    def begin_first_load(self) -> None:
+        """The cluster has taken it on: all that was here is forgotten."""
+        import_id = self.next_import_id
+        self._empty()
+        self._set("import", import_id)
         self._set("initial", "begun")
         self._commit()
 
@@ -183,12 +197,17 @@ class Ledger:
         self._set("initial", "done")
         self._commit()
 
+    @property
+    def _is_first_load(self) -> bool:
+        """One that is not done."""
+        return self._fact("initial") == "begun"
+
     def require_no_first_load(self) -> None:
         """Raise LedgerFailed while one is not done: what it has sent may be given up."""
-        if self._fact("initial") != "begun":
+        if not self._is_first_load:
             return
         if self._db.execute("SELECT 1 FROM files").fetchone() is None:
-            self.forget()  # it was refused
+            self.forget()  # it has sent nothing
         else:
             raise LedgerFailed(
                 f"{self.path} is of a first load that is not done: go on with --initial, or, where "
@@ -264,9 +283,10 @@ class Ledger:
             known = self._db.execute("SELECT 1 FROM files WHERE identity = ?", (identity,))
             if known.fetchone() is None:
                 break
+        instead = "begin anew with --again" if self._is_first_load else "use another --state"
         raise LedgerFailed(
             f"{self.path}: {name} was begun and is not finished; go on with the same files and "
-            "options as before, or use another --state"
+            f"options as before, or {instead}"
         )
 
     def finish_file(self, file: int) -> None:
@@ -326,9 +346,8 @@ class Ledger:
                 self._recent[space][name] = digest
 
     def _has_room(self) -> bool:
-        is_first = self._fact("initial") == "begun"
         count = sum(map(len, self._recent.values()))
-        return count < (_RECENT_MAX_AT_FIRST if is_first else _RECENT_MAX)
+        return count < (_RECENT_MAX_AT_FIRST if self._is_first_load else _RECENT_MAX)
 
     # Rows
 

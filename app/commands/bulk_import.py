@@ -94,7 +94,7 @@ def import_files(url: str, options: ImportOptions) -> int:
             source.check_header()
         ledger = Ledger(state)
         try:
-            if options.again:
+            if options.again and not options.initial:  # that one asks the cluster first
                 ledger.forget()
             if not options.initial:
                 ledger.require_no_first_load()
@@ -129,7 +129,7 @@ async def _load(
                 update = await _update(api, options, sources, keys, ledger, meter)
             first = FirstLoad(api, ledger, meter) if options.initial else None
             if first is not None:
-                await first.begin()
+                await first.begin(again=options.again)
             loader = Loader(
                 api,
                 ledger,
@@ -140,9 +140,7 @@ async def _load(
                 update=update,
                 carry=None if first is None else first.carry,
             )
-            reports = await loader.load(sources)
-            if first is not None:
-                await first.finish()
+            reports = await (loader.load(sources) if first is None else first.load(loader, sources))
             seconds = time.monotonic() - began
             return _Outcome(reports, seconds, api.retried, loader.known_before)
 
@@ -321,10 +319,13 @@ def _tell(outcome: _Outcome, errors_path: Path, options: ImportOptions) -> None:
     if rows:
         rate = rows / max(outcome.seconds, 1e-3)
         console.print(f"\n{duration_text(outcome.seconds)}, {rate:,.0f} rows/s")
+    elif options.initial:
+        console.print("\nnothing was left to do for these files, and the cluster is open")
     else:
         console.print("\nnothing was left to do; --again imports the files once more")
     if outcome.failed:
-        console.print(f"{outcome.failed:,} rows failed, see {errors_path}", style="yellow")
+        rows_failed = f"{outcome.failed:,} row{'s' * (outcome.failed != 1)} failed"
+        console.print(f"{rows_failed}, see {errors_path}", style="yellow")
     if outcome.known_before:
         console.print(
             f"{outcome.known_before:,} of them are nodes that were imported before; to change "

@@ -54,6 +54,7 @@ __all__ = [
     "home_of",
     "is_label",
     "record_of",
+    "require_dag_cbor",
     "require_tame",
     "row_of",
     "sum_of",
@@ -147,7 +148,7 @@ def content_of(row: Row) -> Content:
             content = _checked(row, decode_block(row.block))
     except Exception:  # whatever a decoder makes of bytes that were made to harm it
         content = None
-    if content is None:
+    if content is None or not all(map(is_label, content.properties)):  # names have the same rules
         raise BackupDamaged(f"the block of {cid_text(row.entity)} is none of a node or an edge")
     return content
 
@@ -164,6 +165,15 @@ def bounded_content_of(row: Row, limits: LimitConfig) -> Content:
         why = f"no write could have made {cid_text(row.entity)}: {error.detail[:200]}"
         raise BackupDamaged(why) from None
     return content
+
+
+def require_dag_cbor(row: Row) -> None:
+    """Of one that has passed :func:`content_of`: other tools of IPLD would refuse its block."""
+    try:
+        decode_dag_cbor(row.block)
+    except ValueError as error:
+        why = f"the block of {cid_text(row.entity)} is no DAG-CBOR: {str(error)[:200]}"
+        raise BackupDamaged(why) from None
 
 
 _PLAIN_BYTES_MAX: Final = 1 << 10

@@ -650,7 +650,7 @@ class ClusterNode:
         self._publish(type_, node, partition=partition)
 
     def _report_restore(self, job: Job) -> None:
-        log.info("the restore is %s", job.state)
+        log.info("the state of the restore: %s", job.state)
         self._publish(EventType.RESTORE_CHANGED, self.node_id, detail=job.state)
 
     def _report_following(self, state: str) -> None:

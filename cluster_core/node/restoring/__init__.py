@@ -13,5 +13,6 @@
 ``checking.py``    it indexes what it has got, and counts it
 ``counting.py``    what it makes of records and of the entries of edges
 ``kept.py``        what it remembers between the steps of writing and checking
+``allowance.py``   a bound on what is under way
 ``matrices.py``    the fields of many strings at once, by numpy
 """

@@ -21,6 +21,7 @@ from cluster_core.node.restoring.counting import Records, count_entries
 from cluster_core.node.restoring.job import Job, Tally
 from cluster_core.node.restoring.kept import Kept
 from cluster_core.node.restoring.matrices import Column, np
+from cluster_core.node.restoring.pairs import Pairs
 from cluster_core.node.restoring.partitions import DataGroup, Partitions, Piece, pieces_of
 from cluster_core.node.restoring.runs import STRETCHES
 from cluster_core.node.restoring.tables import Tables
@@ -34,8 +35,10 @@ from cluster_core.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
 __all__ = ["Checking"]
 
 TURN_BYTES: Final = 256 << 10
-"""Keys and values that are looked at in one turn of the loop: 2,000 usual records. Of
-records that have indexes a quarter: they go the long way."""
+"""Keys and values that are looked at in one turn of the loop: 2,000 usual records. Of records that
+have indexes a quarter, for they go the long way."""
+TURN_PAIRS: Final = 4_000
+"""That are made in one, about: a vertex may have a hundred labels, and as many indexes."""
 STEP_TURNS: Final = 12
 """A step costs a request, a round and an entry of the log."""
 
@@ -135,26 +138,39 @@ class Checking:
     ) -> tuple[Tally, list[Piece], bytes]:
         prefix, table = keys.group_prefix(step.group), step.begin[:1]
         begin, end = prefix + step.begin, keys.after(prefix + table)
-        indexes, unique = evaluation.indexes, evaluation.unique_indexes
-        size = TURN_BYTES // 4 if table == keys.ENTITY and (indexes or unique) else TURN_BYTES
-        tally = Tally()
+        has_indexes = evaluation.indexes or evaluation.unique_indexes
+        most = TURN_BYTES // 4 if table == keys.ENTITY and has_indexes else TURN_BYTES
+        tally, size = Tally(), most // 8
         pieces: list[Piece] = []
         for _ in range(STEP_TURNS):
             names, values = self._engine.read(DATA, begin, end, size)
             if not names:
                 return tally, pieces, b""
-            if table == keys.ENTITY:
-                records = Records(step.group, self._partitions.count, indexes, unique, step.as_of)
-                counted, vertices = records.count(names, values)
-                passed.add(vertices)
-                pieces += pieces_of(records.pairs, step.turn, lingers=False)
-            else:
-                counted, vertices = count_entries(names, values)
-                tally += Tally(dangling=self._dangling(step.group, passed.lacks(vertices)))
+            counted, pairs = self._count_some(evaluation, step, passed, names, values)
             tally += counted
+            pieces += pieces_of(pairs, step.turn, lingers=False)
             begin = keys.split_version(names[-1])[0] + keys.ALL_VERSIONS  # the newest was read
+            size = min(most, 8 * size, size * TURN_PAIRS // max(1, sum(map(len, pairs))) + 1)
             await asyncio.sleep(0)
         return tally, pieces, begin[len(prefix) :]
+
+    def _count_some(
+        self,
+        evaluation: Evaluation,
+        step: _Step,
+        passed: _Vertices,
+        names: list[bytes],
+        values: list[bytes],
+    ) -> tuple[Tally, list[Pairs]]:
+        """And the entries by which records are found."""
+        if not keys.is_entity(names[0]):
+            tally, ends = count_entries(names, values)
+            return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), []
+        indexes, unique = evaluation.indexes, evaluation.unique_indexes
+        records = Records(step.group, self._partitions.count, indexes, unique, step.as_of)
+        tally, vertices = records.count(names, values)
+        passed.add(vertices)
+        return tally, records.pairs
 
     def _dangling(self, group: GroupId, ends: Column) -> int:
         """Of entries at these vertices. One that lies in another partition than its vertex does."""

@@ -13,12 +13,13 @@ from typing import Final
 import msgspec
 
 from cluster_core.archive.manifests import Span
-from cluster_core.archive.pages import Firsts, Page, RequestKey
+from cluster_core.archive.pages import Firsts, Page, RequestKey, decode_firsts
 from cluster_core.archive.rows import (
     Row,
     bounded_content_of,
     home_of,
     record_of,
+    require_dag_cbor,
     sum_of,
 )
 from cluster_core.archive.shelf import Shelf
@@ -28,7 +29,9 @@ from cluster_core.deadlines import within
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
+from cluster_core.graph.operations import check_size
 from cluster_core.hlc import first_of_ms
+from cluster_core.node.restoring.allowance import Allowance
 from cluster_core.node.restoring.job import Job, Tally, sum_bytes
 from cluster_core.node.restoring.pairs import Pairs
 from cluster_core.node.restoring.partitions import TIMEOUT_S, Partitions, pieces_of
@@ -43,6 +46,8 @@ BYTES_PER_TURN: Final = 64 << 10
 """Of blocks between two pauses: 400 small rows take 6 ms, and so many links 15."""
 USUAL_BYTES_PER_TURN: Final = 384 << 10
 """Of those that go the short way: 2,500 edges take 4 ms, and rows with many properties 20."""
+UNPACKED_BYTES_MAX: Final = 32 << 20
+"""Of the pages of a first load that a node works on, and one more: a small one may hold 16 MiB."""
 
 
 class _Fetch(msgspec.Struct, array_like=True, frozen=True):
@@ -111,6 +116,7 @@ class Pages:
         self._targets = targets
         self._limits = config.limits
         self._retention = first_of_ms(config.replication.dedupe_retention_ms)
+        self._unpacked = Allowance(UNPACKED_BYTES_MAX)
         mesh.handle("restore.page", self._serve_page, cancellable=True)
 
     @property
@@ -152,7 +158,7 @@ class Pages:
         keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
         later = sum_of([row for row in page.rows if row.written > as_of])
         tally = Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))
-        pairs = await self._pairs_of(*Firsts.among(rows))
+        pairs = await self._pairs_of(*Firsts.among(rows), are_ours=True)
         if keeps_keys:
             count = self._partitions.count
             pairs.append(Pairs.of([pair for key in keys for pair in _remembered(key, count)]))
@@ -161,12 +167,21 @@ class Pages:
         await self._partitions.put(pieces)
         return tally
 
-    async def load_firsts(self, firsts: Firsts, turn: int) -> None:
-        """As :meth:`load`, of a page of a first load."""
-        pieces = pieces_of(await self._pairs_of(firsts, []), turn, lingers=True)
-        await self._partitions.put(pieces)
+    async def load_firsts(self, packed: bytes, turn: int, as_of: Timestamp) -> int:
+        """As :meth:`load`, of a page that a client has made; how many rows it has."""
+        await self._unpacked.room()
+        firsts = decode_firsts(packed, as_of)
+        check_size(max(firsts.blocks, key=len, default=b""), self._limits)
+        rows = len(firsts.names)
+        with self._unpacked.taken(sum(map(len, firsts.blocks))):
+            pairs = await self._pairs_of(firsts, [], are_ours=False)
+            pieces = pieces_of(pairs, turn, lingers=True)
+            del firsts, pairs
+            await self._partitions.put(pieces)
+        return rows
 
-    async def _pairs_of(self, firsts: Firsts, others: list[Row]) -> list[Pairs]:
+    async def _pairs_of(self, firsts: Firsts, others: list[Row], *, are_ours: bool) -> list[Pairs]:
+        """``are_ours``: a cluster has written them, in whichever version."""
         packing = Packing(self._partitions.count, self._limits)
         for some in firsts.parts(USUAL_BYTES_PER_TURN):
             await asyncio.sleep(0)
@@ -174,4 +189,6 @@ class Pages:
         pairs: list[Pair] = []
         async for row in in_turns(others):
             pairs += pairs_of(row, self._partitions.count, self._limits)
+            if not are_ours:
+                require_dag_cbor(row)
         return [*packing.pairs, Pairs.of(pairs)]

@@ -106,7 +106,7 @@ class Pairs:
 
     def parted_by(self, tables: bytes) -> tuple[Pairs, Pairs]:
         """Those of these tables, and the others."""
-        are_of = np.isin(self._matrix[:, 2:3], list(tables)).any(axis=1)
+        are_of = np.isin(self._matrix[:, 2:3].ravel(), list(tables))
         return (self[are_of], self[~are_of]) if are_of.any() else (self[:0], self)
 
     def cut(self, count: int) -> list[Pairs]:

@@ -26,6 +26,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.unique import index_of
 from cluster_core.hlc import HybridClock
+from cluster_core.node.restoring.allowance import Allowance
 from cluster_core.node.restoring.gathering import Gathering
 from cluster_core.node.restoring.pairs import Pairs
 from cluster_core.node.restoring.runs import by_table, chunks_of, encoded_parts
@@ -114,10 +115,7 @@ class Partitions:
         self._clock = clock
         self._groups = [group_of(partition) for partition in range(partition_count)]
         self._served: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {}
-        self._under_way_bytes = 0
-        self._answered = asyncio.Event()
-        self._first_in_line = asyncio.Lock()
-        """Hundreds of parcels may wait: an answer wakes one."""
+        self._under_way = Allowance(BYTES_UNDER_WAY_MAX)
         self._gathering = Gathering(self._load)
         self.serve("restore.empty", self._serve_empty)
         self.serve("restore.enter", self._serve_enter)
@@ -229,16 +227,9 @@ class Partitions:
 
     async def _put(self, parcel: list[Piece]) -> list[int]:
         size = sum(len(piece.run) for piece in parcel)
-        async with self._first_in_line:
-            while self._under_way_bytes + size > BYTES_UNDER_WAY_MAX and self._under_way_bytes:
-                self._answered.clear()
-                await self._answered.wait()
-            self._under_way_bytes += size
-        try:
+        await self._under_way.room(size)
+        with self._under_way.taken(size):
             answers = await self._deliver(parcel)
-        finally:
-            self._under_way_bytes -= size
-            self._answered.set()
         return [index for answer in answers for index in decoded(answer, _decode_twins)]
 
     async def _deliver(self, parcel: list[Piece]) -> list[bytes]:

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from cluster_core.archive.chains import Chain
 from cluster_core.archive.manifests import ArchivedKey
-from cluster_core.archive.pages import decode_firsts
 from cluster_core.archive.targets import Targets, canonical
 from cluster_core.config import ClusterConfig
 from cluster_core.errors import (
@@ -28,7 +27,6 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.graph.operations import check_size
 from cluster_core.graph.values import invalid
 from cluster_core.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
 from cluster_core.node.meta.api_keys import ANYBODY, ApiKey, ApiKeys, id_of
@@ -197,10 +195,7 @@ class Restores:
         """Return how many rows it has, when the partitions have them."""
         job = await self._job(deadline)
         _require_loading(job, initial)
-        firsts = decode_firsts(packed, job.as_of)
-        check_size(max(firsts.blocks, key=len, default=b""), self._config.limits)
-        await self.pages.load_firsts(firsts, job.turn)
-        return len(firsts.names)
+        return await self.pages.load_firsts(packed, job.turn, job.as_of)
 
     async def finish(self, initial: str, total: int, deadline: float) -> RestoreStatus:
         return (await self._ask(_Asked("finish", initial, sum_bytes(total)), deadline)).status()

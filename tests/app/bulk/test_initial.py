@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from contextlib import closing
 from itertools import product
 from pathlib import Path
@@ -26,7 +27,7 @@ def csv(header: str, *fields: list[str]) -> str:
     return "\n".join([header, *map(",".join, product(*fields)), ""])
 
 
-def ndjson(documents: list[dict[str, Any]]) -> str:
+def ndjson(documents: Sequence[object]) -> str:
     return "".join(json.dumps(document) + "\n" for document in documents)
 
 

@@ -14,8 +14,9 @@ from app.cli import run
 from app.cli.client import client_app
 from app.dev_cluster import LocalCluster
 from cluster_core.archive.pages import Page, encode_page
+from cluster_core.graph.blocks import first_node_block
 from cluster_core.hlc import parse_timestamp
-from tests.cluster_core.archive.examples import vertex
+from tests.cluster_core.archive.examples import created, vertex
 
 pytestmark = pytest.mark.process
 
@@ -107,6 +108,26 @@ def test_a_first_load_is_interrupted_given_up_and_done(
     assert kotoba(url, "import", f"--state={people}.kotoba-state", f"--edges=KNOWS={knows}") == 0
     assert kotoba(url, *load, "--again") == 1
     assert "this cluster has nodes" in capsys.readouterr().err
+    assert (tmp_path / "people.csv.kotoba-state.errors.ndjson").exists()
+    knows.write_text(":START_ID,:END_ID\np6,p4\n")  # the state still knows them
+    assert kotoba(url, "import", f"--state={people}.kotoba-state", f"--edges=KNOWS={knows}") == 0
+
+
+def test_a_first_load_is_begun_anew_of_a_file_that_was_mended(
+    url: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    people = tmp_path / "people.csv"
+    people.write_text(":ID,age:int\np1,one\np2,two\n")
+    load = ["import", "--initial", f"--nodes=Person={people}", "--errors-max=1"]
+    assert kotoba(url, *load) == 1
+    assert "stays shut; --again begins it anew" in " ".join(capsys.readouterr().err.split())
+    people.write_text(":ID,age:int\np1,1\np2,2\n")
+    assert kotoba(url, *load) == 2
+    assert "begin anew with --again" in " ".join(capsys.readouterr().err.split())
+    other = [*load, f"--state={tmp_path / 'other'}", "--again"]
+    assert kotoba(url, *other) == 1, "it is not this one's to give up"
+    assert kotoba(url, *load, "--again") == 0
+    assert len(found(url, "find_nodes")) == 2
 
 
 def test_who_sends_pages_is_held_to_his_sum(url: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -122,7 +143,10 @@ def test_who_sends_pages_is_held_to_his_sum(url: str, capsys: pytest.CaptureFixt
     _, page = encode_page(Page([vertex("Alice", as_of)]))
     assert send("mine", page).json() == send("mine", page).json() == {"rows": 1}
     assert send("other", page).status_code == 404
-    for bad in (page[:-1], encode_page(Page([vertex("Bob", as_of + 1)]))[1]):
+    head = first_node_block(["A"], {}, bytes(16))[:-1]
+    odd = (b"\xa0junk", b"\xa2\x61b\1\x61a\1", b"\xa1\x60\1", b"\xa1\x61\0\1")
+    rows = [vertex("Bob", as_of + 1), *(created(head + properties, as_of) for properties in odd)]
+    for bad in (page[:-1], *(encode_page(Page([row]))[1] for row in rows)):
         assert send("mine", bad).json()["code"] == "backup_damaged"
     assert httpx.put(f"{url}/v1/loads/other").status_code == 409
     assert httpx.post(f"{url}/v1/loads/mine/finish", json={"sum": "0" * 64}).status_code == 202
