@@ -46,7 +46,7 @@ __all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "FirstLoad"]
 
 CHUNK_ROWS: Final = PAGE_ROWS_MAX
 """A page costs a request to each partition, however many rows it has."""
-PAGES_AT_ONCE: Final = 32
+PAGES_AT_ONCE: Final = 64
 """Or a share of one: leaders gather the keys of half as many."""
 
 _FEW_ROWS: Final = 500

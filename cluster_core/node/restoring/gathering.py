@@ -21,10 +21,10 @@ from cluster_core.types import GroupId
 
 __all__ = ["PAGES_GATHERED", "Gathering"]
 
-PAGES_GATHERED: Final = 16
+PAGES_GATHERED: Final = 32
 
-ENTRY_BYTES: Final = 512 << 10
-"""Keys and values in one entry of a log, and one more piece: two milliseconds to sort."""
+ENTRY_BYTES: Final = 768 << 10
+"""Keys and values in one entry of a log, and one more piece: five milliseconds to sort and pack."""
 
 LINGER_S: Final = 0.25
 """For so long nothing more has come, then an entry goes as it is."""

@@ -8,8 +8,10 @@ before a partition was found empty, nor after it was opened or emptied, however 
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Final, TypeVar
 
 import msgspec
@@ -55,7 +57,7 @@ PARCEL_BYTES: Final = 512 << 10
 """Pieces in one request, and one more."""
 
 BYTES_UNDER_WAY_MAX: Final = 24 << 20
-"""From this node: less than the queue to a peer holds."""
+"""From this node to another: less than the queue to a peer holds."""
 
 _GRAPH: Final = (*VERSIONED, keys.VERSION)
 _REQUESTS: Final = (keys.DEDUPE, keys.ANSWER)
@@ -115,7 +117,9 @@ class Partitions:
         self._clock = clock
         self._groups = [group_of(partition) for partition in range(partition_count)]
         self._served: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {}
-        self._under_way = Allowance(BYTES_UNDER_WAY_MAX)
+        self._under_way: defaultdict[NodeId | None, Allowance] = defaultdict(
+            partial(Allowance, BYTES_UNDER_WAY_MAX)
+        )
         self._gathering = Gathering(self._load)
         self.serve("restore.empty", self._serve_empty)
         self.serve("restore.enter", self._serve_enter)
@@ -226,9 +230,10 @@ class Partitions:
         return parcels
 
     async def _put(self, parcel: list[Piece]) -> list[int]:
-        size = sum(len(piece.run) for piece in parcel)
-        await self._under_way.room(size)
-        with self._under_way.taken(size):
+        node = self._router.ready_leader(parcel[0].group)
+        size = 0 if node == self._router.node_id else sum(len(piece.run) for piece in parcel)
+        await self._under_way[node].room(size)
+        with self._under_way[node].taken(size):
             answers = await self._deliver(parcel)
         return [index for answer in answers for index in decoded(answer, _decode_twins)]
 
