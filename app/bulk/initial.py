@@ -165,7 +165,7 @@ class FirstLoad:
                 few = rows[begin : begin + _FEW_ROWS]
                 made.add(self._by_columns(file, few, stem) or self._row_by_row(file, few, stem))
         pages = list(pages_of_firsts(made.digests, made.blocks, self._as_of))
-        total = archived.sum_of_firsts(made.digests, self._as_of)
+        total = archived.sum_of_digests(made.digests)
         return pages, Arrived(made.nodes, made.errors, created=len(made.blocks), total=total)
 
     # By columns, in a fifth of the time: where no row can fail.

@@ -58,7 +58,7 @@ __all__ = [
     "require_tame",
     "row_of",
     "sum_of",
-    "sum_of_firsts",
+    "sum_of_digests",
 ]
 
 _MODULUS: Final = 1 << 256
@@ -280,10 +280,10 @@ def sum_of(rows: Iterable[Row]) -> int:
     return total % _MODULUS
 
 
-def sum_of_firsts(digests: Iterable[Digest], at: Timestamp) -> int:
-    """:func:`sum_of` first versions that were all written ``at`` one time."""
-    times = _times(at, at)
-    return added(*map(int.from_bytes, [sha256(name * 2 + times).digest() for name in digests]))
+def sum_of_digests(digests: Iterable[bytes]) -> int:
+    """Also the sum of a first load. All its rows are first versions of one time, so their digests
+    say what their hashes would."""
+    return sum(map(int.from_bytes, digests)) % _MODULUS
 
 
 def added(*sums: int) -> int:

@@ -79,7 +79,11 @@ class LoadEnd(RequestModel):
 
     sum: Annotated[
         str,
-        Field(pattern=r"^[0-9a-f]{64}$", examples=["0" * 64], description="Of all their rows."),
+        Field(
+            pattern=r"^[0-9a-f]{64}$",
+            examples=["0" * 64],
+            description="Of the hashes in the CIDs of all their rows, modulo 2^256.",
+        ),
     ]
 
 

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.graph.records import VERTEX, record_kind
-from cluster_core.node.restoring.counting import Records, count_entries
+from cluster_core.node.restoring.counting import Asked, Records, count_entries
 from cluster_core.node.restoring.job import Job, Tally
 from cluster_core.node.restoring.kept import Kept
 from cluster_core.node.restoring.matrices import Column, np
@@ -52,6 +52,7 @@ class _Step(msgspec.Struct, array_like=True, frozen=True):
     turn: int
     as_of: Timestamp
     begin: bytes
+    is_first_load: bool
 
 
 class _Found(msgspec.Struct, array_like=True, frozen=True):
@@ -111,7 +112,7 @@ class Checking:
     async def _walk_table(self, job: Job, group: GroupId, table: bytes) -> Tally:
         tally, rest = Tally(), table
         while rest:
-            step = _Step(group, job.turn, job.as_of, rest)
+            step = _Step(group, job.turn, job.as_of, rest, bool(job.initial))
             answer = await self._partitions.insist(group, "restore.check", step)
             found: _Found = decoded(answer, _decode_found)
             tally, rest = tally + found.tally, found.rest
@@ -166,8 +167,12 @@ class Checking:
         if not keys.is_entity(names[0]):
             tally, ends = count_entries(names, values)
             return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), []
-        indexes, unique = evaluation.indexes, evaluation.unique_indexes
-        records = Records(step.group, self._partitions.count, indexes, unique, step.as_of)
+        count, indexes, unique = (
+            self._partitions.count,
+            evaluation.indexes,
+            evaluation.unique_indexes,
+        )
+        records = Records(Asked(step.group, count, indexes, unique, step.as_of, step.is_first_load))
         tally, vertices = records.count(names, values)
         passed.add(vertices)
         return tally, records.pairs

@@ -6,15 +6,13 @@ others go the long way.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from hashlib import sha256
 from operator import add
 from typing import Final, NamedTuple
-from zlib import crc32
 
-from cluster_core.archive.rows import Row, hash_of
+from cluster_core.archive.rows import Row, hash_of, sum_of_digests
 from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.derived import Pair, edge_keys, entries_of
+from cluster_core.graph.derived import Pair, edge_pairs, entries_of
 from cluster_core.graph.indexes import PRESENT, Indexes
 from cluster_core.graph.records import (
     EDGE,
@@ -36,8 +34,8 @@ from cluster_core.node.restoring.matrices import (
     matrix_of,
     np,
     numbers_in,
-    passing,
     places_by,
+    rows_passing,
     side_by_side,
     sizes_of,
     strings_in,
@@ -53,7 +51,7 @@ from cluster_core.node.restoring.usual import (
 from cluster_core.storage import keys
 from cluster_core.types import ID_BYTES, GroupId, Timestamp
 
-__all__ = ["Counted", "Records", "count_entries"]
+__all__ = ["Asked", "Counted", "Records", "count_entries"]
 
 _TIME_BYTES: Final = 8
 _RECORD_KEY: Final = (3, ID_BYTES, _TIME_BYTES)
@@ -61,6 +59,8 @@ _EDGE_RECORD: Final = (1, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, 2)
 _VERTEX_RECORD: Final = (1, DIGEST_BYTES - ID_BYTES, NONCE_BYTES, 2)
 """The sizes of their fields; the last one of a record says how long its labels are."""
 _KIND_MASK: Final = 0b11
+_ODD: Final = 0x9E3779B97F4A7C15
+"""2^64 over the golden ratio: to multiply by it loses no bit, and moves each far."""
 
 
 class Counted(NamedTuple):
@@ -91,35 +91,34 @@ def _are_newest(user_keys: Matrix) -> Column:
 
 
 def _checksum(entries: Matrix) -> int:
-    """Of keys without group and time."""
-    return sum(map(crc32, strings_in(entries)))
+    """Of keys without group and time: each is stirred, 8 bytes at a time, and all are added."""
+    words = side_by_side(entries, bytes(-entries.shape[1] % 8)).view("<u8")
+    stirred = np.zeros(len(words), np.uint64)
+    for word in words.T:
+        stirred = (stirred ^ word) * _ODD
+        stirred ^= stirred >> 32
+    return int(stirred.sum())
 
 
-def _sum(names: Matrix, times: Matrix) -> bytes:
-    """Of first versions, whose keys end with ``times``."""
-    rows = strings_in(side_by_side(names, names, ~times, ~times))
-    return sum_bytes(sum(map(int.from_bytes, [sha256(row).digest() for row in rows])))
+class Asked(NamedTuple):
+    """What is the same for all records of a partition. All unique keys get one time, ``as_of``, so
+    that two vertices with the same meet."""
+
+    group: GroupId
+    partition_count: int
+    indexes: Indexes
+    unique: UniqueIndexes
+    as_of: Timestamp
+    is_first_load: bool
 
 
 class Records:
-    """Counts those of a partition, and adds the entries by which they are found to ``pairs``. All
-    unique keys get one time, ``as_of``, so that two vertices with the same meet."""
+    """Counts those of a partition, and adds the entries by which they are found to ``pairs``."""
 
-    def __init__(
-        self,
-        group: GroupId,
-        partition_count: int,
-        indexes: Indexes,
-        unique: UniqueIndexes,
-        as_of: Timestamp,
-    ) -> None:
+    def __init__(self, asked: Asked) -> None:
         self.pairs: list[Pairs] = []
-        self._group = group
-        self._partition_count = partition_count
-        self._indexes = indexes
-        self._unique = unique
-        self._as_of = as_of
-        self._indexed = {*indexes, *unique}
+        self._asked = asked
+        self._indexed = {*asked.indexes, *asked.unique}
 
     def count(self, names: list[bytes], records: list[bytes]) -> Counted:
         """Of all versions of some keys of ENTITY, in order."""
@@ -137,7 +136,7 @@ class Records:
                 are_counted[at] = are_usual
                 tally += counted
         at = np.flatnonzero(~are_counted)
-        tally += self._count_each(zip(chosen(names, at), chosen(records, at), strict=True))
+        tally += self._count_each([(names[place], records[place]) for place in at.tolist()])
         return Counted(tally, numbers_in(ids[(forms & _KIND_MASK) == VERTEX]))
 
     def _count_edges(
@@ -146,7 +145,7 @@ class Records:
         """And of each whether it was counted, here and below. ``size``: of their labels."""
         heads = matrix_of(records, width := sum(_EDGE_RECORD) + size)
         _, nonce, source, target, _, label = cut(heads, *_EDGE_RECORD, size)
-        are_usual = passing(strings_in(label), self._is_plain)
+        are_usual = rows_passing(label, self._is_plain)
         edges, at = Edges(label, nonce, source, target).only(are_usual), np.flatnonzero(are_usual)
         properties = [record[width:] for record in chosen(records, at)]
         blocks = map(add, strings_in(edges.block_heads()), properties)
@@ -154,11 +153,11 @@ class Records:
         ids, times = ids[at], times[at]
         if (names[:, :ID_BYTES] != ids).any():  # the long way says that it is damaged
             return Tally(), np.zeros(len(records), bool)
-        prefix, present = keys.labels_prefix(self._group, EDGE), [PRESENT] * len(at)
+        prefix, present = keys.labels_prefix(self._asked.group, EDGE), [PRESENT] * len(at)
         self.pairs.append(Pairs.of_fields(prefix, edges.text, b"\0", ids, times, values=present))
         entries = (side_by_side(*edges.entries(table, names)) for table in (keys.OUT, keys.IN))
         balance = sum(map(_checksum, entries))
-        return Tally(total=_sum(names, times), edges=len(at), balance=balance), are_usual
+        return Tally(total=self._sum(names, times), edges=len(at), balance=balance), are_usual
 
     def _is_plain(self, encoded: bytes) -> bool:
         """Whether this is the label of edges without an index."""
@@ -175,32 +174,45 @@ class Records:
         at = np.flatnonzero(are_usual)
         ends = strings_in(side_by_side(ids[at], times[at]))
         entries = [
-            (keys.label_prefix(self._group, VERTEX, label) + end, PRESENT)
+            (keys.label_prefix(self._asked.group, VERTEX, label) + end, PRESENT)
             for own, end in zip(chosen(labels, at), ends, strict=True)
             for label in own or ()
         ]
         self.pairs.append(Pairs.of(entries))
         names = side_by_side(ids[at], rests[at])
-        return Tally(total=_sum(names, times[at]), vertices=len(at)), are_usual
+        return Tally(total=self._sum(names, times[at]), vertices=len(at)), are_usual
 
-    def _count_each(self, records: Iterable[Pair]) -> Tally:
+    def _sum(self, names: Matrix, times: Matrix) -> bytes:
+        """Of first versions, whose keys end with ``times``."""
+        if self._asked.is_first_load:
+            return sum_bytes(sum_of_digests(strings_in(names)))
+        rows = strings_in(side_by_side(names, names, ~times, ~times))
+        return sum_bytes(sum_of_digests([sha256(row).digest() for row in rows]))
+
+    def _count_each(self, records: list[Pair]) -> Tally:
         """The long way."""
-        group, count = self._group, self._partition_count
-        total = vertices = edges = balance = 0
-        pairs = []
+        group, count, indexes, unique, as_of, is_first_load = self._asked
+        pairs, hashes = [], []
+        entries: list[Pair] = []
         for stored, record in records:
             name, written = keys.entity_id(stored), keys.split_version(stored)[1]
-            for key, value in entries_of(group, name, record, self._indexes, self._unique, count):
-                time = self._as_of if key[2:3] == keys.UNIQUE else written
+            for key, value in entries_of(group, name, record, indexes, unique, count):
+                time = as_of if key[2:3] == keys.UNIQUE else written
                 pairs.append((keys.versioned(key, time), value))
-            total += int.from_bytes(hash_of(_row(name, written, record)))
+            row = _row(name, written, record)
+            hashes.append(row.entity if is_first_load else hash_of(row))
             if ends := edge_ends(record):
-                out, back = edge_keys(name, record_labels(record)[0], ends[0], ends[1], count)
-                edges, balance = edges + 1, balance + crc32(out[2:]) + crc32(back[2:])
-            else:
-                vertices += 1
+                label = record_labels(record)[0]
+                entries += edge_pairs(name, label, ends[0], ends[1], written, count, lives=True)
         self.pairs.append(Pairs.of(pairs))
-        return Tally(total=sum_bytes(total), vertices=vertices, edges=edges, balance=balance)
+        edges = len(entries) // 2
+        called_for = count_entries([key for key, _ in entries], [PRESENT] * len(entries)).tally
+        return Tally(
+            total=sum_bytes(sum_of_digests(hashes)),
+            vertices=len(records) - edges,
+            edges=edges,
+            balance=-called_for.balance,
+        )
 
 
 def _row(name: bytes, written: Timestamp, record: bytes) -> Row:

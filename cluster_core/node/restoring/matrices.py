@@ -22,6 +22,7 @@ __all__ = [
     "numbers_in",
     "passing",
     "places_by",
+    "rows_passing",
     "side_by_side",
     "sizes_of",
     "strings_in",
@@ -98,6 +99,13 @@ def passing(strings: list[bytes], passes: Callable[[bytes], bool]) -> Column:
     if not failing:
         return np.ones(len(strings), bool)
     return np.array([string not in failing for string in strings])
+
+
+def rows_passing(matrix: Matrix, passes: Callable[[bytes], bool]) -> Column:
+    """As :func:`passing`. Often all are the same."""
+    if (matrix == matrix[0]).all():
+        return np.full(len(matrix), passes(matrix[0].tobytes()))
+    return passing(strings_in(matrix), passes)
 
 
 def places_by(numbers: Column) -> Iterator[tuple[int, Column]]:

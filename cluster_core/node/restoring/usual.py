@@ -34,6 +34,7 @@ from cluster_core.node.restoring.matrices import (
     numbers_in,
     passing,
     places_by,
+    rows_passing,
     side_by_side,
     sizes_of,
     strings_in,
@@ -152,7 +153,7 @@ class Packing:
         properties = [block[width:] for block in blocks]
         are_usual: Column = (
             (edges.block_heads() == heads).all(axis=1)
-            & passing(strings_in(edges.label), self._is_label)
+            & rows_passing(edges.label, self._is_label)
             & passing(properties, self._are_properties)
         )
         at = np.flatnonzero(are_usual)

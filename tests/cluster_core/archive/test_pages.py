@@ -29,7 +29,6 @@ from cluster_core.archive.rows import (
     record_of,
     row_of,
     sum_of,
-    sum_of_firsts,
 )
 from cluster_core.config import LimitConfig
 from cluster_core.errors import BackupDamaged
@@ -111,7 +110,6 @@ def test_first_versions_are_cut_into_pages_that_have_their_rows(at: int) -> None
         digests, blocks = [row.entity for row in rows], [row.block for row in rows]
         sent = list(pages_of_firsts(digests, blocks, at))
         assert [row for page in sent for row in decode_page(page).rows] == rows
-        assert sum_of_firsts(digests, at) == sum_of(rows)
         for page in sent:
             assert decode_page(page, encode_page(decode_page(page))[0])
             assert decode_firsts(page, at) == Firsts.among(decode_page(page).rows)[0]

@@ -18,7 +18,7 @@ import pytest
 
 from cluster_core.archive.manifests import ArchivedKey, encode_manifest
 from cluster_core.archive.pages import Page, encode_page
-from cluster_core.archive.rows import Row, content_of, sum_of
+from cluster_core.archive.rows import Row, content_of, sum_of_digests
 from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import (
@@ -295,9 +295,13 @@ async def _send(world: World, name: str, rows: list[Row]) -> None:
     await _insist(world, lambda cluster: cluster.load_page(name, encode_page(Page(rows))[1]))
 
 
+def _sum(rows: list[Row]) -> int:
+    return sum_of_digests(row.entity for row in rows)
+
+
 async def _finish(world: World, name: str, rows: list[Row], why_not: str) -> None:
     """The cluster opens with ``rows``, and with nothing else."""
-    await _insist(world, lambda cluster: cluster.finish_load(name, sum_of(rows)))
+    await _insist(world, lambda cluster: cluster.finish_load(name, _sum(rows)))
     job = await come_to(world, "done", "differs")
     assert job.state == "done", why_not
 
@@ -442,7 +446,7 @@ async def crash_between_tables(world: World) -> None:
     rows = await _begin_load(world, "first")
     for some in (rows[::3], rows[1::3], rows[2::3], rows[::2]):
         await _send(world, "first", some)
-    await _insist(world, lambda cluster: cluster.finish_load("first", sum_of(rows)))
+    await _insist(world, lambda cluster: cluster.finish_load("first", _sum(rows)))
     for _ in range(4):
         await asyncio.sleep(world.random.uniform(0.1, 0.3))
         await _fail_power(world)

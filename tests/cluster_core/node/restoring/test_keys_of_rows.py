@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from itertools import chain
 from types import SimpleNamespace
 from typing import Any
-from zlib import crc32
 
 import numpy as np
 import pytest
@@ -27,8 +26,9 @@ from cluster_core.graph.derived import Pair
 from cluster_core.graph.records import VERTEX, edge_form, record_kind, vertex_form
 from cluster_core.graph.values import are_all_scalar, are_simple
 from cluster_core.node.restoring import checking, gathering, partitions
-from cluster_core.node.restoring.counting import Records, count_entries
+from cluster_core.node.restoring.counting import Asked, Records, count_entries
 from cluster_core.node.restoring.gathering import LINGER_S, PAGES_GATHERED, Gathering
+from cluster_core.node.restoring.job import Tally
 from cluster_core.node.restoring.pages import pairs_of
 from cluster_core.node.restoring.pairs import Pairs
 from cluster_core.node.restoring.usual import Packing
@@ -114,11 +114,12 @@ def columns(pairs: list[Pair]) -> tuple[list[bytes], list[bytes]]:
 
 
 @pytest.mark.parametrize("indexes", [{}, {"A": (("a", 1),)}])
-def test_records_count_the_same_either_way(indexes: Any) -> None:
+@pytest.mark.parametrize("is_first_load", [False, True])
+def test_records_count_the_same_either_way(indexes: Any, is_first_load: bool) -> None:
     versions, living = stored(keys.ENTITY)
-    quickly, slowly = (Records(1, 1, indexes, {}, 9) for _ in range(2))
+    quickly, slowly = (Records(Asked(1, 1, indexes, {}, 9, is_first_load)) for _ in range(2))
     tally, vertices = quickly.count(*columns(versions))
-    assert tally == slowly._count_each(living)
+    assert tally == Tally() + slowly._count_each(living)
     assert sorted_pairs(quickly.pairs) == sorted_pairs(slowly.pairs)
     ids = [keys.entity_id(key) for key, record in living if record_kind(record) == VERTEX]
     assert vertices.tolist() == list(map(int.from_bytes, ids))
@@ -128,14 +129,32 @@ def test_records_count_the_same_either_way(indexes: Any) -> None:
 def test_an_edge_whose_record_has_changed_is_not_counted() -> None:
     key, record = pairs_of(created(USUAL[0], 5), 1, LIMITS)[0]
     with pytest.raises(StorageFailed, match="damaged"):
-        Records(1, 1, {}, {}, 9).count([key], [record[:5] + b"x" + record[6:]])
+        Records(Asked(1, 1, {}, {}, 9, is_first_load=False)).count(
+            [key], [record[:5] + b"x" + record[6:]]
+        )
 
 
 def test_entries_count_while_they_live() -> None:
     versions, living = stored(keys.OUT)
     tally, vertices = count_entries(*columns(versions))
-    assert tally.balance == -sum(crc32(key[2:-8]) for key, _ in living)
+    assert Tally() + tally == sum(
+        (count_entries([key], [b"1"]).tally for key, _ in living), Tally()
+    )
     assert sorted(vertices.tolist()) == [int.from_bytes(key[3:11]) for key, _ in living]
+
+
+def test_the_checksum_of_entries_tells_of_any_bit_and_of_fields_that_changed_places() -> None:
+    def checksum(*entries: bytes) -> Tally:
+        timed = [keys.versioned(entry, 5) for entry in entries]
+        return Tally() + count_entries(timed, [b"1"] * len(timed)).tally
+
+    entry = keys.out_edge(1, ADA, "KNOWS", BOB, bytes(8))
+    number, size = int.from_bytes(entry), len(entry)
+    flipped = [(number ^ 1 << bit).to_bytes(size) for bit in range(8 * (size - 2))]
+    assert len(set(map(checksum, (entry, *flipped)))) == 1 + len(flipped)
+    other = keys.out_edge(1, BOB, "KNOWS", ADA, b"\1" * 8)
+    crossed = entry[:-8] + other[-8:], other[:-8] + entry[-8:]
+    assert checksum(entry, other) != checksum(*crossed)
 
 
 def test_a_vertex_counts_as_there_only_if_it_was_passed() -> None:
