@@ -39,7 +39,14 @@ from cluster_core.graph.blocks import (
 from cluster_core.graph.operations import CreateEdge, CreateNode, check_operation, check_size
 from cluster_core.graph.records import edge_form, vertex_form
 from cluster_core.graph.unique import UniqueIndexes, unique_keys
-from cluster_core.graph.values import Value, are_all_scalar, are_simple, properties_from_json
+from cluster_core.graph.values import (
+    Value,
+    are_all_scalar,
+    are_simple,
+    problem_of,
+    properties_from_json,
+    value_from_json,
+)
 from cluster_core.hlc import parse_timestamp
 
 __all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "FirstLoad"]
@@ -172,16 +179,17 @@ class FirstLoad:
 
     def _by_columns(self, file: int, rows: Rows, stem: bytes) -> _Made | None:
         sheet = rows if isinstance(rows, Sheet) else Sheet.of(rows)
-        if sheet is None or (self._unique and not sheet.has_edges) or not self._is_simple(sheet):
+        if sheet is None or (self._unique and not sheet.has_edges) or not self._fits(sheet):
             return None
         ends = list(map(self._ledger.digests, sheet.named)) if sheet.has_edges else []
-        if not all(map(all, ends)):
+        columns = {name: _values_in(column) for name, column in sheet.properties.items()}
+        if not all(map(all, ends)) or not all(columns.values()):
             return None
         forms = {labels: _form(labels) for labels in set(sheet.labels)}
         nonces = [stem + line.to_bytes(_LINE_BYTES) for line in sheet.lines]
-        parts = zip(nonces, *ends, encode_columns(sheet.properties, len(sheet)), strict=True)
+        parts = zip(nonces, *ends, encode_columns(columns, len(sheet)), strict=True)
         blocks = list(map(mod, map(forms.get, sheet.labels), parts))
-        if max(map(len, blocks)) > _LIMITS.entity_bytes_max:
+        if not _are_within_limits(max(map(len, blocks)), columns):
             return None
         made = _Made(blocks, [sha256(block).digest() for block in blocks], [], [])
         if sheet.has_edges or not sheet.named:
@@ -189,8 +197,8 @@ class FirstLoad:
         are_new = self._ledger.enter_all(sheet.named[0], file, sheet.lines, made.digests)
         return made if are_new else None
 
-    def _is_simple(self, sheet: Sheet) -> bool:
-        """A row with some of the properties of its sheet passes, if one with all would."""
+    def _fits(self, sheet: Sheet) -> bool:
+        """Its labels and names: a row with some of its properties passes, if one with all would."""
         names = tuple(sheet.properties)
         try:
             for labels in set(sheet.labels):
@@ -198,8 +206,7 @@ class FirstLoad:
                     self._checked((labels, names), _example(labels, names))
         except RequestError:
             return False
-        columns = sheet.properties.values()
-        return all(are_all_scalar([one for one in own if one is not None]) for own in columns)
+        return True
 
     # Row by row.
 
@@ -279,6 +286,25 @@ class FirstLoad:
         if len(self._shapes) < _SHAPES_MAX and are_simple(creation.properties):
             self._shapes.add(shape)
         return creation.properties
+
+
+def _values_in(column: Sequence[Any]) -> Sequence[Value]:
+    """Those that its JSON spells; nothing where one is none."""
+    if are_all_scalar([one for one in column if one is not None]):
+        return column
+    try:
+        values = [value_from_json(one, "") for one in column]
+    except RequestError:
+        return ()
+    return () if any(map(problem_of, values)) else values
+
+
+def _are_within_limits(block_bytes: int, columns: dict[str, Sequence[Value]]) -> bool:
+    """For certain, where no block is larger. An item of a list takes a byte at least."""
+    if block_bytes <= _LIMITS.entity_items_max:
+        return True
+    has_lists = any(list in map(type, column) for column in columns.values())
+    return block_bytes <= _LIMITS.entity_bytes_max and not has_lists
 
 
 def _form(labels: _Labels) -> bytes:

@@ -21,6 +21,7 @@ from cluster_core.errors import BackupDamaged, InvalidRequest, TooLarge
 from cluster_core.graph.blocks import (
     NONCE_BYTES,
     decode_block,
+    decode_properties,
     first_edge_block,
     first_node_block,
     link_of,
@@ -48,6 +49,7 @@ __all__ = [
     "Ends",
     "Row",
     "added",
+    "are_properties",
     "bounded_content_of",
     "content_of",
     "hash_of",
@@ -246,6 +248,14 @@ def _checked(row: Row, block: dict[str, Any]) -> Content | None:
 def is_label(label: object) -> bool:
     """Whether it can stand in a key (``storage/mvcc.py``)."""
     return type(label) is str and bool(label) and "\0" not in label
+
+
+def are_properties(encoded: bytes) -> bool:
+    """Whether all in this map, which is DAG-CBOR, are values that a block may have."""
+    try:
+        return all(map(_is_property, decode_properties(encoded).items()))
+    except Exception:  # as in content_of
+        return False
 
 
 def _is_property(item: tuple[object, object]) -> bool:

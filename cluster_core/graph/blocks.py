@@ -166,22 +166,18 @@ def encode_properties(properties: dict[str, Value]) -> bytes:
 
 
 def encode_columns(columns: Mapping[str, Sequence[Any]], count: int) -> list[bytes]:
-    """:func:`encode_properties` of ``count`` rows: each column has a simple value for each, or
-    None."""
+    """:func:`encode_properties` of ``count`` rows: each column has a value for each, or None."""
     parts: list[Iterable[bytes]] = []
     sizes = [len(columns)] * count
     for name in _ordered(dict.fromkeys(columns)):
         values, named = columns[name], encode_dag_cbor(name)
         kinds = set(map(type, values))
-        if float in kinds:
-            values = list(map(_ordered, values))
+        encode = encode_dag_cbor if kinds - {NoneType} <= _SIMPLE else encode_content
         if NoneType in kinds:
-            parts.append(
-                [b"" if value is None else named + encode_dag_cbor(value) for value in values]
-            )
+            parts.append([b"" if value is None else named + encode(value) for value in values])
             sizes = [size - (value is None) for size, value in zip(sizes, values, strict=True)]
         else:
-            parts += ([named] * count, map(encode_dag_cbor, values))
+            parts += ([named] * count, map(encode, values))
     heads = {size: _map_head(size) for size in set(sizes)}
     return list(map(b"".join, zip([heads[size] for size in sizes], *parts, strict=True)))
 

@@ -2605,7 +2605,7 @@ export interface components {
         LoadEnd: {
             /**
              * Sum
-             * @description Of all their rows.
+             * @description Of the hashes in the CIDs of all their rows, modulo 2^256.
              * @example 0000000000000000000000000000000000000000000000000000000000000000
              */
             sum: string;

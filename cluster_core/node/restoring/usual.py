@@ -1,4 +1,4 @@
-"""The short way for *usual* rows: first versions that are small, with texts, numbers and booleans.
+"""The short way for *usual* rows: first versions whose properties take a kilobyte at most.
 
 Nearly all rows of a large graph are such. The long way calls a dozen functions for each, and takes
 several times as long. This one joins and cuts the bytes of many at once (``matrices.py``), so it
@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from libipld import decode_dag_cbor, encode_dag_cbor
 
 from cluster_core.archive.pages import Firsts
-from cluster_core.archive.rows import is_label
+from cluster_core.archive.rows import are_properties, is_label
 from cluster_core.config import LimitConfig
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.indexes import PRESENT
@@ -201,7 +201,9 @@ class Packing:
 
     def _are_properties(self, encoded: bytes) -> bool:
         properties = _decoded(encoded)
-        if type(properties) is not dict or not are_simple(properties):
+        if type(properties) is not dict or not (
+            are_simple(properties) or self._are_values(encoded)
+        ):
             return False
         if not self._names.issuperset(properties):
             longest = self._limits.property_name_bytes_max
@@ -212,6 +214,10 @@ class Packing:
             )
         are_few = len(properties) <= self._limits.property_count_max
         return are_few and self._names.issuperset(properties)
+
+    def _are_values(self, encoded: bytes) -> bool:
+        """Of properties with lists, dates and the like. An item takes a byte at least."""
+        return len(encoded) <= self._limits.entity_items_max and are_properties(encoded)
 
 
 def _label_sizes(blocks: list[bytes]) -> Column:

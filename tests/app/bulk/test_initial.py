@@ -18,7 +18,10 @@ from app.bulk.ledger import Counts, Ledger
 from app.bulk.rows import Names
 from app.bulk.sources import Source
 
-VALUES = [1, -0.0, 2.5, True, "", "é", None, 1 << 63, [1], {"/": {"date": "2020-01-31"}}]
+VALUES = [
+    *(1, -0.0, 2.5, True, "", "é", None, 1 << 63, [1, -0.0], [[1]], [None], [1] * 10_001, {"a": 1}),
+    *({"/": {"date": "2020-01-31"}}, {"/": {"date": "never"}}, [{"/": {"bytes": "AA"}}]),
+]
 NAMES = ["a", "bb", "é", "", "/", "n" * 257]
 LABELS = [[], ["A"], ["B", "A", "B"], [""], [1], ["L" * 257]]
 

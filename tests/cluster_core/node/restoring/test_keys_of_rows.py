@@ -21,9 +21,11 @@ from cluster_core.graph.blocks import (
     encode_labels,
     first_edge_block,
     first_node_block,
+    link_of,
 )
 from cluster_core.graph.derived import Pair
 from cluster_core.graph.records import VERTEX, edge_form, record_kind, vertex_form
+from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import are_all_scalar, are_simple
 from cluster_core.node.restoring import checking, gathering, partitions
 from cluster_core.node.restoring.counting import Asked, Records, count_entries
@@ -39,6 +41,12 @@ from tests.simulation.harness.world import World, play
 
 ADA, BOB = vertex("Ada", 1).entity, vertex("Bob", 1).entity
 SIMPLE: dict[str, Any] = {"a": 1, "b": "x", "cc": 0.5, "d": True}
+OTHERS: dict[str, Any] = {
+    "list": [1, from_text("duration", "P1D")],
+    "day": from_text("date", "2020-01-31"),
+    "raw": b"\0",
+    "link": link_of(ADA),
+}
 LIMITS = LimitConfig()
 
 USUAL = [
@@ -48,12 +56,12 @@ USUAL = [
     first_node_block(["A"], {"text": "x" * 900}, bytes(16)),
     *(first_edge_block(label, BOB, ADA, {}, bytes(16)) for label in ("é" * 12, "100%b", "L" * 250)),
     *(first_edge_block(letter * 23, ADA, ADA, {"é" * 128: 1}, bytes(16)) for letter in "AB"),
-    first_edge_block("B", BOB, BOB, {}, bytes(16)),
+    first_edge_block("B", BOB, BOB, OTHERS, bytes(16)),
 ]
 UNUSUAL = [
     first_edge_block("A", ADA, BOB, {"n" * 257: 1}, bytes(16)),
     first_edge_block("L" * 257, ADA, BOB, {}, bytes(16)),
-    first_edge_block("A", ADA, BOB, {"list": [1]}, bytes(16)),
+    first_edge_block("A", ADA, BOB, {"list": [1] * 1_100}, bytes(16)),
     first_node_block(["A"], {"é" * 129: 1}, bytes(16)),
     first_node_block(["jproperties"], {}, bytes(16)),
     *(first_node_block(["A"], {name: "x" * 300}, bytes(16)) for name in ("", "a\0b")),
@@ -81,7 +89,7 @@ def packed(rows: list[Row]) -> tuple[list[Pair], list[Row]]:
 
 
 def test_what_goes_the_short_way_has_the_keys_that_the_long_one_gives_it() -> None:
-    blocks = dict.fromkeys((*USUAL, *UNUSUAL, *damaged(USUAL[0]), *damaged(USUAL[1])))
+    blocks = dict.fromkeys((*USUAL, *UNUSUAL, *chain(*(damaged(USUAL[n]) for n in (0, 1, -1)))))
     rows = [created(block, 255 + number) for number, block in enumerate(blocks)]
     pairs, others = packed(rows)
     left = {row.block for row in others}
@@ -170,7 +178,7 @@ def test_the_blocks_of_a_first_load_are_those_that_operations_make() -> None:
     nonce = b"%b" * 8
     plain: list[dict[str, Any]] = [{}, {"b": "%", "aa": -1, "c": True}]
     many = {"é" * number: 1e300 for number in range(1, 30)}
-    for properties in (plain[:1], [SIMPLE] * 2, plain, [*plain, SIMPLE, {"a": -0.0}, many]):
+    for properties in (plain[:1], [SIMPLE] * 2, plain, [*plain, SIMPLE, {"a": -0.0}, many, OTHERS]):
         fields = {name: [one.get(name) for one in properties] for name in chain(*properties)}
         for one, encoded in zip(properties, encode_columns(fields, len(properties)), strict=True):
             edge = edge_form(encode_label("100%b")) % (nonce, ADA, BOB, encoded)
