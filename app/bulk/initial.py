@@ -52,7 +52,7 @@ from cluster_core.hlc import parse_timestamp
 __all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "FirstLoad"]
 
 CHUNK_ROWS: Final = PAGE_ROWS_MAX
-"""A page costs a request to each partition, however many rows it has."""
+"""A page costs a request to each node and a piece for each partition, however many rows it has."""
 PAGES_AT_ONCE: Final = 64
 """Or a share of one: leaders gather the keys of half as many."""
 

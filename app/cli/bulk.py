@@ -95,7 +95,7 @@ def import_(
     connections: Annotated[
         int | None,
         typer.Option(
-            min=1, max=64, help="Requests at a time.  [4, with --initial 32]", metavar="N"
+            min=1, max=64, help="Requests at a time.  [4, with --initial 64]", metavar="N"
         ),
     ] = None,
     errors_max: Annotated[
@@ -141,8 +141,8 @@ def import_(
     After people.csv was edited, or every night:
       kotoba import --update --node-key Person=personId --nodes Person=people.csv
 
-    With --initial it is twice as fast. The cluster must have no data, and answers nobody
-    else until all is in and checked; kotoba restore --give-up empties it again.
+    With --initial it is several times as fast. The cluster must have no data, and answers
+    nobody else until all is in and checked; kotoba restore --give-up empties it again.
 
     With --update each row finds its node by that key, or makes it, and what is the same is not
     written. An empty field removes the property; columns and rows that the file does not have

@@ -112,7 +112,7 @@ class Checking:
     async def _walk_table(self, job: Job, group: GroupId, table: bytes) -> Tally:
         tally, rest = Tally(), table
         while rest:
-            step = _Step(group, job.turn, job.as_of, rest, bool(job.initial))
+            step = _Step(group, job.turn, job.as_of, rest, job.is_first_load)
             answer = await self._partitions.insist(group, "restore.check", step)
             found: _Found = decoded(answer, _decode_found)
             tally, rest = tally + found.tally, found.rest
@@ -167,11 +167,8 @@ class Checking:
         if not keys.is_entity(names[0]):
             tally, ends = count_entries(names, values)
             return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), []
-        count, indexes, unique = (
-            self._partitions.count,
-            evaluation.indexes,
-            evaluation.unique_indexes,
-        )
+        count = self._partitions.count
+        indexes, unique = evaluation.indexes, evaluation.unique_indexes
         records = Records(Asked(step.group, count, indexes, unique, step.as_of, step.is_first_load))
         tally, vertices = records.count(names, values)
         passed.add(vertices)

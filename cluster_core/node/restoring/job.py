@@ -132,6 +132,11 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
         return self.state in ("done", "given_up")
 
     @property
+    def is_first_load(self) -> bool:
+        """A first copy has a name too, and the sum of a backup."""
+        return bool(self.initial) and not self.source
+
+    @property
     def opens_at(self) -> Timestamp:
         """Not before: what is written afterwards must be newer than all that was restored."""
         return max(self.as_of, self.wait_until if self.tally.request_keys else 0)

@@ -71,9 +71,8 @@ class Edges(NamedTuple):
     @property
     def text(self) -> Matrix:
         """Of their labels."""
-        return (
-            self.label[:, 1:] if self.label.shape[1] <= 1 + _SHORT_TEXT_MAX else self.label[:, 2:]
-        )
+        is_short = self.label.shape[1] <= 1 + _SHORT_TEXT_MAX
+        return self.label[:, 1 if is_short else 2 :]
 
     def only(self, which: Column) -> Edges:
         return self if which.all() else Edges(*(field[which] for field in self))
@@ -159,11 +158,8 @@ class Packing:
         at = np.flatnonzero(are_usual)
         edges, names, times = edges.only(are_usual), names[at], times[at]
         records = list(map(add, strings_in(edges.record_heads()), chosen(properties, at)))
-        near, far, present = (
-            self._homes(edges.source),
-            self._homes(edges.target),
-            [PRESENT] * len(at),
-        )
+        near, far = self._homes(edges.source), self._homes(edges.target)
+        present = [PRESENT] * len(at)
         self.pairs += (
             Pairs.of_fields(near, ENTITY, names[:, :ID_BYTES], times, values=records),
             Pairs.of_fields(near, *edges.entries(OUT, names), times, values=present),
@@ -201,19 +197,16 @@ class Packing:
 
     def _are_properties(self, encoded: bytes) -> bool:
         properties = _decoded(encoded)
-        if type(properties) is not dict or not (
-            are_simple(properties) or self._are_values(encoded)
-        ):
+        if type(properties) is not dict or len(properties) > self._limits.property_count_max:
             return False
         if not self._names.issuperset(properties):
-            longest = self._limits.property_name_bytes_max
-            self._names.update(
-                name
-                for name in properties
-                if 0 < len(name.encode()) <= longest and "\0" not in name
-            )
-        are_few = len(properties) <= self._limits.property_count_max
-        return are_few and self._names.issuperset(properties)
+            if not all(map(self._is_name, properties)):
+                return False
+            self._names.update(properties)
+        return are_simple(properties) or self._are_values(encoded)
+
+    def _is_name(self, name: str) -> bool:
+        return is_label(name) and len(name.encode()) <= self._limits.property_name_bytes_max
 
     def _are_values(self, encoded: bytes) -> bool:
         """Of properties with lists, dates and the like. An item takes a byte at least."""
