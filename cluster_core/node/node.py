@@ -569,7 +569,7 @@ class ClusterNode:
         most = max(raft.log_bytes_max, data // 2)
         for replica in replicas:
             # All data of a restore passes through the logs twice. What is dropped while it is in
-            # memory is neither written to a table file nor merged: a tenth of a large one's work.
+            # memory is neither written to a table file nor merged.
             is_short = replica.mode.name == "restoring" and self._do_all_keep_up(replica)
             self.host.truncate(replica, raft.log_keep_bytes // 8 if is_short else keep, most)
 
