@@ -49,6 +49,7 @@ from cluster_core.node.observe import Observed
 from cluster_core.ports import Clock, Engine, Hello, OtherCluster, Random, Target, Transport
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.storage import MemoryDisk, MemoryEngine, RocksEngine
+from cluster_core.supervision import Supervisor, spawn
 from cluster_core.types import Digest, NodeId, NodeName, Timestamp, name_of
 from cluster_core.wire import UNREADABLE
 
@@ -94,6 +95,8 @@ class Life:
         self._peer_address = peer_address
         self._bolt_address = bolt_address
         self._transport: Transport = transport or NoTransport()
+        self.supervisor: Supervisor = getattr(transport, "supervisor", None) or Supervisor()
+        """Shared with a transport that has tasks of its own, to report their failures too."""
         self._wall: Clock = clock or SystemClock()
         self._open_engine = open_engine or self._store_of(data_dir)
         self._engine: Engine | None = None
@@ -161,7 +164,7 @@ class Life:
 
     def _join(self) -> None:
         if self._own.founding is None:
-            self._forming = asyncio.get_running_loop().create_task(self._form())
+            self._forming = self.supervisor.start_once("cluster formation", self._form())
         elif self._was_removed:
             self._note_trouble(REMOVED)
         else:
@@ -188,7 +191,7 @@ class Life:
 
     def _reopen_when_there_is_room(self) -> None:
         if self._reopening is None or self._reopening.done():
-            self._reopening = asyncio.get_running_loop().create_task(self._reopen())
+            self._reopening = self.supervisor.start_once("store reopening", self._reopen())
 
     async def _reopen(self) -> None:
         """A write found no space, or there was none to open the store: open it when there is.
@@ -233,7 +236,7 @@ class Life:
         node, self._node = self._node, None
         if node is not None:
             self._transport.set_peers({})
-            self._ending = asyncio.get_running_loop().create_task(node.stop())
+            self._ending = spawn(node.stop())
             await asyncio.shield(self._ending)
             self._first_number = node.mesh.last_request
             self._latest = node.clock.latest
@@ -294,6 +297,7 @@ class Life:
             targets=self._targets,
             other_cluster=self._other_cluster,
             bus=self._bus,
+            supervisor=self.supervisor,
             on_storage_full=self._reopen_when_there_is_room,
             storage_was_full=self._was_full,
             first_number=first_number,
@@ -310,7 +314,7 @@ class Life:
         if self._leaving is None:
             self._note_trouble(REMOVED)
             self._bus.close()
-            self._leaving = asyncio.get_running_loop().create_task(self._end_composition())
+            self._leaving = spawn(self._end_composition())
 
     def _note_admin_key(self, founding: Founding) -> None:
         """A key that was given at the start says nothing to a cluster that was founded before: its
@@ -427,7 +431,12 @@ class Life:
         node, trouble = self._node, self._trouble
         if node is not None and (joins := node.arrival.trouble):
             node, trouble = None, joins
-        return Observed(self.node_id, self.config, self._engine, node, trouble, waits)
+        failing = self.supervisor.failing()
+        if node is None:
+            trouble = next(
+                (task.describe(self.node_id) for task in failing if task.is_fatal), trouble
+            )
+        return Observed(self.node_id, self.config, self._engine, node, trouble, waits, failing)
 
     async def examine(self) -> Facts:
         """What is known of the cluster, here and at the nodes in reach."""

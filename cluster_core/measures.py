@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from cluster_core.status import BackupJobStatus
+from cluster_core.status import BackupJobStatus, TaskStatus
 
 __all__ = ["BUCKETS_S", "Durations", "Measures"]
 
@@ -53,3 +53,4 @@ class Measures(NamedTuple):
     """Records and lists of edges for which the store was asked."""
     warm_bytes: int
     backups: Sequence[BackupJobStatus] = ()
+    tasks: Sequence[TaskStatus] = ()

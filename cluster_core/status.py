@@ -36,6 +36,7 @@ __all__ = [
     "RestoreState",
     "RestoreStatus",
     "StorageStatus",
+    "TaskStatus",
 ]
 
 try:
@@ -117,6 +118,25 @@ class StorageStatus(msgspec.Struct, kw_only=True):
     """ok, full or failed."""
     disk_bytes: int
     disk_free_bytes: int
+
+
+class TaskStatus(msgspec.Struct, array_like=True, frozen=True):
+    """A supervised background task of one server."""
+
+    name: str
+    failures: int
+    """Since the process started."""
+    error: str | None
+    """The type of the last exception. Its message may name paths or hosts, so it is only logged."""
+    is_failing: bool
+    """It failed within the last minute, or fatally."""
+    is_fatal: bool
+    """It cannot be restarted safely, so the server has stopped serving."""
+
+    def describe(self, server: NodeName) -> str:
+        """One sentence about a failing task."""
+        outcome = "the server must be restarted" if self.is_fatal else "it is being retried"
+        return f"background task '{self.name}' failed on {server} ({self.error}); {outcome}"
 
 
 OF_FOLLOWERS: Final = "follower-"

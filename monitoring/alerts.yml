@@ -9,6 +9,22 @@ groups:
     rules:
       # The cluster
 
+      - alert: KotobaClusterDown
+        # absent() also fires without any target: the servers are Prometheus's service discovery.
+        expr: absent(up{job="kotoba"} == 1)
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: Prometheus reaches no server of the cluster
+
+      - alert: KotobaNoServerReady
+        # Servers that cannot open their store or join answer scrapes, but have few other metrics.
+        expr: max(kotoba_ready) == 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: Servers are running, but none is ready to serve
+
       - alert: KotobaNoLeader
         expr: min(kotoba_partitions_without_leader) > 0
         for: 1m
@@ -93,6 +109,12 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value }} replicas differ from the others, and are made anew"
+
+      - alert: KotobaTaskFailing
+        expr: max_over_time(kotoba_task_failing[15m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "Background task {{ $labels.task }} failed on {{ $labels.instance }}"
 
       # Disks
 

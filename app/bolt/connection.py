@@ -24,6 +24,7 @@ from app.gateway.main import Gateway
 from app.peers.connections import HEAD_S_MAX, Connections, Pace
 from app.peers.http_protocol import Holding
 from cluster_core.errors import KotobaError
+from cluster_core.supervision import spawn
 
 __all__ = ["BoltConnection"]
 
@@ -130,9 +131,7 @@ class BoltConnection(asyncio.Protocol):
             self.transport.pause_reading()
             self._loop.call_soon(self._read_on)
         if self._working is None and (self._waiting or self._refused):
-            self._working = self._loop.create_task(self._work(self._conversation))
-            self._server.tasks.add(self._working)
-            self._working.add_done_callback(self._server.tasks.discard)
+            self._working = spawn(self._work(self._conversation), self._server.tasks)
         self._news.set()
 
     # Coming in.

@@ -26,6 +26,7 @@ from app.traces import start_traces
 from cluster_core.data_format import check_folder
 from cluster_core.descriptors import raise_limit
 from cluster_core.errors import CannotListen, KotobaError, StorageFailed
+from cluster_core.supervision import Supervisor, spawn
 
 if TYPE_CHECKING:
     from app.gateway.main import Gateway
@@ -140,8 +141,8 @@ async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
         raise CommandFailed(f"{option}: {error}", exit_code=2) from None
     except KotobaError as error:
         raise CommandFailed(f"cannot start: {error}") from None
-    following = _follow_certificates(tls)
-    announcing = asyncio.create_task(_announce(cluster, settings))
+    following = _follow_certificates(tls, transport.supervisor)
+    announcing = spawn(_announce(cluster, settings))
     try:
         await stopped.wait()
         _say("stopping: handing over leaderships, finishing requests in flight")
@@ -171,12 +172,12 @@ def _insecurity(lacks: list[str]) -> list[str]:
     return lacks and [f"insecure: reachable from other machines without {'; '.join(lacks)}"]
 
 
-def _follow_certificates(tls: NodeTls | None) -> asyncio.Future[None]:
+def _follow_certificates(tls: NodeTls | None, supervisor: Supervisor) -> asyncio.Future[None]:
     loop = asyncio.get_running_loop()
     if tls is None:
         return loop.create_future()
     loop.add_signal_handler(signal.SIGHUP, tls.reload)
-    return loop.create_task(tls.follow())
+    return supervisor.start("certificate reload", tls.follow)
 
 
 def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:

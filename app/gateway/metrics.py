@@ -22,7 +22,7 @@ from prometheus_client.core import (
 )
 
 from cluster_core.measures import BUCKETS_S, Durations, Measures
-from cluster_core.status import BackupJobStatus, ClusterStatus, HealthStatus
+from cluster_core.status import BackupJobStatus, ClusterStatus, HealthStatus, TaskStatus
 
 __all__ = ["Metrics", "Seen"]
 
@@ -254,6 +254,22 @@ def _of_work(measures: Measures) -> Iterator[Metric]:
     )
     yield _gauge("kotoba_warm_bytes", "Memory taken of warm_bytes_max.", measures.warm_bytes)
     yield from _of_backups(measures.backups)
+    yield from _of_tasks(measures.tasks)
+
+
+def _of_tasks(tasks: Sequence[TaskStatus]) -> Iterator[Metric]:
+    yield _gauges(
+        "kotoba_task_failing",
+        "1 for a background task that failed within the last minute, or fatally; else 0.",
+        "task",
+        {task.name: task.is_failing for task in tasks},
+    )
+    failures = CounterMetricFamily(
+        "kotoba_task_failures", "Failures of a background task.", labels=("task",)
+    )
+    for task in tasks:
+        failures.add_metric((task.name,), task.failures)
+    yield failures
 
 
 def _of_backups(jobs: Sequence[BackupJobStatus]) -> Iterator[Metric]:

@@ -16,6 +16,7 @@ from pydantic import BaseModel, ValidationError
 from app.gateway.problems import ClientGone, UnsupportedMediaType, invalid, invalid_parameters
 from cluster_core.errors import TooLarge
 from cluster_core.hlc import parse_timestamp
+from cluster_core.supervision import spawn
 from cluster_core.types import Timestamp
 
 __all__ = [
@@ -138,7 +139,7 @@ async def while_connected(receive: Any, work: Coroutine[Any, Any, T]) -> T:
         connected.reschedule(0)
 
     loop = asyncio.get_running_loop()
-    later = loop.call_later(UNWATCHED_S, lambda: watching.append(loop.create_task(watch())))
+    later = loop.call_later(UNWATCHED_S, lambda: watching.append(spawn(watch())))
     try:
         async with connected:
             return await work

@@ -34,6 +34,7 @@ from app.peers.handshake import NODE_HEADER, decode_welcome, encode, error_of
 from app.peers.proofs import PROOF_HEADER, ClusterSecret
 from cluster_core.errors import KotobaError, Refused, TooLarge, Unavailable, Unreachable
 from cluster_core.ports import Hello, Peer, Random, Receiver
+from cluster_core.supervision import Supervisor, report_failure
 from cluster_core.types import NodeId, name_of
 from cluster_core.wire import UNREADABLE
 
@@ -153,6 +154,7 @@ class LinkContext:
     """Ours, as it is now."""
     random: Random
     silence_s: float
+    supervisor: Supervisor
     scheme: str = "http"
 
 
@@ -180,7 +182,7 @@ class PeerLink:
         self._noted: str | None = None
         self._kick = asyncio.Event()
         self._scope: asyncio.Timeout | None = None
-        self._task = self._loop.create_task(self._run(), name=f"stream to {peer}")
+        self._task = context.supervisor.start(f"stream to {peer}", self._run)
 
     # What the owner calls
 
@@ -335,7 +337,7 @@ class PeerLink:
             self._note(f"refuses us: {error.detail}", logging.WARNING)
         except Exception:
             # The next attempt is the only way back to this peer.
-            log.exception("the stream to %s at %s failed", self.peer, self.address)
+            report_failure(log, "the stream to %s at %s failed", self.peer, self.address)
         finally:
             self._scope = None
             self.dropped += outbox.dropped

@@ -10,6 +10,7 @@ import os
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Iterator, MutableMapping
+from functools import partial
 from typing import Any, Final
 
 import uvicorn
@@ -21,6 +22,7 @@ from app.peers.http_protocol import BoundedHttp, BoundedWebSocket
 from app.settings import parse_address
 from cluster_core import descriptors
 from cluster_core.errors import CannotListen
+from cluster_core.supervision import Supervisor, spawn
 
 __all__ = ["ASGIApp", "EmbeddedServer", "Receive", "Reception", "Scope", "Send"]
 
@@ -50,7 +52,12 @@ class EmbeddedServer:
     is given. ``places``: connections at a time, else what clients may have of the open files."""
 
     def __init__(
-        self, app: ASGIApp, *, ssl: ssl.SSLContext | None = None, places: int | None = None
+        self,
+        app: ASGIApp,
+        *,
+        ssl: ssl.SSLContext | None = None,
+        places: int | None = None,
+        supervisor: Supervisor | None = None,
     ) -> None:
         config = uvicorn.Config(
             app,
@@ -70,6 +77,7 @@ class EmbeddedServer:
         )
         self._server = _Server(config, places or descriptors.for_clients())
         self.connections: Final = self._server.connections
+        self._supervisor = supervisor or Supervisor()
         self._serving: asyncio.Task[None] | None = None
         self._ports: dict[str, tuple[list[socket.socket], Reception]] = {}
         """Bound, by their addresses; nobody can connect yet."""
@@ -96,11 +104,12 @@ class EmbeddedServer:
         for bound, (sockets, _) in self._ports.items():
             _begin_to_listen(sockets, bound)
         ports, self._ports = self._ports, {}
-        loop = asyncio.get_running_loop()
-        self._serving = loop.create_task(self._server.serve(sockets=[]), name=f"server {address}")
+        start = self._supervisor.start
+        serve = partial(self._server.serve, sockets=[])
+        self._serving = start(f"HTTP server {address}", serve, may_return=True)
         self._listeners = {
-            one: loop.create_task(self._server.accept(one, reception))
-            for sockets, reception in ports.values()
+            one: start(f"listener {bound}", partial(self._server.accept, one, reception))
+            for bound, (sockets, reception) in ports.items()
             for one in sockets
         }
 
@@ -168,7 +177,6 @@ class _Server(uvicorn.Server):
 
     async def accept(self, listener: socket.socket, reception: Reception) -> None:
         """Let in who comes to ``listener``, until cancelled."""
-        loop = asyncio.get_running_loop()
         for number in itertools.count(1):
             try:
                 accepted = await _next_at(listener)
@@ -182,9 +190,7 @@ class _Server(uvicorn.Server):
                 raise
             guest = reception(self.connections, self.server_state)
             self.connections.arrives(guest, accepted)
-            connecting = loop.create_task(self._connect(accepted, guest))
-            self._connecting.add(connecting)
-            connecting.add_done_callback(self._connecting.discard)
+            spawn(self._connect(accepted, guest), self._connecting)
             if number % ACCEPTED_PER_TURN == 0:
                 await asyncio.sleep(0)
 

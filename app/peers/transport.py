@@ -50,6 +50,7 @@ from cluster_core.errors import (
 )
 from cluster_core.membership.hello import SESSION_BYTES, Welcome
 from cluster_core.ports import Hello, Peer, Random, Receiver
+from cluster_core.supervision import Supervisor
 from cluster_core.types import NodeId, NodeName, name_of
 from cluster_core.wire import UNREADABLE
 
@@ -92,6 +93,8 @@ class HttpTransport:
     ) -> None:
         config = config or RaftConfig()
         self.app = app
+        self.supervisor = Supervisor()
+        """The cluster that uses this transport adopts it."""
         self.prompt: Prompt | None = None
         """Is offered plain requests before ``app``, and may be set as long."""
         self._secret = ClusterSecret(secret)
@@ -126,11 +129,16 @@ class HttpTransport:
         )
         together = self._peer_address is None and self._tls is None
         app = self.asgi if together else self._serve_clients
-        self._public = self._internal = EmbeddedServer(app, ssl=for_clients)
+        self._public = self._internal = EmbeddedServer(
+            app, ssl=for_clients, supervisor=self.supervisor
+        )
         bound = await self._public.bind(address)
         if self._peer_address is not None:
             self._internal = EmbeddedServer(
-                self._serve_peers, ssl=from_peers, places=descriptors.for_peers()
+                self._serve_peers,
+                ssl=from_peers,
+                places=descriptors.for_peers(),
+                supervisor=self.supervisor,
             )
             bound += await self._internal.bind(self._peer_address)
         return bound
@@ -226,7 +234,7 @@ class HttpTransport:
             else:
                 self._links[peer] = PeerLink(peer, known, self._context())
         if self._ticker is None:
-            self._ticker = asyncio.get_running_loop().create_task(self._tick(), name="keep-alive")
+            self._ticker = self.supervisor.start("peer keep-alive", self._tick)
 
     def _drop(self, link: PeerLink) -> None:
         link.lose()
@@ -249,6 +257,7 @@ class HttpTransport:
             random=self._random,
             silence_s=self._silence_s,
             scheme=self._scheme,
+            supervisor=self.supervisor,
         )
 
     @property

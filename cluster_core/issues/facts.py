@@ -16,6 +16,7 @@ from cluster_core.status import (
     PinStatus,
     RebalancingStatus,
     RestoreStatus,
+    TaskStatus,
 )
 from cluster_core.types import NodeId, NodeName
 
@@ -38,6 +39,7 @@ Code = Literal[
     "partition_without_leader",
     "disk_failed",
     "disk_full",
+    "task_failed",
     "certificate_expired",
     "member_silent",
     "member_mute",
@@ -126,6 +128,7 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     lag_ms: dict[NodeId, float]
     """Of those who follow what it leads."""
     surroundings: Surroundings
+    failing_tasks: list[TaskStatus] = []
 
 
 class PartitionFacts(NamedTuple):
@@ -172,6 +175,11 @@ class Facts:
     def serving(self) -> list[ListedMember]:
         """The members that are to be there."""
         return [one for one in self.members if one.state in ("active", "draining")]
+
+    def has_crashed(self, node: NodeId) -> bool:
+        """True if the server gave up its replicas because of a bug, not because of its disk."""
+        report = self.reports.get(node)
+        return report is not None and any(task.is_fatal for task in report.failing_tasks)
 
     def is_there(self, node: NodeId) -> bool:
         """Whether its replicas take part."""

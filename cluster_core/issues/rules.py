@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, get_args
 
-from cluster_core.issues import backups, copies, following, machines, members, surroundings
+from cluster_core.issues import backups, copies, following, machines, members, surroundings, tasks
 from cluster_core.issues.facts import Facts, Issue, Severity
 from cluster_core.types import NodeId, name_of
 
 __all__ = ["issues_in"]
 
 _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
+    tasks.task_failed,
     members.no_cluster_leader,
     members.partition_without_leader,
     machines.disk_failed,

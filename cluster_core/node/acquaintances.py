@@ -34,6 +34,7 @@ from cluster_core.membership.forming import Founding
 from cluster_core.membership.hello import judge
 from cluster_core.membership.members import MemberList
 from cluster_core.ports import Hello, Peer, Protocols, Random, Transport
+from cluster_core.supervision import spawn
 from cluster_core.types import Address, NodeId, NodeName, ReplicaId
 from cluster_core.wire import UNREADABLE
 
@@ -263,7 +264,7 @@ class Acquaintances:
 
     def _ask_soon(self, address: str) -> None:
         if address not in self._asking:
-            task = asyncio.get_running_loop().create_task(self._ask(address))
+            task = spawn(self._ask(address))
             self._asking[address] = task
             task.add_done_callback(lambda _: self._asking.pop(address))
 

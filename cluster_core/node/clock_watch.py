@@ -45,6 +45,7 @@ from cluster_core.errors import KotobaError
 from cluster_core.hlc import AHEAD_MS_MAX, HybridClock, wall_of
 from cluster_core.ports import Clock
 from cluster_core.replication.mesh import Mesh
+from cluster_core.supervision import spawn
 from cluster_core.types import NodeId
 from cluster_core.wire import UNREADABLE
 
@@ -182,9 +183,7 @@ class ClockWatch:
 
     def _begin_round(self) -> None:
         """Also while another is under way: its answers may be lost."""
-        round_ = asyncio.get_running_loop().create_task(self._ask_all())
-        self._rounds.add(round_)
-        round_.add_done_callback(self._rounds.discard)
+        spawn(self._ask_all(), self._rounds)
 
     async def _ask_all(self) -> None:
         reading = self._wall.read()

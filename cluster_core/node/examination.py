@@ -125,6 +125,7 @@ class Examination:
             strayed_ms=node.clocks.strayed_ms,
             lag_ms=replication_lag_ms(node),
             surroundings=self._surroundings(),
+            failing_tasks=node.supervisor.failing(),
         )
 
 

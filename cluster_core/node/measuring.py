@@ -24,4 +24,5 @@ def measures_of(node: ClusterNode) -> Measures:
         warm_misses=node.host.warm.misses,
         warm_bytes=node.host.warm.size,
         backups=node.backups.known(),
+        tasks=node.supervisor.statuses(),
     )

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster_core.archive.targets import Targets
@@ -68,6 +68,7 @@ from cluster_core.replication.mesh import Mesh
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.replication.snapshots import Receiver, Sender
+from cluster_core.supervision import Supervisor, report_failure
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.bundles import Bundles
 from cluster_core.txn.detach import EdgeDeletion
@@ -123,6 +124,7 @@ class ClusterNode:
         targets: Targets,
         other_cluster: OtherCluster,
         bus: EventBus,
+        supervisor: Supervisor,
         on_storage_full: Callable[[], None],
         on_removed: Callable[[], None],
         storage_was_full: bool = False,
@@ -139,6 +141,7 @@ class ClusterNode:
         self.config = config
         self.targets = targets
         self.bus = bus
+        self.supervisor = supervisor
         founded = partition_table(founding)
         self.tables = dict(founded)
         """As this node knows it; ``placements`` and ``members`` keep it up to date."""
@@ -155,6 +158,7 @@ class ClusterNode:
             on_leader=self._report_leader,
             on_storage_failed=self._report_storage,
         )
+        self.host.on_crash = partial(supervisor.record_fatal, "Raft")
         self.peers_up: dict[NodeId, float] = {}
         """Since when the stream to each peer stands, in the loop's time."""
         self.acquaintances = Acquaintances(
@@ -438,30 +442,28 @@ class ClusterNode:
         self.host.start()
         self.storage.look()
         loop = asyncio.get_running_loop()
-        work = (
-            self._sweep.run(),
-            self._retention.run(),
-            self.backups.run(),
-            self.feed.run(),
-            self.indexes.run(),
-            self.api_keys.run(),
-            self._index_builder.run(),
-            self._residence.run(),
-            self._mover.run(),
-            self.restores.driver.run(),
-            self.following.driver.run(),
-            self.following.hearing.run(),
-            self.rebalancer.run(),
-            self.comparison.run(),
-            self.acquaintances.run(),
-            self._keep_house(),
-        )
-        self._tasks = [loop.create_task(one) for one in work]
-        for task in self._tasks:
-            task.add_done_callback(_report_end)
-        self._tasks.append(loop.create_task(self.arrival.run()))
+        work = {
+            "transaction sweep": self._sweep.run,
+            "history retention": self._retention.run,
+            "backups": self.backups.run,
+            "change feed": self.feed.run,
+            "index table": self.indexes.run,
+            "API keys": self.api_keys.run,
+            "index builder": self._index_builder.run,
+            "replica placement": self._residence.run,
+            "replica mover": self._mover.run,
+            "restore": self.restores.driver.run,
+            "standby replication": self.following.driver.run,
+            "restart fence": self.following.hearing.run,
+            "rebalancer": self.rebalancer.run,
+            "replica comparison": self.comparison.run,
+            "member discovery": self.acquaintances.run,
+            "housekeeping": self._keep_house,
+        }
         if self.founding.lost:
-            self._tasks.append(loop.create_task(self.mending.run()))
+            work["edge repair"] = self.mending.run
+        self._tasks = [self.supervisor.start(name, run) for name, run in work.items()]
+        self._tasks.append(self.supervisor.start("arrival", self.arrival.run, may_return=True))
         if is_new or self.acquaintances.members.present == [self.node_id]:
             loop.call_later(
                 self._random.uniform(0.3, 1.0) * FOUNDING_CAMPAIGN_S, self._campaign_for_own
@@ -590,7 +592,7 @@ class ClusterNode:
                 self._tidy(asyncio.get_running_loop().time())
             except Exception:
                 # What failed now may well succeed the next time, and the rest depends on it.
-                log.exception("housekeeping failed")
+                report_failure(log, "housekeeping failed")
 
     def _tidy(self, now: float) -> None:
         self.liveness.look()
@@ -669,9 +671,3 @@ class ClusterNode:
     def _report_transition(self, seen: Transition) -> None:
         log.info("%s is %s (was %s)", seen.node, seen.after, seen.before)
         self._publish(seen.event, seen.node)
-
-
-def _report_end(task: asyncio.Task[None]) -> None:
-    """Work of this node that goes on for ever has come to an end."""
-    if not task.cancelled():
-        log.error("%r has ended: restart this node", task, exc_info=task.exception())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from cluster_core.config import ClusterConfig
@@ -29,6 +29,7 @@ from cluster_core.status import (
     ReplicaStatus,
     ReplicationStatus,
     StorageStatus,
+    TaskStatus,
 )
 from cluster_core.types import (
     META_GROUP,
@@ -66,6 +67,12 @@ class Observed(NamedTuple):
     founded: ClusterNode | None
     trouble: str | None
     waits_for_room: bool = False
+    failing_tasks: Sequence[TaskStatus] = ()
+
+    @property
+    def fatal_failures(self) -> list[str]:
+        """The crashes that keep this server from serving, as sentences."""
+        return [task.describe(self.node_id) for task in self.failing_tasks if task.is_fatal]
 
     @property
     def storage_state(self) -> StorageState:
@@ -300,7 +307,8 @@ def health_of(cluster: Observed) -> HealthStatus:
         return HealthStatus(
             is_healthy=False, failed_nodes_count=0, reasons=[reason], can_serve=False
         )
-    reasons = [
+    reasons = [task.describe(cluster.node_id) for task in cluster.failing_tasks]
+    reasons += [
         f"{member.node_id} is {member.state}"
         for member in status.membership.nodes
         if member.state != "active"
@@ -339,7 +347,9 @@ def health_of(cluster: Observed) -> HealthStatus:
         is_healthy=not reasons,
         failed_nodes_count=status.membership.failed_nodes,
         reasons=reasons,
-        can_serve=cluster.has_replicas and status.membership.has_quorum,
+        can_serve=cluster.has_replicas
+        and status.membership.has_quorum
+        and not cluster.fatal_failures,
     )
 
 
@@ -357,8 +367,8 @@ def readiness_of(cluster: Observed) -> ReadyStatus:
         )
     count = node.founding.partition_count
     reachable = sum(_is_reachable(node, leader) for leader in leaders_of(node).values())
-    missing = []
-    if not cluster.has_replicas:
+    missing = cluster.fatal_failures
+    if not missing and not cluster.has_replicas:
         state = cluster.storage_state
         missing.append(f"the disk of this node {'is full' if state == 'full' else 'failed'}")
     if ahead_ms := node.clocks.own_ahead_ms:

@@ -41,6 +41,7 @@ from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.mesh import Mesh
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
+from cluster_core.supervision import report_failure, spawn
 from cluster_core.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
 from cluster_core.wire.messages import CHECKPOINT
 
@@ -155,19 +156,20 @@ class Comparison:
 
     async def run(self) -> None:
         """Compare, and see to those that differ, until cancelled."""
-        reading = asyncio.get_running_loop().create_task(self._read_all())
         try:
-            looks = Looks(LOOK_S)
-            while True:
-                await looks.next()
-                try:
-                    self._look()
-                except KotobaError as error:
-                    log.debug("comparing, next time: %s", error.detail)
-                except Exception:
-                    log.exception("comparing failed")
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._read_all())
+                looks = Looks(LOOK_S)
+                while True:
+                    await looks.next()
+                    try:
+                        self._look()
+                    except KotobaError as error:
+                        log.debug("comparing, next time: %s", error.detail)
+                    except Exception:
+                        report_failure(log, "comparing failed")
         finally:
-            tasks = [reading, *sorted(self._tasks, key=lambda task: task.get_name())]
+            tasks = sorted(self._tasks, key=lambda task: task.get_name())
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
@@ -241,7 +243,7 @@ class Comparison:
                 log.debug("group %d is not compared: %s", reading.replica.group, error.detail)
                 continue
             except Exception:
-                log.exception("group %d cannot be read", reading.replica.group)
+                report_failure(log, "group %d cannot be read", reading.replica.group)
                 continue
             finally:
                 reading.replica.comparing = False
@@ -322,11 +324,7 @@ class Comparison:
     def _convict(self, replica: Replica, verdict: _Verdict) -> None:
         name = f"verdict on {verdict.group}/{verdict.replica}"
         if not any(task.get_name() == name for task in self._tasks):
-            task = asyncio.get_running_loop().create_task(
-                self._tell_of(replica, verdict), name=name
-            )
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            spawn(self._tell_of(replica, verdict), self._tasks, name=name)
 
     async def _tell_of(self, replica: Replica, verdict: _Verdict) -> None:
         node = replica.members.get(verdict.replica)

@@ -37,6 +37,7 @@ from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
+from cluster_core.supervision import report_failure
 from cluster_core.types import META_GROUP, Digest, GroupId, Timestamp
 
 __all__ = ["Collection", "KeptSieve", "Pinned", "Retention", "Sieve", "kept_pairs", "pin", "pinned"]
@@ -284,7 +285,7 @@ class Retention:
                 except KotobaError as error:
                     log.debug("group %d, next time: %s", replica.group, error.detail)
                 except Exception:
-                    log.exception("collecting in group %d failed", replica.group)
+                    report_failure(log, "collecting in group %d failed", replica.group)
 
     def _advance(self, replica: Replica) -> None:
         """Propose a later horizon, where this node leads and it is worth an entry."""

@@ -40,6 +40,7 @@ from cluster_core.replication.replica import Replica, Room
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
 from cluster_core.storage.warm import Warm
+from cluster_core.supervision import is_crash, spawn
 from cluster_core.types import GroupId, NodeId, ReplicaId
 from cluster_core.wire.messages import Message, Vote
 
@@ -87,7 +88,7 @@ class _Fatal:
 
     __slots__ = ("_fail", "_what")
 
-    def __init__(self, what: str, fail: Callable[[KotobaError], None]) -> None:
+    def __init__(self, what: str, fail: Callable[[str, BaseException], None]) -> None:
         self._what = what
         self._fail = fail
 
@@ -95,13 +96,9 @@ class _Fatal:
         pass
 
     def __exit__(self, kind: object, error: BaseException | None, _: TracebackType | None) -> bool:
-        if not isinstance(error, Exception):
+        if error is None or not is_crash(error):
             return False
-        if isinstance(error, StorageFailed | StorageFull):
-            self._fail(error)
-        else:
-            log.error("%s failed", self._what, exc_info=error)
-            self._fail(StorageFailed(f"a bug of ours in {self._what}", private=repr(error)))
+        self._fail(self._what, error)
         return True
 
 
@@ -111,7 +108,7 @@ class ReplicationHost:
     _closed: bool = False
     holds_writes: bool = False
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 (it only declares state)
         self,
         *,
         node_id: NodeId,
@@ -138,6 +135,8 @@ class ReplicationHost:
         self.on_tick: Callable[[], None] = lambda: None
         """Called behind the groups' ticks: the readers that begin there share the round of the
         heartbeats."""
+        self.on_crash: Callable[[BaseException], None] = lambda error: None
+        """Called when a bug, not the disk, ends this host."""
         self._engine, self._clock = engine, clock
         self._config = config
         self._random = random
@@ -277,7 +276,7 @@ class ReplicationHost:
         return chain(self.replicas.values(), self.joining.values(), self._withdrawn.values())
 
     def start(self) -> None:
-        self._tick_task = asyncio.get_running_loop().create_task(self._tick_forever())
+        self._tick_task = spawn(self._tick_forever())
         for replica in self._all():
             self.mark(replica)
 
@@ -476,7 +475,7 @@ class ReplicationHost:
         for replica, ready in turns:
             self._finish(replica, ready)
         if unsynced and self._sync_task is None:
-            self._sync_task = asyncio.get_running_loop().create_task(self._sync_all())
+            self._sync_task = spawn(self._sync_all())
 
     def _take(self, replica: Replica, ready: Ready, batch: Batch) -> int:
         """Put into ``batch`` what ``ready`` wants written and applied; how many tables that is."""
@@ -547,7 +546,7 @@ class ReplicationHost:
             raise self._stopping()
         waiter = self._sync_waiters.wait(self._syncs + 1)
         if self._sync_task is None:
-            self._sync_task = asyncio.get_running_loop().create_task(self._sync_all())
+            self._sync_task = spawn(self._sync_all())
         await waiter
 
     def write(self, batch: Batch) -> None:
@@ -650,9 +649,9 @@ class ReplicationHost:
 
     def _tick(self, now: float) -> None:
         awake = [replica for replica in self._all() if not replica.sleeps]
-        for replica in awake:
-            replica.expire(now)
         with self._fatal("a tick"):
+            for replica in awake:
+                replica.expire(now)
             if self.storage_error is None:
                 if self._disk_stalled():
                     self._give_up_leaderships()
@@ -713,7 +712,15 @@ class ReplicationHost:
         self._on_storage_failed(error)
 
     def _fatal(self, what: str) -> _Fatal:
-        return _Fatal(what, self._fail_storage)
+        return _Fatal(what, self._fail_in)
+
+    def _fail_in(self, what: str, error: BaseException) -> None:
+        if isinstance(error, StorageFailed | StorageFull):
+            self._fail_storage(error)
+        else:
+            log.error("%s failed", what, exc_info=error)
+            self.on_crash(error)
+            self._fail_storage(StorageFailed(f"a bug of ours in {what}", private=repr(error)))
 
     # Leadership.
 

@@ -28,6 +28,7 @@ from cluster_core.errors import (
 )
 from cluster_core.hlc import HybridClock
 from cluster_core.ports import Transport
+from cluster_core.supervision import spawn
 from cluster_core.tracing import is_traced, origin_of_work, working_for
 from cluster_core.types import NodeId
 from cluster_core.wire import UNREADABLE
@@ -343,9 +344,7 @@ class Mesh:
             except Exception as error:
                 self._fail(peer, request_id, request.method, error)
             return
-        task = asyncio.get_running_loop().create_task(self._serve(peer, request_id, request))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        task = spawn(self._serve(peer, request_id, request), self._tasks)
         if request.method in self._cancellable:
             self._serving[peer, request_id] = task
             task.add_done_callback(lambda _: self._serving.pop((peer, request_id), None))

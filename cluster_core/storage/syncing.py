@@ -42,13 +42,13 @@ class SyncThread:
             failure = None
             try:
                 sync()
-            except Exception as error:
+            except BaseException as error:  # a Rust panic must not end this thread
                 failure = error.with_traceback(None)  # whose frames would keep the store open
             with suppress(RuntimeError):  # the loop is closed: nobody waits
                 done.get_loop().call_soon_threadsafe(_tell, done, failure)
 
 
-def _tell(done: asyncio.Future[None], failure: Exception | None) -> None:
+def _tell(done: asyncio.Future[None], failure: BaseException | None) -> None:
     if done.cancelled():
         return
     if failure is None:

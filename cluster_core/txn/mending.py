@@ -42,6 +42,7 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys, mvcc
+from cluster_core.supervision import report_failure
 from cluster_core.types import (
     META_GROUP,
     EntityId,
@@ -136,7 +137,7 @@ class Mending:
                     log.debug("mending group %d, next time: %s", group, error.detail)
                 except Exception:
                     # Half an edge harms few; a loop that has ended would leave all of them.
-                    log.exception("mending group %d failed", group)
+                    report_failure(log, "mending group %d failed", group)
 
     def is_done(self, replica: Replica) -> bool:
         """Whether the edges of its partition are whole, as far as it has applied."""

@@ -43,6 +43,7 @@ from cluster_core.replication.locks import Priority
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
+from cluster_core.supervision import spawn
 from cluster_core.txn.premises import (
     holder_against,
     premises_among,
@@ -367,9 +368,7 @@ class Participant:
         request = _decode_prepare(body)
         deadline = in_ms(request.timeout_ms)
         answers, applied = await self.prepare(request.items, deadline)
-        task = asyncio.get_running_loop().create_task(self._notify(peer, request.notify, applied))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        spawn(self._notify(peer, request.notify, applied), self._tasks)
         return _encode(answers)
 
     async def _notify(

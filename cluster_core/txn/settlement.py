@@ -29,6 +29,7 @@ from cluster_core.hlc import HybridClock
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
+from cluster_core.supervision import spawn
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.participant import Participant, find_leaders
 from cluster_core.txn.records import (
@@ -84,10 +85,7 @@ class Settlement:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _spawn(self, work: Awaitable[object]) -> asyncio.Task[None]:
-        task = asyncio.get_running_loop().create_task(_quietly(work))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
+        return spawn(_quietly(work), self._tasks)
 
     def is_under_way(self, transaction: bytes) -> bool:
         """Whether this node is finishing it: who asks what became of it need not do anything."""

@@ -20,6 +20,7 @@ from cluster_core.hlc import HybridClock
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
+from cluster_core.supervision import report_failure
 from cluster_core.txn.memory import decode_remembered, owner_of, owners_refused
 from cluster_core.txn.participant import BEGIN_FLOOR, begin_floor
 from cluster_core.txn.records import RecordState, decode_transaction
@@ -57,7 +58,9 @@ class Sweep:
 
     async def run(self) -> None:
         """Sweep until cancelled."""
-        await asyncio.gather(self._recover_forever(), self._forget_forever())
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._recover_forever())
+            tasks.create_task(self._forget_forever())
 
     def _led(self) -> list[Replica]:
         return [one for one in self._router.host.replicas.values() if one.evaluation is not None]
@@ -91,7 +94,7 @@ class Sweep:
             log.debug("group %d, next time: %s", replica.group, error.detail)
         except Exception:
             # The sweep is what ends the life of orphans: it must outlive any bug in its way.
-            log.exception("the sweep of group %d failed", replica.group)
+            report_failure(log, "the sweep of group %d failed", replica.group)
 
     async def _recover(self, replica: Replica) -> None:
         await asyncio.gather(

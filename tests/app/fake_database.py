@@ -56,6 +56,7 @@ from cluster_core.status import (
     ReplicationStatus,
     RestoreStatus,
     StorageStatus,
+    TaskStatus,
 )
 from cluster_core.types import Digest
 
@@ -554,6 +555,7 @@ class FakeDatabase:
         syncs.add(0.003)
         return Measures(
             backups=[BACKUP_JOB],
+            tasks=[TaskStatus("backups", 2, "KeyError", is_failing=True, is_fatal=False)],
             syncs=syncs,
             flushes=Durations(),
             delays=Durations(),

@@ -25,7 +25,13 @@ from cluster_core.issues import (
     issues_in,
 )
 from cluster_core.node.restoring.job import Job
-from cluster_core.status import FollowStatus, IndexStatus, ListedMember, RebalancingStatus
+from cluster_core.status import (
+    FollowStatus,
+    IndexStatus,
+    ListedMember,
+    RebalancingStatus,
+    TaskStatus,
+)
 from tests.app.fake_database import BACKUP_JOB, PIN
 
 GIB: Final = 1 << 30
@@ -243,6 +249,10 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     (
         with_report("node2", disk_bytes=0, disk_free_bytes=GIB // 2),
         [("warning", "disk_nearly_full", "the disk of node2 has 0.5 GiB left")],
+    ),
+    (
+        with_report("node2", failing_tasks=[TaskStatus("backups", 3, "KeyError", True, False)]),
+        [("warning", "task_failed", "background task 'backups' failed on node2 (KeyError)")],
     ),
     (
         with_report("node2", sync_ms=140.0),

@@ -8,7 +8,7 @@ tests:
   - name: all is well, and a node is restarted
     interval: 1m
     input_series:
-      - {series: 'up{job="kotoba", instance="a"}', values: 1x60}
+      - &scraped {series: 'up{job="kotoba", instance="a"}', values: 1x600}
       - {series: 'up{job="kotoba", instance="b"}', values: 1x20 0x2 1x40}
       - {series: 'kotoba_ready{instance="b"}', values: 1x20 _x2 0 1x40}
       - {series: 'kotoba_partitions{instance="a"}', values: 64x60}
@@ -65,6 +65,7 @@ tests:
   - name: a majority is gone, as the one that is left sees it
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'kotoba_partitions_without_leader{instance="a"}', values: 64x9}
       - {series: 'kotoba_meta_leader{instance="a"}', values: 0x9}
       - {series: 'kotoba_ready{instance="a"}', values: 0x9}
@@ -76,12 +77,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="KotobaNoLeader"}', value: 1}
           - {labels: '{alertname="KotobaNoMetaLeader"}', value: 1}
+          - {labels: '{alertname="KotobaNoServerReady"}', value: 1}
           - {labels: '{alertname="KotobaNotReady"}', value: 1}
           - {labels: '{alertname="KotobaWritesFail"}', value: 1}
 
   - name: one node is cut off, and knows no leaders; the others do
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'kotoba_partitions_without_leader{instance="a"}', values: 0x9}
       - {series: 'kotoba_partitions_without_leader{instance="b"}', values: 64x9}
       - {series: 'kotoba_cluster_nodes{instance="b", state="active"}', values: 3x9}
@@ -95,6 +98,7 @@ tests:
   - name: a disk fills up, then it is full; another one fails, and a third is slow
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'kotoba_storage_free_bytes{instance="a"}', values: 9000-10x200}
       - {series: 'kotoba_storage_state{instance="a", state="full"}', values: 0x180 1x20}
       - {series: 'kotoba_storage_state{instance="b", state="failed"}', values: 0x180 1x20}
@@ -120,6 +124,7 @@ tests:
   - name: nodes that need a hand
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'kotoba_clock_ahead_seconds{instance="a"}', values: -3600x90}
       - {series: 'kotoba_certificate_expiry_timestamp_seconds{instance="a"}', values: 864000x90}
       - {series: 'kotoba_certificate_expiry_timestamp_seconds{instance="b"}', values: 8640000x90}
@@ -146,6 +151,7 @@ tests:
   - name: clients that ask for too much, or for the same
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'kotoba_http_requests_total{instance="a", route="/v1/query", status="200"}', values: 0+90x30}
       - {series: 'kotoba_http_requests_total{instance="a", route="refused", status="429"}', values: 0+10x30}
       - {series: 'kotoba_operations_processed_total{instance="a"}', values: 0+80x30}
@@ -160,6 +166,7 @@ tests:
   - name: an upgrade was forgotten
     interval: 4m
     input_series:
+      - *scraped
       - {series: 'kotoba_node_info{instance="a", version="1.0"}', values: 1x600}
       - {series: 'kotoba_node_info{instance="b", version="1.1"}', values: 1x600}
     promql_expr_test:
@@ -173,6 +180,7 @@ tests:
   - name: a target is gone, and another is well
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'kotoba_backup_failed{instance="a", backup="gone"}', values: 1x90}
       - {series: 'kotoba_backup_age_seconds{instance="a", backup="gone"}', values: 0+60x90}
       - {series: 'kotoba_backup_interval_seconds{instance="a", backup="gone"}', values: 60x90}
@@ -191,6 +199,7 @@ tests:
   - name: a follower loses its source, and is promoted
     interval: 1m
     input_series:
+      - *scraped
       - {series: 'kotoba_follow_lag_seconds{instance="a"}', values: 0.4x10 60+60x9 0x40}
       - {series: 'kotoba_follow_unfenced{instance="a"}', values: 0x20 1x40}
     promql_expr_test:
@@ -204,3 +213,49 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="KotobaOldClusterNotFenced"}', value: 1}
+
+  - name: all servers die
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kotoba", instance="a"}', values: 1x9 0x10}
+      - {series: 'up{job="kotoba", instance="b"}', values: 1x9 0x10}
+      - {series: 'up{job="other", instance="c"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+      - expr: &pages count by (alertname) (ALERTS{alertstate="firing", severity="page"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="KotobaClusterDown"}', value: 1}
+
+  - name: Prometheus restarts while all servers are dead, and discovers no target
+    interval: 1m
+    promql_expr_test:
+      - expr: *pages
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="KotobaClusterDown"}', value: 1}
+
+  - name: all servers run, and none has joined the cluster
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'kotoba_ready{instance="a"}', values: 0x9}
+    promql_expr_test:
+      - expr: *pages
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="KotobaNoServerReady"}', value: 1}
+
+  - name: a background task crashes once
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'kotoba_task_failing{instance="a", task="backups"}', values: 0x9 1 0x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="KotobaTaskFailing"}', value: 1}
+      - expr: *firing
+        eval_time: 30m

@@ -36,6 +36,7 @@ from cluster_core.replication.closed import ClosedTimestamps
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router
 from cluster_core.status import BackupJobStatus
+from cluster_core.supervision import report_failure
 from cluster_core.types import NodeId, Timestamp
 
 __all__ = ["ArchivePage", "Backups"]
@@ -190,7 +191,7 @@ class Backups:
             except KotobaError as error:
                 log.debug("backups, next time: %s", error.detail)
             except Exception:
-                log.exception("looking after backups failed")
+                report_failure(log, "looking after backups failed")
 
     def _look_at_jobs(self) -> None:
         replica = self._meta.replica
@@ -213,7 +214,7 @@ class Backups:
         except KotobaError as error:
             log.debug("the job %s, next time: %s", job_id, error.detail)
         except Exception:
-            log.exception("the job %s failed", job_id)
+            report_failure(log, "the job %s failed", job_id)
 
     def _tell_news(self) -> None:
         for ended, type_, node, detail in news_of(self._table.known(), self._told):

@@ -52,6 +52,7 @@ from cluster_core.ports import DATA, Engine
 from cluster_core.replication.closed import ClosedTimestamps
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
+from cluster_core.supervision import spawn
 from cluster_core.types import META_GROUP, EntityId, GroupId, NodeId, Timestamp
 
 __all__ = ["Feed", "read_piece", "read_portion"]
@@ -201,9 +202,6 @@ class Feed:
             except KotobaError as error:
                 log.debug("the feed waits: %s", error.detail)
                 await asyncio.sleep(RETRY_S)
-            except Exception:
-                log.exception("the feed failed")
-                await asyncio.sleep(RETRY_S)
 
     async def _publish(self) -> None:
         """All up to what is closed."""
@@ -257,9 +255,7 @@ class Feed:
         self._start_catching_up(subscription)
 
     def _start_catching_up(self, subscription: Subscription) -> None:
-        task = asyncio.get_running_loop().create_task(self._catch_up(subscription))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        spawn(self._catch_up(subscription), self._tasks)
 
     async def _catch_up(self, subscription: Subscription) -> None:
         try:

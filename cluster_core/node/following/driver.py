@@ -31,6 +31,7 @@ from cluster_core.node.meta.group import MetaGroup
 from cluster_core.replication.closed import ClosedTimestamps, Point
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.status import FollowState
+from cluster_core.supervision import report_failure
 from cluster_core.types import Timestamp
 
 __all__ = ["Driver"]
@@ -124,7 +125,7 @@ class Driver:
                     await self._complain(state, error)
                 await asyncio.sleep(RETRY_S)
             except Exception:
-                log.exception("following failed, and is tried again")
+                report_failure(log, "following failed, and is tried again")
                 await asyncio.sleep(PASSING_S)
 
     async def _complain(self, state: FollowState, error: KotobaError) -> None:

@@ -217,11 +217,7 @@ class ApiKeys:
         loop = asyncio.get_running_loop()
         while True:
             asked = loop.time()
-            try:
-                await self._ask_for_news(asked)
-            except Exception:
-                # What was known before is trusted for a while; a loop that has ended would not be.
-                log.exception("asking for the API keys failed")
+            await self._ask_for_news(asked)
             await asyncio.sleep(max(0.0, asked + ASK_EVERY_S - loop.time()))
 
     async def _ask_for_news(self, now: float) -> None:

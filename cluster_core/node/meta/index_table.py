@@ -271,9 +271,6 @@ class IndexTable:
                 await self._advance()
             except KotobaError as error:
                 log.debug("the index table, next time: %s", error.detail)
-            except Exception:
-                # An index that is never finished harms nobody; a loop that has ended would.
-                log.exception("looking after the index table failed")
 
     async def _advance(self) -> None:
         """What a partition has applied is so for ever, so any replica's word counts, also a deposed

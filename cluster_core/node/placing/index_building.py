@@ -109,11 +109,7 @@ class IndexBuilder:
         looks = Looks(LOOK_EVERY_S)
         while True:
             await looks.next()
-            try:
-                await self._follow_all(self._table.known())
-            except Exception:
-                # An index that is never finished harms nobody; a loop that has ended would.
-                log.exception("building the indexes failed")
+            await self._follow_all(self._table.known())
 
     async def _follow_all(self, wanted: tuple[IndexDefinition, ...]) -> None:
         if not wanted:

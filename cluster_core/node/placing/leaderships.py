@@ -21,6 +21,7 @@ from cluster_core.errors import OutcomeUnknown
 from cluster_core.raft.roles import Role
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
+from cluster_core.supervision import spawn
 from cluster_core.types import GroupId, NodeId
 
 __all__ = ["Leaderships"]
@@ -162,7 +163,7 @@ class Leaderships:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + grace_s
         self._host.retire()
-        farewell = loop.create_task(self._say_leaving(within(min(grace_s, LEAVE_TIMEOUT_S))))
+        farewell = spawn(self._say_leaving(within(min(grace_s, LEAVE_TIMEOUT_S))))
         while loop.time() < deadline and self._host.storage_error is None:
             replicas = self._host.replicas.values()
             pending = not farewell.done() or any(

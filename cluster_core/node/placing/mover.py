@@ -67,8 +67,6 @@ class Mover:
                 await self._move_all()
             except (KotobaError, TimeoutError) as error:
                 log.debug("moving replicas, next time: %r", error)
-            except Exception:
-                log.exception("moving replicas failed")
 
     def _table(self, replica: Replica) -> GroupTable:
         return self._placements.tables[replica.group]

@@ -157,8 +157,6 @@ class Rebalancer:
                 self._moves = not all(one.settled for one in self._placements.tables.values())
             except (KotobaError, TimeoutError) as error:
                 log.debug("rebalancing, next time: %r", error)
-            except Exception:
-                log.exception("rebalancing failed")
 
     async def _look(self) -> None:
         replica, evaluation = self._meta.leading()

@@ -147,8 +147,6 @@ class Residence:
                 self._follow_all()
             except KotobaError as error:
                 log.debug("the replicas of this node, next time: %s", error.detail)
-            except Exception:
-                log.exception("following the partition table failed")
 
     def _follow_all(self) -> None:
         if self._host.storage_error is not None or not self._placements.is_known:

@@ -32,6 +32,7 @@ from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.mesh import Mesh, read_answer
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
+from cluster_core.supervision import spawn
 from cluster_core.types import GroupId, NodeId, Timestamp
 
 __all__ = ["Moment", "Moments"]
@@ -246,9 +247,7 @@ class Moments:
             if self._host.holds.lowest >= _newest(answer):
                 give(answer)
                 return
-        task = asyncio.get_running_loop().create_task(self._answer_later(groups, give))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        spawn(self._answer_later(groups, give), self._tasks)
 
     async def _answer_later(self, groups: list[GroupId], give: Callable[[_Answer], None]) -> None:
         with suppress(TimeoutError):

@@ -66,6 +66,7 @@ from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here, L
 from cluster_core.replication.holds import HOLD_S_MAX, Reader
 from cluster_core.replication.mesh import Mesh, read_answer
 from cluster_core.replication.router import RETRY_DELAY_S, Router
+from cluster_core.supervision import spawn
 from cluster_core.types import META_GROUP, GroupId, NodeId, Timestamp
 
 __all__ = ["Snapshot", "SnapshotRounds"]
@@ -215,7 +216,7 @@ class SnapshotRounds:
         future: asyncio.Future[Snapshot] = loop.create_future()
         self._readers.append(_Reader(future, deadline))
         if self._reading is None:
-            self._reading = loop.create_task(self._read())
+            self._reading = spawn(self._read())
         try:
             async with asyncio.timeout_at(deadline):
                 return await future

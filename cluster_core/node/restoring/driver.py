@@ -152,9 +152,6 @@ class Driver:
                     stuck = (self.applied(), now())
                 if not isinstance(error, _PASSING) or now() > stuck[1] + PASSING_S:
                     await self._complain(job, error)
-            except Exception:
-                log.exception("the restore failed, and is tried again")
-                await asyncio.sleep(RETRY_S)
 
     async def _complain(self, before: Job, error: KotobaError) -> None:
         """Say what is in the way; it is tried again all the same."""

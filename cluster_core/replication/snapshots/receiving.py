@@ -44,6 +44,7 @@ from cluster_core.replication.snapshots.messages import (
     is_intact,
 )
 from cluster_core.replication.snapshots.staging import Manifest, Staging
+from cluster_core.supervision import spawn
 from cluster_core.types import GroupId, NodeName, name_of, title_of
 from cluster_core.wire import UNREADABLE
 
@@ -294,7 +295,7 @@ class Receiver:
         log.debug("group %d: took in a snapshot at %d", staging.group, staging.manifest.offer.index)
 
     def _run(self, transfer: _Transfer, work: Coroutine[None, None, None]) -> None:
-        task = asyncio.get_running_loop().create_task(_guarded(work))
+        task = spawn(_guarded(work))
         transfer.task = task
 
     def _drop(self, transfer: _Transfer) -> None:

@@ -40,6 +40,7 @@ from cluster_core.replication.snapshots.messages import (
     encode_pairs,
 )
 from cluster_core.storage import keys
+from cluster_core.supervision import spawn
 from cluster_core.types import GroupId, NodeId, ReplicaId, title_of
 from cluster_core.wire import UNREADABLE
 
@@ -113,9 +114,7 @@ class Sender:
         attempt = (replica.group, need.target)
         if attempt in self._attempts:
             self._attempts[attempt].cancel()
-        self._attempts[attempt] = asyncio.get_running_loop().create_task(
-            self._bring(replica, need.target, node)
-        )
+        self._attempts[attempt] = spawn(self._bring(replica, need.target, node))
 
     def arrived_bytes(self, group: GroupId, target: ReplicaId) -> int:
         """What ``target`` has on its disk of the snapshot that is on its way."""
