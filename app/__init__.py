@@ -6,6 +6,8 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster_core.compat.importer import install
+
 if TYPE_CHECKING:
     from app.gateway.main import create_app
     from app.peers.transport import HttpTransport
@@ -20,3 +22,6 @@ def __getattr__(name: str) -> Any:
     if name in _HOMES:
         return getattr(import_module(_HOMES[name]), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+
+install(__name__)

@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from cluster_core.compat.aliases import SETTINGS
+
 __all__ = [
     "PREFIX",
     "VARIABLES_ONLY",
@@ -23,6 +25,7 @@ __all__ = [
     "check_key",
     "key_in",
     "option_of",
+    "variable_of",
 ]
 
 PREFIX: Final = "KOTOBA_"
@@ -38,6 +41,13 @@ _HOST_NAME: Final = re.compile(r"(?:[\w-]{1,63}\.)*(?![0-9]+$)[\w-]{1,63}\.?")
 
 class SettingError(ValueError):
     """A setting that cannot be: one line that names the option and says why."""
+
+
+def variable_of(name: str) -> str:
+    """Return the environment variable of a setting: an old one, if only that is set."""
+    current = PREFIX + name.upper()
+    old = (PREFIX + old.upper() for old, new in SETTINGS.items() if new == name)
+    return next(filter(os.environ.get, (current, *old)), current)
 
 
 def option_of(name: str) -> str:
@@ -131,7 +141,7 @@ class ClientSettings:
         """
         values = {}
         for one in fields(cls):
-            option, variable = given.get(one.name), PREFIX + one.name.upper()
+            option, variable = given.get(one.name), variable_of(one.name)
             text = option if option is not None else os.environ.get(variable) or None
             if text is None:
                 continue

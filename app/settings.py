@@ -34,8 +34,10 @@ from app.client_settings import (
     check_key,
     key_in,
     option_of,
+    variable_of,
 )
 from cluster_core.archive.targets import canonical
+from cluster_core.compat.aliases import SETTINGS
 from cluster_core.config import ClusterConfig, KeyConfig
 from cluster_core.errors import InvalidRequest
 from cluster_core.types import (
@@ -415,6 +417,13 @@ class NodeSettings(BaseSettings):
 
     @model_validator(mode="before")
     @classmethod
+    def _read_old_variables(cls, values: dict[str, Any]) -> dict[str, Any]:
+        renamed = cls.model_fields.keys() & SETTINGS.values()
+        found = {name: text for name in renamed if (text := os.environ.get(variable_of(name)))}
+        return found | values
+
+    @model_validator(mode="before")
+    @classmethod
     def _read_secrets(cls, values: dict[str, Any]) -> dict[str, Any]:
         for name in _SECRETS:
             if path := values.get(f"{name}_file"):
@@ -678,7 +687,7 @@ def _explain(error: ValidationError, given: Mapping[str, Any]) -> str:
     if not first["loc"]:
         return why
     name = str(first["loc"][0])
-    where = option_of(name) if given.get(name) is not None else PREFIX + name.upper()
+    where = option_of(name) if given.get(name) is not None else variable_of(name)
     return f"{where}: {why[:1].lower()}{why[1:]}"
 
 

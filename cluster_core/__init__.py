@@ -9,6 +9,8 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster_core.compat.importer import install
+
 if TYPE_CHECKING:
     from cluster_core.cluster import KotobaCluster
     from cluster_core.config import (
@@ -150,3 +152,6 @@ def __getattr__(name: str) -> Any:
                 value = globals()[name] = getattr(module, name)
                 return value
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+
+install(__name__)

@@ -59,6 +59,8 @@ class MembershipConfig:
     """Silence after which a node is called failed. Others replace it much later, see
     ``node_failure_timeout_ms``."""
     forming_retry_ms: int = 100
+    heartbeat_interval_ms: int = 250
+    """Has no effect in any release: heartbeats follow ``RaftConfig.tick_ms``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,11 +17,16 @@ import typer
 from app.cli.completion import prepare
 from app.cli.examples import Used, used
 from app.client import CommandFailed, Misused
+from cluster_core.compat.aliases import CLI_WORDS, SETTINGS
 
 __all__ = ["client", "run", "server"]
 
 _FROM_WITHIN: Final = re.compile("Value error, |, unable to parse string as an? [a-z]+")
 """What typer's messages have of those that they are made of."""
+
+_RENAMED: Final = CLI_WORDS | {
+    old.replace("_", "-"): new.replace("_", "-") for old, new in SETTINGS.items()
+}
 
 
 def server() -> None:
@@ -46,7 +51,7 @@ def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
     """Run a command line; its exit code."""
     prepare()
     try:
-        code = app(arguments, prog_name=name, standalone_mode=False)
+        code = app(arguments, prog_name=name, standalone_mode=False, token_normalize_func=_current)
     except typer.TyperException as error:
         told = _FROM_WITHIN.sub("", error.format_message()).rstrip(".")
         return _complain(name, _with_example(told, used(app, name, arguments)), error.exit_code)
@@ -60,6 +65,11 @@ def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
     return code if isinstance(code, int) else 0
+
+
+def _current(word: str) -> str:
+    """Return the current name of a flag or subcommand."""
+    return _RENAMED.get(word, word)
 
 
 def _with_example(told: str, command: Used) -> str:

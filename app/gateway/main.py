@@ -22,7 +22,7 @@ from fastapi.exceptions import RequestValidationError
 from fastapi.routing import APIRoute
 from starlette.exceptions import HTTPException
 from starlette.routing import Match, Mount
-from starlette.types import Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app.audit import AuditLog
 from app.gateway.access import OPEN, ROLES, Access
@@ -104,6 +104,7 @@ def create_app(
     wants_keys: bool = False,
     hosts: Collection[str] = (),
     certificate_expires_at: Callable[[], float | None] = lambda: None,
+    internal: ASGIApp | None = None,
 ) -> Gateway:
     """The application that serves ``database``.
 
@@ -113,6 +114,7 @@ def create_app(
     ``hosts``: names of this node, beside those of the loopback and the address that a request came
     to; browsers are refused that know it by others.
     ``certificate_expires_at``: for the metrics; None without TLS.
+    ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
     """
     metrics = Metrics(certificate_expires_at)
     api = create_api()
@@ -122,7 +124,7 @@ def create_app(
     api.state.metrics = metrics
     api.state.cautions = cautions
     api.state.hot_path = hot_path
-    return Gateway(api, access, hot_path, metrics, Browsers(hosts, database.addresses))
+    return Gateway(api, access, hot_path, metrics, Browsers(hosts, database.addresses), internal)
 
 
 class _Api(FastAPI):
@@ -236,6 +238,7 @@ class Gateway:
         hot_path: HotPath,
         metrics: Metrics,
         browsers: Browsers,
+        internal: ASGIApp | None = None,
     ) -> None:
         self.api = api
         self.database: Database = api.state.database
@@ -245,6 +248,7 @@ class Gateway:
         self._node = hot_path.node
         self.metrics = metrics
         self._browsers = browsers
+        self._internal = internal
         self._pages = MemberPages(self._admit, browsers)
         nodes = PromptNodes(self.database, (browsers, access), metrics, self._admitted)
         self.prompt: Final = None if is_traced() else nodes.take
@@ -255,6 +259,8 @@ class Gateway:
             await self.api(scope, receive, send)
         elif scope["type"] == "websocket":
             await serve_socket(self.api, self._browsers, self.access, scope, receive, send)
+        elif self._internal is not None and scope["path"].startswith("/internal/"):
+            await self._internal(scope, receive, send)
         elif from_page(scope):
             await self._pages(scope, receive, send)
         else:

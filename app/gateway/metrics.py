@@ -21,6 +21,7 @@ from prometheus_client.core import (
     Metric,
 )
 
+from cluster_core.compat.aliases import METRICS
 from cluster_core.measures import BUCKETS_S, Durations, Measures
 from cluster_core.status import BackupJobStatus, ClusterStatus, HealthStatus, TaskStatus
 
@@ -64,6 +65,7 @@ class Metrics:
             families += _of_cluster(seen.status)
         if seen.measures is not None:
             families += _of_work(seen.measures)
+        families += _under_old_names(families)
         registry = CollectorRegistry(auto_describe=False)
         registry.register(_Families(families))
         return generate_latest(registry) + generate_latest(self._process)
@@ -100,6 +102,18 @@ class _Families:
 
     def collect(self) -> Iterator[Metric]:
         return iter(self._families)
+
+
+def _under_old_names(families: Iterable[Metric]) -> list[Metric]:
+    """Return a copy of each renamed family under its old name."""
+    by_name = {family.name: family for family in families}
+    copies = []
+    for old, new in METRICS.items():
+        if (family := by_name.get(new)) is not None:
+            copy = Metric(old, f"Old name of {new}.", family.type)
+            copy.samples = [one._replace(name=old + one.name[len(new) :]) for one in family.samples]
+            copies.append(copy)
+    return copies
 
 
 def _of_node(seen: Seen) -> Iterator[Metric]:
