@@ -7,11 +7,12 @@ the dividend. Floats are those of IEEE 754, which has an answer where Python rai
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Callable
 from typing import Any, Final
 
 from cluster_core.cypher.errors import CypherError, arithmetic_error, type_error
-from cluster_core.cypher.sizes import bounded, require_room
+from cluster_core.cypher.sizes import bounded, character_bytes, require_room
 from cluster_core.cypher.temporal.spans import negated, scaled, shifted
 from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.graph.temporal import Duration, Temporal
@@ -32,6 +33,7 @@ __all__ = [
 
 _NUMBERS: Final = frozenset((int, float))
 _WRITTEN: Final = (str, int, float, Temporal)
+_TIME_OF_DAY: Final = re.compile(r"(\d\d:\d\d)(:\d\d)?(\.\d+)?")
 
 
 def integer(value: int) -> int:
@@ -55,7 +57,7 @@ def add(left: Datum, right: Datum) -> Datum:
         and isinstance(right, _WRITTEN)
     ):
         left, right = text_of(left), text_of(right)
-        require_room(len(left) + len(right))
+        require_room((len(left) + len(right)) * max(character_bytes(left), character_bytes(right)))
         return left + right
     if type(right) is Duration and isinstance(left, Temporal):
         return _temporal(shifted, left, right)
@@ -159,7 +161,14 @@ def text_of(value: Datum) -> str:
     """Of a string, a boolean, a number, a link or a temporal value."""
     if type(value) is bool:
         return "true" if value else "false"
+    if isinstance(value, Temporal):
+        return _TIME_OF_DAY.sub(_time_text, str(value), count=1)
     return _float_text(value) if type(value) is float else str(value)
+
+
+def _time_text(time: re.Match[str]) -> str:
+    """Format a time as Neo4j's ``toString`` does: always seconds, no trailing zeros after them."""
+    return time[1] + (time[2] or ":00") + (time[3] or "").rstrip("0")
 
 
 def _float_text(value: float) -> str:

@@ -7,17 +7,28 @@ long to compare or to send: so a value weighs what it would if nothing in it wer
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from itertools import chain
+from collections.abc import Iterable, Mapping
+from itertools import chain, filterfalse, repeat
+from operator import add
 from typing import Final, TypeVar
 
 from cluster_core.cypher.values import Datum, Path
 from cluster_core.errors import TooLarge
 
-__all__ = ["DEPTH_MAX", "ITEM_BYTES", "VALUE_BYTES_MAX", "bounded", "require_room", "weight"]
+__all__ = [
+    "DEPTH_MAX",
+    "ITEM_BYTES",
+    "VALUE_BYTES_MAX",
+    "bounded",
+    "character_bytes",
+    "property_text_bytes",
+    "require_room",
+    "text_bytes",
+    "weight",
+]
 
 ITEM_BYTES: Final = 32
-"""What each item of a list or a map counts; a string also counts its characters."""
+"""What each item of a list or a map counts; a string also counts its bytes in memory."""
 _INNER_BYTES: Final = 96
 """What a list or a map within another counts beside that: it takes as long as three items."""
 VALUE_BYTES_MAX: Final = 32 << 20
@@ -27,6 +38,8 @@ DEPTH_MAX: Final = 64
 
 _TEXTS: Final = frozenset((str, bytes))
 _NESTING: Final = frozenset((list, dict, Path))
+_WIDE_HEADER_BYTES: Final = "\xe9".center(2).__sizeof__() - 3
+"""The size of a non-ASCII string object without its characters and their terminator."""
 
 T = TypeVar("T")
 
@@ -36,14 +49,53 @@ def require_room(size_bytes: int) -> None:
     if size_bytes > VALUE_BYTES_MAX:
         raise TooLarge(
             f"a value may have {VALUE_BYTES_MAX // ITEM_BYTES} items or {VALUE_BYTES_MAX} "
-            "characters: work on rows, not on one list or string",
+            "bytes: work on rows, not on one list or string",
             limit=VALUE_BYTES_MAX,
         )
 
 
+def character_bytes(text: str) -> int:
+    """Return the bytes that each character of ``text`` takes in memory: 1, 2 or 4.
+
+    CPython stores all characters at the width of the widest, so one emoji quadruples a string.
+    A copy is measured, because the size of the original includes a cached UTF-8 form, if any.
+    """
+    if text.isascii():
+        return 1
+    return ((text + " ").__sizeof__() - _WIDE_HEADER_BYTES) // (len(text) + 2)
+
+
+def text_bytes(text: str | bytes) -> int:
+    """Return the bytes that the contents of ``text`` take in memory."""
+    if text.isascii() or isinstance(text, bytes):
+        return len(text)
+    return len(text) * character_bytes(text)
+
+
+def _widening_bytes(values: Iterable[Datum]) -> int:
+    """Return about what the strings take beyond a byte per character, at the speed of C."""
+    wide = list(filterfalse(str.isascii, filter(str.__instancecheck__, values)))
+    if not wide:
+        return 0
+    size = sum(map(str.__sizeof__, map(add, wide, repeat(" "))))
+    return size - sum(map(len, wide)) - (_WIDE_HEADER_BYTES + 2) * len(wide)
+
+
+def property_text_bytes(properties: Mapping[str, Datum]) -> int:
+    """Return the bytes in memory of all strings and byte strings among stored properties."""
+    size = 0
+    for value in properties.values():
+        if type(value) in _TEXTS:
+            size += text_bytes(value)
+        elif type(value) is list and not _TEXTS.isdisjoint(map(type, value)):
+            size += sum(len(item) for item in value if type(item) in _TEXTS)
+            size += _widening_bytes(value)
+    return size
+
+
 def bounded(value: T) -> T:
     """``value``, unless it is too large or too deep."""
-    weight(value)
+    require_room(weight(value) - ITEM_BYTES)
     return value
 
 
@@ -52,7 +104,7 @@ def weight(value: Datum) -> int:
     longer than a look at the largest value."""
     kind = type(value)
     if kind not in _NESTING:
-        return ITEM_BYTES + len(value) if kind in _TEXTS else ITEM_BYTES
+        return ITEM_BYTES + text_bytes(value) if kind in _TEXTS else ITEM_BYTES
     total, level = ITEM_BYTES, [value]
     for _ in range(DEPTH_MAX):
         total += ITEM_BYTES * sum(map(len, level))
@@ -62,6 +114,8 @@ def weight(value: Datum) -> int:
         if not kinds.isdisjoint(_TEXTS):
             texts = items if kinds <= _TEXTS else (each for each in items if type(each) in _TEXTS)
             total += sum(map(len, texts))
+            require_room(total)  # first, because measuring the widths copies the strings
+            total += _widening_bytes(items)
             require_room(total)
         if kinds.isdisjoint(_NESTING):
             return total

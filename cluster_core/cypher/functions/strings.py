@@ -9,7 +9,7 @@ from uuid import UUID
 
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.signatures import Function, World
-from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room
+from cluster_core.cypher.sizes import ITEM_BYTES, bounded, character_bytes, require_room, text_bytes
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
 
@@ -40,14 +40,16 @@ def _right(text: str, length: int) -> str:
 
 
 def _replace(text: str, old: str, new: str) -> str:
-    require_room(len(text) + text.count(old) * (len(new) - len(old)))
+    count = text.count(old)
+    width = max(character_bytes(text), character_bytes(new) if count else 1)
+    require_room((len(text) + count * (len(new) - len(old))) * width)
     return text.replace(old, new)
 
 
 def _split(text: str, by: str | list[Datum]) -> list[str]:
     if isinstance(by, list):
         return _split_by_any(text, _few(by, "delimiters"))
-    require_room(len(text) + text.count(by) * ITEM_BYTES)
+    require_room(text_bytes(text) + text.count(by) * ITEM_BYTES)
     return text.split(by) if by else list(text)
 
 

@@ -11,10 +11,11 @@ from collections.abc import Iterable
 from typing import Final
 
 from cluster_core.config import LimitConfig
+from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
-from cluster_core.graph.operations import CreateNode, work_of
+from cluster_core.graph.operations import CreateNode, values_in
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import Value
 from cluster_core.node.statements.answers import give
@@ -30,7 +31,10 @@ _WEIGHT_OF_WORK: Final = 8
 
 def weight_of(properties: dict[str, Value] | None) -> int:
     """In elements without any."""
-    return _WEIGHT_OF_WORK * (work_of(CreateNode((), properties)) - 1) if properties else 0
+    if not properties:
+        return 0
+    values, text = values_in(CreateNode((), properties)), property_text_bytes(properties)
+    return _WEIGHT_OF_WORK * (values // 10 + text // 4096)
 
 
 def is_new(element: Element) -> bool:

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Final, TypeVar, cast
 
 from cluster_core.config import LimitConfig
+from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
@@ -53,6 +54,8 @@ PAGE_MAX: Final = 2_000
 """Entities of a scan at a time: they are sorted in one turn."""
 LOADED_ANSWERS: Final = 8
 """Records that are asked for together may take as much as so many answers."""
+_MEASURED_BYTES_MIN: Final = 512
+"""The strings of a smaller record are not measured: that would slow down ordinary reads."""
 
 
 class _Steadfast(Gather):
@@ -219,11 +222,12 @@ class Sight:
             if self.notes is not None:
                 self.notes.entities(kind, zip(some, places, strict=True))
             records = await gather.records(some, kind=kind, partitions=places)
-            self.loaded_bytes += sum(len(one.record) for one in records if one is not None)
+            decoded = await _decoded(records)
+            self.loaded_bytes += sum(map(_loaded_bytes, records, decoded))
             if self.loaded_bytes - before > most:
                 detail = f"a statement may read {most} bytes of records at a time"
                 raise TooLarge.beyond("query_bytes_max", most, detail)
-            found += await _decoded(records)
+            found += decoded
         return found
 
     async def edges(self, digests: Sequence[Digest]) -> list[Entity | None]:
@@ -296,6 +300,14 @@ def _is_edge(stored: Stored, digest: Digest) -> bool:
         EDGE,
         digest,
     )
+
+
+def _loaded_bytes(stored: Stored | None, entity: Entity | None) -> int:
+    """The size of a record, or of its decoded strings, which can be four times as large."""
+    if stored is None or entity is None:
+        return 0
+    size = len(stored.record)
+    return size if size < _MEASURED_BYTES_MIN else max(size, property_text_bytes(entity.properties))
 
 
 async def _decoded(records: list[Stored | None]) -> list[Entity | None]:

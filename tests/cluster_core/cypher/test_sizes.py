@@ -1,0 +1,54 @@
+"""Memory bounds count the bytes of a string, not its characters."""
+
+import msgspec
+import pytest
+
+from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.cypher import sizes
+from cluster_core.cypher.arithmetic import add
+from cluster_core.cypher.functions import FUNCTIONS
+from cluster_core.errors import TooLarge
+from tests.cluster_core.single_node import single_node
+
+EMOJI = "\U0001f600"
+
+
+@pytest.mark.parametrize(("last", "width"), [("x", 1), ("é", 1), ("語", 2), (EMOJI, 4)])
+def test_a_string_weighs_its_bytes_in_memory_wherever_it_is(last, width):
+    text = "x" * 9_999 + last
+    msgspec.json.encode(text)  # caches a UTF-8 form, which must not change the weight
+    assert sizes.text_bytes(text) == 10_000 * width
+    for value in (text, [text], [1, b"\xff", [text]], {"a": text}, {text: 1}):
+        assert 0 < sizes.weight(value) - 10_000 * width < 300
+    assert 0 <= sizes.property_text_bytes({"a": text, "b": [1, text]}) - 20_000 * width < 10
+
+
+def test_no_function_builds_a_string_above_the_bound(monkeypatch):
+    monkeypatch.setattr(sizes, "VALUE_BYTES_MAX", 1_000)
+    text = "x" * 500
+    for build in (
+        lambda last: add(text, last),
+        lambda last: FUNCTIONS["replace"].call(text + "-", "-", last),
+        lambda last: FUNCTIONS["toupper"].call("ß" * 200 + last),
+        lambda last: FUNCTIONS["split"].call(text + last, ","),
+    ):
+        assert build("y")
+        with pytest.raises(TooLarge):
+            build(EMOJI)
+
+
+@pytest.mark.parametrize(
+    ("limits", "statement"),
+    [
+        ({"cypher_memory_bytes_max": 4 << 20}, "RETURN count(DISTINCT $s + i)"),
+        ({"query_bytes_max": 1 << 20}, "WITH i LIMIT 60 CREATE () RETURN $s"),
+        ({"query_held_max": 4_000}, "CREATE ({s: $s})"),
+    ],
+)
+async def test_one_emoji_makes_a_statement_exceed_its_bound(limits, statement):
+    statement = f"UNWIND range(1, 100) AS i {statement}"
+    async with single_node(ClusterConfig(partition_count=1, limits=LimitConfig(**limits))) as node:
+        await node.execute_cypher(statement, {"s": "x" * 10_000}, timeout_ms=60_000)
+        with pytest.raises(TooLarge) as caught:
+            await node.execute_cypher(statement, {"s": "x" * 9_999 + EMOJI}, timeout_ms=60_000)
+    assert caught.value.extra["name"] in limits
