@@ -31,6 +31,8 @@ class Link:
     shortest: Literal["one", "all"] | None = None
     clause: int = 0
     """No two links of one clause share a relationship."""
+    selector: bool = False
+    """``shortest`` is a path selector, which also matches a cycle back to the start node."""
 
 
 @dataclass(slots=True)
@@ -51,6 +53,8 @@ class Graph:
     """All must be true. Labels and properties of the patterns are among them."""
     declares: set[int] = field(default_factory=set)
     """All other slots have their values from before."""
+    post_filters: list[Expression] = field(default_factory=list)
+    """The ``conditions`` that apply only after a path selector has chosen its paths."""
 
 
 @dataclass(slots=True)

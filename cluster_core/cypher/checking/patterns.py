@@ -62,7 +62,9 @@ class _GraphChecker:
         for element, slot, link in self.elements:
             self._conditions(element, slot, link)
         if where is not None:
-            graph.conditions += conjuncts(check_condition(where, self.scope))
+            conditions = conjuncts(check_condition(where, self.scope))
+            graph.conditions += conditions
+            graph.post_filters = _post_filters(graph, conditions)
         for condition in graph.conditions:
             if isinstance(condition, tree.HasLabels):
                 self.findings.labels.update(condition.labels.names("all") or ())
@@ -76,11 +78,11 @@ class _GraphChecker:
         first = left = self._node(pattern.nodes[0])
         links = []
         for relationship, node in zip(pattern.relationships, pattern.nodes[1:], strict=True):
-            if pattern.shortest and relationship.length is None:
+            if pattern.shortest and not pattern.selector and relationship.length is None:
                 relationship.length = (1, 1)
             link = self._link(relationship, left)
             link.right = left = self._node(node)
-            link.shortest = pattern.shortest
+            link.shortest, link.selector = pattern.shortest, pattern.selector
             links.append(link.slot)
         if pattern.variable is not None:
             slot = self.scope.declare(pattern.variable, Kind.PATH)
@@ -127,6 +129,13 @@ class _GraphChecker:
             link.each = [(slot, condition) for condition in conditions]
         else:
             self.graph.conditions += conditions
+
+
+def _post_filters(graph: Graph, where: list[Expression]) -> list[Expression]:
+    """Return the conditions that read a selected path. The others commute with the selection."""
+    selected = {link.slot for link in graph.links if link.selector}
+    selected |= {path.slot for path in graph.paths if not selected.isdisjoint(path.links)}
+    return [it for it in where if selected & slots_of(it)] if selected else []
 
 
 def _has_one_beginning(graph: Graph) -> bool:

@@ -26,6 +26,16 @@ _OPERATORS: Final[dict[str, Operator]] = {
     "CONTAINS": "contains",
 }
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+_INFALLIBLE: Final = (
+    Slot,
+    Property,
+    tree.Constant,
+    tree.Parameter,
+    tree.ListOf,
+    tree.HasLabels,
+    tree.Unary,
+    tree.Connective,
+)
 
 
 @dataclass(eq=False, slots=True)
@@ -34,6 +44,17 @@ class Condition:
     needs: set[int]
     """Of the slots that the pattern binds."""
     random: bool = False
+
+    @property
+    def may_fail(self) -> bool:
+        """True if it computes something, and so may raise an error for some values."""
+        return not all(map(_is_infallible, self.expression.walk()))
+
+
+def _is_infallible(part: Expression) -> bool:
+    if isinstance(part, tree.Binary):
+        return part.operator in _OPERATORS or part.operator in ("<>", "ENDS WITH")
+    return isinstance(part, _INFALLIBLE)
 
 
 class Compared(NamedTuple):
@@ -73,8 +94,12 @@ class Pattern:
         self.facts: defaultdict[int, Facts] = defaultdict(Facts)
         self.on_the_way: set[Condition] = set()
         """Those that a link looks at while it is walked; they stay for a path of no length."""
+        self.post_filters: set[Condition] = set()
+        post_filters = set(map(id, graph.post_filters))
         for expression in graph.conditions:
-            if not self._moved_into_link(expression):
+            if id(expression) in post_filters:
+                self.post_filters.add(self.add(expression))
+            elif not self._moved_into_link(expression):
                 self.add(expression)
         linked = {end for link in self.links for end in (link.left, link.right)}
         for node in graph.nodes:

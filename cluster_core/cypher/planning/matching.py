@@ -14,7 +14,7 @@ from cluster_core.cypher.planning.expressions import conjunction, formula_of, op
 from cluster_core.cypher.planning.optimizer import Find, Follow, best_order
 from cluster_core.cypher.running import expanding, finding
 from cluster_core.cypher.running.hops import OPPOSITE, Way
-from cluster_core.cypher.running.rows import Filter
+from cluster_core.cypher.running.rows import Filter, PatternFilter
 from cluster_core.cypher.running.run import BATCH
 from cluster_core.cypher.running.shortest import Shortest
 from cluster_core.cypher.running.trails import Reach, Trails
@@ -59,6 +59,8 @@ class _GraphPlanner:
         self.paths = [path for path in graph.paths if self._is_wanted(path.slot)]
         self.walked: list[Link] = []
         self.supply = Supply(demand.counted)
+        self.error_slot: int | None = None
+        """Set while rows may carry a deferred error (:class:`PatternFilter`)."""
 
     def plan(self, merging: bool) -> Supply:
         draft = self.draft
@@ -75,6 +77,10 @@ class _GraphPlanner:
             self.unbound -= move.binds
             self._settle(move.rows)
         self._filter(self.pending, draft)
+        if self.error_slot is not None:
+            draft.add(
+                "Filter", "deferred errors", partial(PatternFilter, [], self.error_slot, True)
+            )
         return self.supply
 
     # What is wanted
@@ -103,9 +109,29 @@ class _GraphPlanner:
 
     def _settle(self, rows: float) -> None:
         """All that has become possible."""
-        self._filter(self._take_ready(), self.draft, rows)
+        self._filter_ready(rows)
         if self._make_paths(self.draft):
-            self._filter(self._take_ready(), self.draft)
+            self._filter_ready()
+
+    def _filter_ready(self, rows: float | None = None) -> None:
+        draft, ready = self.draft, self._take_ready()
+        fallible = [it for it in ready if it.may_fail]
+        last = (
+            not self.pending
+            and len(self.walked) == len(self.pattern.links)
+            and self.unbound.isdisjoint(self.pattern.graph.nodes)
+        )
+        if not fallible or (last and len(ready) == 1):
+            self._filter(ready, draft, rows)
+            return
+        safe = [it.expression for it in ready if not it.may_fail]
+        formulas = [conjunction(safe, draft)] if safe else []
+        formulas += [conjunction([it.expression], draft) for it in fallible]
+        slot = draft.statement.slot() if self.error_slot is None else self.error_slot
+        self.error_slot = None if last else slot
+        draft.rows = draft.rows / 2 if rows is None else rows
+        details = self.wording.all_of((it.expression for it in ready), " AND ")
+        draft.add("Filter", details, partial(PatternFilter, formulas, slot, last))
 
     def _take_ready(self) -> list[Condition]:
         ready = [it for it in self.pending if not it.random and it.needs.isdisjoint(self.unbound)]
@@ -292,7 +318,8 @@ class _GraphPlanner:
             self._add("CountRelationships", follow, partial(expanding.Degree, way, times))
         elif self.demand.counted_node == way.far and last and self._nobody_looks(way):
             self.supply = Supply(as_set=True)
-            self._add("CountEnds", follow, partial(expanding.FarEnds, way, not self.demand.slots))
+            stage = partial(expanding.FarEnds, way, not self.demand.slots, self.error_slot)
+            self._add("CountEnds", follow, stage)
         else:
             self._add("Expand", follow, partial(expanding.Expand, way))
 
@@ -313,20 +340,29 @@ class _GraphPlanner:
         self._add(name, follow, partial(Reach, way, bool(unequal), self.supply.as_set))
 
     def _shortest(self, follow: Follow) -> None:
-        """Conditions on the path are part of the search: it is the shortest that satisfies them."""
+        """Conditions on the path are part of the search, except the post-filters of a selector."""
         link = follow.link
         way = replace(self._way(follow), slot=link.slot)
         paths = [path for path in self.paths if path.links == [link.slot]]
         unknown = self.unbound - {link.slot, *(path.slot for path in paths)}
         conditions = [it for it in self.pending if it.needs.isdisjoint(unknown) and not it.random]
         test = Draft(self.draft.statement, self.draft.rows)
-        if conditions := [it for it in conditions if it not in self.pattern.on_the_way]:
+        outside = self.pattern.on_the_way | self.pattern.post_filters
+        if conditions := [it for it in conditions if it not in outside]:
             test = self.draft.branch()
             self._drop(conditions)
             test.add("Path", "", partial(expanding.MakePaths, paths))
             self._filter(conditions, test)
         name = "ShortestPath" if link.shortest == "one" else "AllShortestPaths"
-        self._add(name, follow, partial(Shortest, way, link.shortest == "one", test.operators))
+        stage = partial(
+            Shortest,
+            way,
+            only_one=link.shortest == "one",
+            test=test.operators,
+            cycles=link.selector or way.least > 1,
+            is_list=link.length is not None,
+        )
+        self._add(name, follow, stage)
 
 
 def _of(find: Find) -> Of:

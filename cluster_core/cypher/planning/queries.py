@@ -33,7 +33,7 @@ from cluster_core.cypher.syntax.expressions import Call, Constant, Expression, L
 __all__ = ["Plan", "plan_statement"]
 
 _ASKING: Final = (finding.Seek, expanding.Connect)
-_REMEMBERED: Final = (*_ASKING, rows.Filter, rows.Project)
+_REMEMBERED: Final = (*_ASKING, rows.Filter, rows.PatternFilter, rows.Project)
 _WITHOUT_END: Final = (finding.Scan, trails.Trails, trails.Reach)
 """Stages that may find far more than the one row that ``EXISTS`` asks for."""
 
@@ -149,7 +149,7 @@ def _settings(changes: list[Change], draft: Draft) -> writing.Settings:
         subject = formula_of(change.subject, draft)
         settings.append(writing.Setting(change, subject, key_formula, value_formula))
         slots |= slots_of(change.subject) | (set() if value is None else slots_of(value))
-    return writing.Settings(settings, sorted(slots))
+    return writing.Settings(writing.grouped(settings), sorted(slots))
 
 
 def _merge(merge: checked.Merge, draft: Draft) -> None:

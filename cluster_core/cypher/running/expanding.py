@@ -161,11 +161,15 @@ class FarEnds(Stage):
     way: Way
     all_in_one: bool
     """There are no groups, so one row can have the ends of all."""
+    error_slot: int | None
+    """Rows with a deferred error in this slot are not merged, which would lose the error."""
 
     async def feed(self, rows: Rows) -> Batches:
         way = self.way
         rows = with_nodes(rows, way.near)
-        for some in [rows] if self.all_in_one else ([row] for row in rows):
+        slot = self.error_slot
+        merged = self.all_in_one and (slot is None or all(row[slot] is None for row in rows))
+        for some in [rows] if merged else ([row] for row in rows):
             if ends := await self._ends(some):
                 some[0][way.far] = ends
                 yield some[:1]

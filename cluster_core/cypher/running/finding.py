@@ -7,7 +7,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from cluster_core.cypher.errors import type_error
+from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.running.formulas import Formula
 from cluster_core.cypher.running.pipeline import Batches, Stage
 from cluster_core.cypher.running.run import BATCH, READ_WORK, Row, Rows, Run
@@ -54,7 +54,9 @@ class Sought:
         for name, operator, formula, per_row in self.conditions:
             if per_row and len(rows) > 1:
                 continue
-            value = True if formula is None else await formula.value(run, rows[0])
+            value = True if formula is None else (await formula.outcomes(run, rows[:1]))[0]
+            if isinstance(value, CypherError):
+                continue  # the filter after the search raises it, if there is a match
             if value is None:
                 return None, True
             size = len(value) if type(value) is list else 1
@@ -187,12 +189,19 @@ class Seek(Stage):
 
     async def feed(self, rows: Rows) -> Batches:
         run = self.run
-        columns = [await value.column(run, rows) for value in self.values]
+        columns = [await value.outcomes(run, rows) for value in self.values]
         limits = run.limits
         most = limits.entity_bytes_max + ITEM_BYTES * (limits.entity_items_max + len(self.names))
         asking: list[tuple[Row, tuple[Datum, ...]]] = []
         asked_bytes = 0
         for row, values in zip(rows, zip(*columns, strict=True), strict=True):
+            if any(isinstance(it, CypherError) for it in values):
+                # Every node is a candidate; the filter after this stage raises for a match.
+                async with aclosing(run.store.scan(Search("nodes", self.labels, None))) as pages:
+                    async for page in pages:
+                        for batch in paired(self.slot, [(row, page)]):
+                            yield batch
+                continue
             size = sum(map(run.handle, values))
             if size <= most and all(it is not None and problem_of(it) is None for it in values):
                 asking.append((row, values))

@@ -12,7 +12,7 @@ from contextlib import aclosing
 from dataclasses import dataclass, replace
 from typing import Final
 
-from cluster_core.cypher.errors import type_error
+from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.functions.lists import integers
 from cluster_core.cypher.operators import truth
@@ -41,6 +41,15 @@ class Formula(ABC):
 
     async def value(self, run: Run, row: Row) -> Datum:
         return (await self.column(run, [row]))[0]
+
+    async def outcomes(self, run: Run, rows: Rows) -> list[Datum]:
+        """Like :meth:`column`, but a row whose evaluation fails gets its CypherError as value."""
+        try:
+            return await self.column(run, rows)
+        except CypherError as error:
+            if len(rows) == 1:
+                return [error]
+        return [(await self.outcomes(run, [row]))[0] for row in rows]
 
     async def truths(self, run: Run, rows: Rows) -> list[bool | None]:
         return list(map(truth, await self.column(run, rows)))

@@ -11,10 +11,11 @@ from typing import Any, Final
 
 from cluster_core.cypher.comparing import sort_key
 from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.operators import truth
 from cluster_core.cypher.running.formulas import Formula, assign
 from cluster_core.cypher.running.pipeline import Batches, Gathering, Stage
 from cluster_core.cypher.running.run import BATCH, BULKY, PAUSE_AFTER, Row, Rows, row_bytes
-from cluster_core.cypher.values import kind_of
+from cluster_core.cypher.values import Datum, kind_of
 
 _KEY_BYTES: Final = 120
 _TOP_MAX: Final = 5_000
@@ -27,6 +28,36 @@ class Filter(Stage):
 
     async def feed(self, rows: Rows) -> Batches:
         yield await self.condition.filter(self.run, rows)
+
+
+@dataclass
+class PatternFilter(Stage):
+    """Filters partial matches, and defers the errors of its conditions.
+
+    The optimizer may test a condition on an element that the rest of the pattern then rejects. A
+    row whose condition fails therefore passes with the error in ``error_slot``, and the error is
+    raised only if the row becomes a complete match.
+    """
+
+    conditions: list[Formula]
+    error_slot: int
+    last: bool
+    """The rows that pass are complete matches."""
+
+    async def feed(self, rows: Rows) -> Batches:
+        for condition in self.conditions:
+            outcomes = zip(rows, await condition.outcomes(self.run, rows), strict=True)
+            rows = [row for row, it in outcomes if it is True or self._passes(row, it)]
+        for row in rows if self.last else ():
+            if row[self.error_slot] is not None:
+                raise row[self.error_slot]
+        yield rows
+
+    def _passes(self, row: Row, outcome: Datum) -> bool:
+        if not isinstance(outcome, CypherError):
+            return bool(truth(outcome))
+        row[self.error_slot] = row[self.error_slot] or outcome.with_traceback(None)
+        return True
 
 
 @dataclass

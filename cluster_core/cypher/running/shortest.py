@@ -1,15 +1,15 @@
-"""``shortestPath`` and ``allShortestPaths`` between two nodes that are known."""
+"""Shortest paths between two known nodes: ``shortestPath``, ``ANY SHORTEST`` and the like."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
-from itertools import islice
-from typing import Final
+from itertools import chain, islice
+from typing import Final, TypeAlias
 
 from cluster_core.cypher.running.finding import paired
-from cluster_core.cypher.running.hops import OPPOSITE, Hop, relationship_of
+from cluster_core.cypher.running.hops import OPPOSITE, Hop, key_of, relationship_of
 from cluster_core.cypher.running.pipeline import Batches, Pipeline, batched, flow
 from cluster_core.cypher.running.run import PAUSE_AFTER, Row, Rows
 from cluster_core.cypher.running.trails import Walking
@@ -19,6 +19,9 @@ from cluster_core.types import EntityId
 
 _STEP_BYTES: Final = 250
 _PATHS_AT_A_TIME: Final = 100
+
+_Found: TypeAlias = tuple[int, Iterator[list[Relationship]]]
+"""The least length, and the paths that have it."""
 
 
 class _Side:
@@ -56,6 +59,10 @@ class Shortest(Walking):
 
     only_one: bool
     test: Pipeline
+    cycles: bool
+    """A path of one or more relationships may end at its start node."""
+    is_list: bool
+    """False for a single relationship without a quantifier."""
 
     async def feed(self, rows: Rows) -> Batches:
         for row in self.way.rows_with_ends(rows):
@@ -74,6 +81,10 @@ class Shortest(Walking):
     async def _passing(self, rows: Rows) -> Rows:
         if not rows:
             return []
+        if not self.is_list:
+            assert self.way.slot is not None
+            for row in rows:
+                (row[self.way.slot],) = row[self.way.slot]
         async with aclosing(flow(self.test, self.run, rows)) as batches:
             return [row async for batch in batches for row in batch]
 
@@ -81,8 +92,12 @@ class Shortest(Walking):
         """Paths by their length; each length is announced before it is searched."""
         way = self.way
         assert way.slot is not None
-        met = await self._meet(row)
-        if met is None or (met[0] == 0 and way.least == 1):
+        start = row[way.near].id
+        if start != row[way.far].id or way.least == 0:
+            met = await self._meet(row, start, way.most, way.walked(row))
+        else:
+            met = await self._shortest_cycles(row) if self.cycles else None
+        if met is None:
             return
         length, paths = met
         while length >= way.least and (some := list(islice(paths, self._at_a_time))):
@@ -102,17 +117,45 @@ class Shortest(Walking):
     def _at_a_time(self) -> int:
         return 1 if self.only_one and not self.test else _PATHS_AT_A_TIME
 
-    async def _meet(self, row: Row) -> tuple[int, Iterator[list[Relationship]]] | None:
-        """The least length, and the paths that have it."""
+    async def _shortest_cycles(self, row: Row) -> _Found | None:
+        """For each first relationship, search for the way back that does not use it again."""
+        way, start = self.way, row[self.way.near].id
+        if way.most == 0:
+            return None
+        await self.read([start], way.direction)
+        walked, most = way.walked(row), way.most
+        found: list[Iterator[list[Relationship]]] = []
+        for hop in self.known[way.direction, start]:
+            first, passing = self._relationship(start, hop), self.run.passing_bytes
+            await self.run.spend(5)
+            if key_of(first) in walked or not (await self.allowed([(row, first)]))[0]:
+                continue
+            rest = None if most is None else most - 1
+            back = await self._meet(row, hop[0], rest, walked | {key_of(first)})
+            if back is None:
+                self.run.passing_bytes = passing
+                continue
+            if back[0] != rest:
+                most, found = back[0] + 1, []
+            found.append(map([first].__add__, back[1]))
+            if self.only_one and not self.test and len(found) > 1:
+                found.pop()
+                self.run.passing_bytes = passing
+        return (most, chain.from_iterable(found)) if most and found else None
+
+    async def _meet(
+        self, row: Row, start: EntityId, most: int | None, walked: set[bytes]
+    ) -> _Found | None:
+        """Search from ``start`` to the far node, without the relationships in ``walked``."""
         way = self.way
-        near = _Side(row[way.near].id, way.direction)
+        near = _Side(start, way.direction)
         far = _Side(row[way.far].id, OPPOSITE[way.direction])
         length, middles = 0, [node for node in near.frontier if node in far.ways_in]
         while not middles:
-            if length == way.most or not (near.frontier and far.frontier):
+            if length == most or not (near.frontier and far.frontier):
                 return None
             side, other = (near, far) if len(near.frontier) <= len(far.frontier) else (far, near)
-            await self._advance(side, row)
+            await self._advance(side, row, walked)
             length, middles = length + 1, [node for node in side.frontier if node in other.ways_in]
         return length, (
             [self._relationship(*step) for step in (*reversed(first), *second)]
@@ -121,8 +164,8 @@ class Shortest(Walking):
             for second in far.ways_back(middle)
         )
 
-    async def _advance(self, side: _Side, row: Row) -> None:
-        run, walked = self.run, self.way.walked(row)
+    async def _advance(self, side: _Side, row: Row, walked: set[bytes]) -> None:
+        run = self.run
         reached: dict[EntityId, list[tuple[EntityId, Hop]]] = {}
         for nodes in batched(side.frontier):
             await self.read(nodes, side.direction)

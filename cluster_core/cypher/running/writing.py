@@ -47,8 +47,11 @@ class Creation:
 
     def _made(self, run: Run, new: NewNode | NewRelationship, row: Row, given: Datum) -> Element:
         properties = _storable(run, given)
-        if self.merging and None in properties.values():
-            sentence = "MERGE cannot look for a property that is null: set it with ON CREATE SET"
+        if self.merging and any(map(_has_null, properties.values())):
+            sentence = (
+                "MERGE cannot match a property that is null, or a list that contains null: "
+                "set it with ON CREATE SET"
+            )
             raise CypherError("SemanticError", "MergeReadOwnWrites", sentence)
         if isinstance(new, NewNode):
             return run.store.create_node(new.labels, properties)
@@ -58,6 +61,11 @@ class Creation:
                 found = "null" if end is None else kind_of(end)
                 raise type_error(f"a relationship is made between two nodes, and one is {found}")
         return run.store.create_relationship(new.type, source, target, properties)
+
+
+def _has_null(value: Value) -> bool:
+    """Such a value is not equal to itself, so every ``MERGE`` of it would create a duplicate."""
+    return value is None or (type(value) is list and None in value)
 
 
 def _storable(run: Run, properties: Datum) -> dict[str, Value]:
@@ -75,11 +83,28 @@ class Setting(NamedTuple):
     value: Formula | None
 
 
+def grouped(settings: list[Setting]) -> list[list[Setting]]:
+    """Split the items of a ``SET`` into the groups that are evaluated together.
+
+    As in Neo4j, consecutive property assignments to the same expression form a group, so
+    ``SET n.a = n.b, n.b = n.a`` swaps. Any other item sees the writes before it. Grouping by
+    expression, not by element, keeps ``SET a.x = a.x - 1, b.x = b.x + 1`` right when ``a = b``.
+    """
+    groups: list[list[Setting]] = []
+    for setting in settings:
+        match groups[-1][-1].change if groups else None, setting.change:
+            case SetProperty(subject=before), SetProperty(subject=subject) if before == subject:
+                groups[-1].append(setting)
+            case _:
+                groups.append([setting])
+    return groups
+
+
 @dataclass(frozen=True, slots=True)
 class Settings:
     """Row by row, so that ``SET n.count = n.count + 1`` counts every row."""
 
-    settings: list[Setting]
+    groups: list[list[Setting]]
     slots: list[int]
     """Those that it mentions: their records are read for all rows at once."""
 
@@ -87,36 +112,50 @@ class Settings:
         await run.load(row[slot] for row in rows for slot in self.slots)
         for row in rows:
             passing = run.passing_bytes
-            for setting in self.settings:
+            for group in self.groups:
                 try:
-                    await _set(setting, run, row)
+                    await _set(group, run, row)
                 except CypherError as error:
-                    raise error.at(setting.change.subject.start) from None
+                    raise error.at(group[0].change.subject.start) from None
                 await run.spend(_CHANGE_WORK)
             run.passing_bytes = passing
 
 
-async def _set(setting: Setting, run: Run, row: Row) -> None:
-    change, subject = setting.change, await setting.subject.value(run, row)
+async def _set(group: list[Setting], run: Run, row: Row) -> None:
+    first = group[0]
+    change, subject = first.change, await first.subject.value(run, row)
     if subject is None:
         return
     if not isinstance(subject, Node if isinstance(change, SetLabels) else Element):
         raise type_error(f"this cannot be set on {kind_of(subject)}")
-    value = None if setting.value is None else await setting.value.value(run, row)
-    await run.load((subject, value))
+    await run.load((subject,))
     run.work += size_of(subject) // 128  # all that it has is checked again
     if isinstance(change, SetLabels):
         assert isinstance(subject, Node)
         added, removed = (change.labels, ()) if change.present else ((), change.labels)
         run.store.set_labels(subject, add=added, remove=removed)
     elif isinstance(change, SetProperty):
-        assert setting.key is not None
-        if type(key := await setting.key.value(run, row)) is not str:
-            raise type_error("the name of a property is a string")
-        run.store.set_properties(subject, _storable(run, {key: value}))
+        run.store.set_properties(subject, await _assigned(group, run, row))
     else:
+        assert first.value is not None
+        await run.load((value := await first.value.value(run, row),))
         properties = value.current_properties() if isinstance(value, Element) else value
         run.store.set_properties(subject, _storable(run, properties), replace=change.replace)
+
+
+async def _assigned(group: list[Setting], run: Run, row: Row) -> dict[str, Value]:
+    """Evaluate property assignments without writing. The last value for a key wins."""
+    properties: dict[str, Value] = {}
+    for setting in group:
+        assert setting.key is not None
+        try:
+            value = None if setting.value is None else await setting.value.value(run, row)
+            if type(key := await setting.key.value(run, row)) is not str:
+                raise type_error("the name of a property is a string")
+            properties |= _storable(run, {key: value})
+        except CypherError as error:
+            raise error.at(setting.change.subject.start) from None
+    return properties
 
 
 @dataclass

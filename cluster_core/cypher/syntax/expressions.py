@@ -257,6 +257,8 @@ class PathPattern(Placed):
     nodes: list[NodePattern]
     relationships: list[RelationshipPattern]
     shortest: Literal["one", "all"] | None = None
+    selector: bool = False
+    """``shortest`` was written as a path selector (``ANY SHORTEST``), not as a function."""
 
 
 @dataclass(slots=True)

@@ -71,6 +71,7 @@ class PatternParser(Reader, ABC):
         else:
             shortest = self._selector()
             path = self._chain()
+            path.selector = shortest is not None
         path.variable, path.shortest = variable, shortest
         return self.placed(path, start)
 

@@ -66,6 +66,10 @@ async def test_it_leaves(node: KotobaCluster, statement: str, values: list[Any])
     [
         ("CREATE ({v: 3}), ({v: {a: 1}})", "InvalidPropertyType"),
         ("UNWIND [3, null] AS v MERGE ({v: v})", "MergeReadOwnWrites"),
+        ("UNWIND [1, 2] AS i MERGE ({v: [1, null]})", "MergeReadOwnWrites"),
+        ("MATCH (a:A), (b:B) MERGE (a)-[:S {v: [null]}]->(b)", "MergeReadOwnWrites"),
+        ("MERGE (:A {v: 1 / 0})", "DivisionByZero"),
+        ("MERGE (:Nobody {v: 1 / 0})", "DivisionByZero"),
         ("OPTIONAL MATCH (a:Nobody) CREATE (a)-[:T]->({v: 3})", "InvalidArgumentType"),
         ("MATCH (a:A) DELETE a", "DeleteConnectedNode"),
         ("MATCH (a:A) DETACH DELETE a SET a.v = 3", "DeletedEntityAccess"),
@@ -114,3 +118,33 @@ async def test_an_index_and_a_constraint_come_and_go(node: KotobaCluster) -> Non
     with pytest.raises(CypherError, match="no constraint is called"):
         await node.execute_cypher("DROP CONSTRAINT index_X_a")
     assert await rows_of(node, "SHOW CONSTRAINTS") == []
+
+
+@pytest.mark.parametrize(
+    ("clauses", "expected"),
+    [
+        ("SET n.a = n.b, n.b = n.a", {"a": 2, "b": 1}),
+        ("SET n['a'] = n.b, n['b'] = n.a", {"a": 2, "b": 1}),
+        ("SET n.a = 12, n.old = n.a", {"a": 12, "b": 2, "old": 1}),
+        ("SET n.a = null, n.b = n.a", {"b": 1}),
+        ("SET n.a = n.a + 1, n.a = n.a + 10", {"a": 11, "b": 2}),
+        ("WITH n, n AS m SET n.a = m.b, m.b = n.a", {"a": 2, "b": 1}),
+        ("SET n += {a: n.b, b: n.a}", {"a": 2, "b": 1}),
+        ("UNWIND [1, 2, 3] AS i SET n.a = n.b, n.b = n.a + n.b", {"a": 5, "b": 8}),
+        ("MERGE (m:W) ON MATCH SET m.a = m.b, m.b = m.a", {"a": 2, "b": 1}),
+        ("MERGE (m:X {a: 3}) ON CREATE SET m.a = 4, m.b = m.a SET n = m", {"a": 4, "b": 3}),
+        ("CREATE ()-[r:T {a: 3, b: 4}]->() SET r.a = r.b, r.b = r.a SET n = r", {"a": 4, "b": 3}),
+        # Every other item sees the items before it.
+        ("SET n.a = n.b SET n.b = n.a", {"a": 2, "b": 2}),
+        ("SET n += {a: 5}, n.b = n.a", {"a": 5, "b": 5}),
+        ("SET n.a = 5, n = {b: n.a}", {"b": 5}),
+        ("SET n.a = 5, n:L, n.b = [n.a, n:L]", {"a": 5, "b": [5, True]}),
+        ("MATCH (m:W) SET n.a = n.a - 10, m.a = m.a + 10", {"a": 1, "b": 2}),
+    ],
+)
+async def test_consecutive_assignments_to_one_variable_are_evaluated_before_any_is_written(
+    node, clauses, expected
+):
+    await node.execute_cypher("CREATE (:W {a: 1, b: 2})")
+    await node.execute_cypher(f"MATCH (n:W) {clauses}")
+    assert await value_of(node, "MATCH (n:W) RETURN properties(n)") == expected
