@@ -119,17 +119,18 @@ class LimitConfig:
     body_bytes_max: int = 16 << 20
     entity_bytes_max: int = 1 << 20
     property_count_max: int = 1_000
-    entity_items_max: int = 10_000
-    """Of all lists of an entity together: it is read, written and changed in one turn of the event
-    loop, and a link takes some 10 µs. Embeddings have at most half as many numbers."""
+    entity_items_max: int = 1 << 20
+    """Items in all lists of an entity together. By default only ``entity_bytes_max`` limits them.
+    An entity is processed in one turn of the event loop, so a lower limit shortens that turn."""
     property_name_bytes_max: int = 256
     label_count_max: int = 100
     label_bytes_max: int = 256
     batch_operations_max: int = 10_000
     transaction_operations_max: int = 1_000
-    transaction_values_max: int = 200_000
+    transaction_values_max: int = 8 << 20
     """Properties and items of lists in all its operations: a partition evaluates it in one turn of
-    the event loop, at up to half a microsecond for a property."""
+    the event loop, at up to half a microsecond for a property. By default only ``body_bytes_max``
+    limits them."""
     transaction_bytes_max: int = 8 << 20
     """What a transaction may write in one partition: it is one entry of its log."""
     detach_edges_max: int = 1_000_000
@@ -142,6 +143,8 @@ class LimitConfig:
     """As an operation among others: the edges are part of what the transaction writes at once."""
     statement_changes_max: int = 10_000
     """Nodes and relationships that a transaction of Cypher creates, changes or deletes."""
+    statement_values_max: int = 200_000
+    """Properties and list items that a Cypher transaction writes."""
     statement_detach_edges_max: int = 20_000
     """Relationships that go with its nodes, beside these: its home lists them all in one turn."""
     open_transactions_max: int = 1_024

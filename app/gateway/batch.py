@@ -19,7 +19,6 @@ from pydantic_core import from_json
 from app.gateway.pace import Pace
 from app.gateway.problems import invalid, invalid_body
 from app.gateway.schemas.operations import BATCH, BATCH_OPERATION, BatchOperation, read_operation
-from app.gateway.schemas.values import LIMITS
 from cluster_core.errors import DependencyFailed, KotobaError, TooLarge
 from cluster_core.graph.merging import FindingOperation
 from cluster_core.graph.operations import BatchOperation as CoreBatchOperation
@@ -43,9 +42,13 @@ BYTES_PER_OPERATION: Final = 4 << 10
 BYTES_PER_TURN: Final = 512 << 10
 """White space looked through between two pauses, at 10 ns a byte."""
 
-VALUES_MAX: Final = 3 * LIMITS.entity_items_max + 4_000
-"""In one piece of JSON: bytes are three values, an object in an object in a list. The rest is for
-properties and labels. A query has at most as many literals as an entity has items, or CIDs."""
+VALUES_MAX: Final = 34_000
+"""JSON values in one request or operation, not counting the lists in an operation's properties. A
+query has up to 10,000 literals, and a bytes literal counts as three values."""
+
+CONTAINERS_MAX: Final = 64_000
+"""JSON objects and arrays in one operation; each costs 30 times as much as a number. This is enough
+to fill an entity with links (one object each) or with 32-byte hashes (two each)."""
 
 SHORT_BYTES: Final = 64 << 10
 """A body that is no longer is parsed in one piece: some milliseconds."""
@@ -64,6 +67,20 @@ _MANY: Final = re.compile(
 )
 """Commas and opening brackets outside of strings, in which nothing is escaped. In JSON at most two
 strings, a key and a value, stand between two of them; what is none is found out by the parser."""
+_MANY_CONTAINERS: Final = re.compile(
+    rb'(?:[^"\[{]*+(?:"[^"]*+"[^"\[{]*+)*+[\[{]){%d}+' % (CONTAINERS_MAX + 1)
+)
+
+
+class _Properties(msgspec.Struct):
+    """The fields of an operation that may hold long lists, unparsed."""
+
+    properties: msgspec.Raw = msgspec.Raw()
+    on_create: msgspec.Raw = msgspec.Raw()
+
+
+_PROPERTIES: Final = msgspec.json.Decoder(_Properties)
+_NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 class Malformed(NamedTuple):
@@ -279,11 +296,36 @@ def refuse_very_many_values(text: bytes) -> None:
 
     To pydantic each costs up to 10 µs: together many seconds, in which nobody else has a turn.
     """
-    if len(text) > VALUES_MAX and sum(map(text.count, (b",", b"[", b"{"))) > VALUES_MAX:
-        without_escapes = text.replace(b"\\\\", b"").replace(b'\\"', b"")
-        if _MANY.match(without_escapes):
-            detail = f"An operation, or a query, may have {VALUES_MAX} values in its JSON"
-            raise TooLarge(detail, limit=VALUES_MAX)
+    if not _has_many_values(text):
+        return
+    if _has_many_values(_without_property_lists(text)):
+        detail = f"An operation, or a query, may have {VALUES_MAX} values in its JSON"
+        raise TooLarge(detail, limit=VALUES_MAX)
+    if _MANY_CONTAINERS.match(_without_escapes(text)):
+        detail = f"An operation may have {CONTAINERS_MAX} objects and arrays in its JSON"
+        raise TooLarge(detail, limit=CONTAINERS_MAX)
+
+
+def _has_many_values(text: bytes) -> bool:
+    if len(text) <= VALUES_MAX or sum(map(text.count, (b",", b"[", b"{"))) <= VALUES_MAX:
+        return False
+    return _MANY.match(_without_escapes(text)) is not None
+
+
+def _without_escapes(text: bytes) -> bytes:
+    return text.replace(b"\\\\", b"").replace(b'\\"', b"")
+
+
+def _without_property_lists(text: bytes) -> bytes:
+    """Return an operation's JSON without its property values, which the entity limits bound."""
+    try:
+        operation = _PROPERTIES.decode(text)
+        for properties in filter(None, (operation.properties, operation.on_create)):
+            names = len(_NAMES.decode(properties))
+            text = text.replace(bytes(properties), b"," * names, 1)
+    except (ValueError, RecursionError):
+        pass
+    return text
 
 
 # Repeated keys: pydantic takes the last of them, silently

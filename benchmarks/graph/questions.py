@@ -107,7 +107,7 @@ class Questions:
         return {one: sizes[one] for one in starts}
 
     def _traversals(self, sizes: Mapping[int, int], depth: int, returned: str) -> list[Question]:
-        fields = {"max_depth": depth, "limit": 10_000, "return": returned}
+        fields = {"max_depth": depth, "limit": 10_000, "return": returned, "via": False}
         return [self._traversal(one, size, fields) for one, size in sizes.items()]
 
     def _traversal(self, start: int, size: int, fields: Mapping[str, object]) -> Question:

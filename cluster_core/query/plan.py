@@ -181,7 +181,7 @@ class Traverse(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=
     return_: Literal["nodes", "edges", "graph", "count"] = msgspec.field(
         default="nodes", name="return"
     )
-    via: bool = False
+    via: bool = True
 
 
 class ShortestPath(

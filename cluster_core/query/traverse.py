@@ -180,7 +180,7 @@ class _Walk(ABC):
             new = dict(islice(new.items(), room))
         self.reached.update(new)
         self._fresh += new
-        if self.query.via:
+        if self.query.via and self.query.return_ == "nodes":
             self._note_links(entries)
         self.followed(entries)
 

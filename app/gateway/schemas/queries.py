@@ -320,9 +320,10 @@ class Traverse(RequestModel):
             "there are, whatever `limit` says.",
         ),
     ] = "nodes"
-    via: Annotated[bool, Field(description="Tell of each node the edge that reaches it, too.")] = (
-        False
-    )
+    via: Annotated[
+        bool,
+        Field(description="Include the edge that reached each node. `false` is faster."),
+    ] = True
 
     async def to_plan(self, named: Named) -> plan.Query:
         return plan.Traverse(
@@ -439,7 +440,7 @@ class TraversedNode(AnswerModel):
     depth: int
     via: Annotated[
         Omissible[CidText],
-        Field(description="The edge that reaches the node, where the query asks for it."),
+        Field(description="The edge that reached the node. Absent at depth 0, or on request."),
     ] = None
 
 

@@ -3859,8 +3859,8 @@ export interface components {
             return?: "nodes" | "edges" | "graph" | "count";
             /**
              * Via
-             * @description Tell of each node the edge that reaches it, too.
-             * @default false
+             * @description Include the edge that reached each node. `false` is faster.
+             * @default true
              */
             via?: boolean;
         };
@@ -3883,7 +3883,7 @@ export interface components {
             depth: number;
             /**
              * CID
-             * @description The edge that reaches the node, where the query asks for it.
+             * @description The edge that reached the node. Absent at depth 0, or on request.
              * @example bafyreigdmqpykrgxyaxtlafqpqhzrb7qy2rh75nldvfd4tucqmqqme5yje
              */
             via?: string;

@@ -167,9 +167,10 @@ class Naming:
         return placed
 
     def _require_small(self, values: int, size: int) -> None:
-        if values > (most := self._limits.transaction_values_max):
-            detail = f"a transaction may write {most} properties and items of lists"
-            raise TooLarge.beyond("transaction_values_max", most, detail)
+        for name in ("transaction_values_max", "statement_values_max"):
+            if values > (most := getattr(self._limits, name)):
+                detail = f"a transaction may write {most} properties and items of lists"
+                raise TooLarge.beyond(name, most, detail)
         if size > (most := self._limits.body_bytes_max):
             raise TooLarge.beyond("body_bytes_max", most, f"a transaction may write {most} bytes")
 

@@ -321,7 +321,20 @@ def test_a_text_may_have_any_number_of_commas_and_brackets() -> None:
 
 
 def test_as_many_links_and_bytes_as_an_entity_may_have_are_no_very_many_values() -> None:
-    items = [{"/": {"bytes": "AA"}}] * LIMITS.entity_items_max
+    items = [{"/": {"bytes": "AA"}}] * 30_000
+    refuse_very_many_values(json.dumps({**NODE, "properties": {"a": items}}).encode())
+
+
+@pytest.mark.parametrize("item", [[], {}, {"/": {"bytes": "AA"}}])
+def test_very_many_objects_in_a_list_are_refused_before_they_are_parsed(item) -> None:
+    with pytest.raises(TooLarge, match="64000 objects"):
+        refuse_very_many_values(json.dumps({**NODE, "properties": {"a": [item] * 64_000}}).encode())
+
+
+def test_only_the_lists_of_properties_may_be_long() -> None:
+    items = ['{["', 1] * 100_000
+    with pytest.raises(TooLarge):
+        refuse_very_many_values(json.dumps({"labels": items, "properties": {"a": items}}).encode())
     refuse_very_many_values(json.dumps({**NODE, "properties": {"a": items}}).encode())
 
 

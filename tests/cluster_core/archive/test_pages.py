@@ -212,7 +212,7 @@ def test_a_draft_is_full_long_before_a_page_is_too_large() -> None:
     [
         (b"\x9f" * (15 << 20), "may take 1048576 bytes"),
         (first_node_block([f"L{n:03}" for n in range(101)], {}, bytes(16)), "at most 100"),
-        (first_node_block([], {"many": [0] * 10_001}, bytes(16)), "10000 items"),
+        (first_node_block([], {"many": [0] * (1 << 20)}, bytes(16)), "may take 1048576 bytes"),
         (first_edge_block("L" * 257, bytes(32), bytes(32), {}, bytes(16)), "256"),
     ],
     ids=["bytes", "labels", "items", "label"],
