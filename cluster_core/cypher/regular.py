@@ -1,18 +1,18 @@
 """``=~``: regular expressions that cannot stall a node.
 
-They are RE2's, which never backtracks: a match takes at most the length of the text times the size
-of the pattern, and that product is bounded. The price is what needs backtracking: looking ahead or
-behind, and references to groups.
+Patterns are Java's, translated for RE2 (``regex/``). RE2 never backtracks: a match takes at most
+the length of the text times the size of the pattern, and that product is bounded. Constructs that
+need backtracking, such as look-around and back references, are refused.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final
 
-from cluster_core.cypher.errors import argument_error
+from cluster_core.cypher.errors import CypherError, argument_error
+from cluster_core.cypher.regex.translation import Translation, refusal, translate
 from cluster_core.errors import TooLarge
 
 __all__ = ["PATTERN_LENGTH_MAX", "STEPS_MAX", "compiling_work", "matches"]
@@ -20,43 +20,69 @@ __all__ = ["PATTERN_LENGTH_MAX", "STEPS_MAX", "compiling_work", "matches"]
 PATTERN_LENGTH_MAX: Final = 4_096
 STEPS_MAX: Final = 32 << 20
 """Bytes of the text times instructions of the pattern; a step takes 10 ns at worst."""
-_MEMORY_BYTES_MAX: Final = 512 << 10
-"""Of one compiled pattern. The library remembers 128 of them."""
+_MEMORY_BYTES_MAX: Final = 2 << 20
+"""Of one compiled pattern."""
+_CACHED_MAX: Final = 32
+_REFUSAL_WORK: Final = 20_000
+_PADDING_WORK: Final = 1
+"""Microseconds to pad one character."""
 
 
 def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
     """Whether all of ``text`` matches. ``charge`` is told before how many microseconds that may
     take."""
-    compiled, raw = _compiled(pattern), text.encode(errors="replace")
+    if isinstance(found := _translated(pattern), str):
+        raise argument_error(found)
+    translation, compiled = found
+    if translation.anchors.need_padding:
+        charge(_PADDING_WORK * len(text))
+        text = translation.anchors.padded(text)
+    raw = text.encode(errors="replace")
     steps = len(raw) * compiled.programsize
     if steps > STEPS_MAX:
         sentence = "this string is too long for this regular expression: use a simpler one"
         raise TooLarge(sentence, limit=STEPS_MAX)
     charge(3 + steps // 100)
+    if not text and translation.anchors.line_start is not None:
+        return _matches_empty_text(translation.for_empty_text())
     return compiled.fullmatch(raw) is not None
 
 
 def compiling_work(pattern: str) -> int:
     """Microseconds at worst, for a pattern that is not remembered."""
-    return _compiled(pattern).programsize + 30 * len(pattern)  # type: ignore[no-any-return]
+    if isinstance(found := _translated(pattern), str):
+        return _REFUSAL_WORK
+    translation, compiled = found
+    return int(compiled.programsize) + translation.work + 30 * len(pattern)
 
 
-@lru_cache(maxsize=64)
-def _compiled(pattern: str) -> Any:
-    import re2
-
+@lru_cache(maxsize=_CACHED_MAX)
+def _translated(pattern: str) -> tuple[Translation, Any] | str:
+    """Compile a pattern, or return why it is refused: that is cached too, since many rows may
+    meet it before the error is raised."""
     if len(pattern) > PATTERN_LENGTH_MAX:
         sentence = f"a regular expression may have {PATTERN_LENGTH_MAX} characters"
         raise TooLarge(sentence, limit=PATTERN_LENGTH_MAX)
+    try:
+        translation = translate(pattern)
+        return translation, _compiled(translation.pattern)
+    except CypherError as error:
+        return error.detail
+
+
+@lru_cache(maxsize=_CACHED_MAX)
+def _matches_empty_text(pattern: str) -> bool:
+    return _compiled(pattern).fullmatch(b"") is not None
+
+
+def _compiled(pattern: str) -> Any:
+    import re2
+
     options = re2.Options()
     options.max_mem, options.log_errors, options.never_capture = _MEMORY_BYTES_MAX, False, True
-    # Java's flag for the cases of all alphabets, which RE2 knows anyway.
-    written = pattern.replace("(?iu)", "(?i)").replace("(?ui)", "(?i)")
     try:
-        return re2.compile(written.encode(errors="replace"), options)
+        return re2.compile(pattern.encode(), options)
     except re2.error as error:
-        why = error.args[0].decode(errors="replace")[:200]
-        sentence = f"this regular expression is refused: {why}"
-        if re.search(r"\(\?<?[=!]|\\[1-9]", pattern):
-            sentence += "; none can look around, or refer back to a group"
-        raise argument_error(sentence) from None
+        raise refusal(error.args[0].decode(errors="replace")[:200]) from None
+    finally:
+        re2.purge()  # the library's own cache would keep 128 patterns

@@ -31,6 +31,7 @@ from cluster_core.cypher.running.run import (
 from cluster_core.cypher.sizes import require_room, weight
 from cluster_core.cypher.values import Datum, Element, Unread, kind_of
 
+_ERROR_WORK: Final = 20
 _LAZY_RANGE: Final = replace(FUNCTIONS["range"], body=integers).call
 
 
@@ -47,6 +48,7 @@ class Formula(ABC):
         try:
             return await self.column(run, rows)
         except CypherError as error:
+            await run.spend(_ERROR_WORK)
             if len(rows) == 1:
                 return [error]
         return [(await self.outcomes(run, [row]))[0] for row in rows]

@@ -1,0 +1,72 @@
+r"""Java's ``^``, ``$`` and ``\b``, expressed with those of RE2.
+
+RE2 knows only ``\n`` as a line terminator and only ASCII words. For a pattern that needs more, each
+character of the text is put between two padding bytes, which the translated pattern skips. RE2's
+assertions then see only the padding: a newline where Java sees the start or the end of a line, a
+letter where it sees a word character, and otherwise a space.
+"""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+from unicodedata import category
+
+from cluster_core.cypher.regex.charsets import predefined
+
+__all__ = ["LINE_TERMINATORS", "Anchors"]
+
+LINE_TERMINATORS: Final = "\n\r\x85\u2028\u2029"
+_TERMINATOR: Final = f"\r\n|[{LINE_TERMINATORS}]"
+_BMP_LAST: Final = "\uffff"
+
+
+@dataclass(slots=True)
+class Anchors:
+    """The assertions of a pattern that need padding: for each, the flags that change its meaning,
+    or None if it does not occur."""
+
+    line_start: str | None = None
+    line_end: str | None = None
+    boundary: str | None = None
+
+    @property
+    def need_padding(self) -> bool:
+        return (self.line_start, self.line_end, self.boundary) != (None, None, None)
+
+    def padded(self, text: str) -> str:
+        before = [" "] * len(text) if self.boundary is None else list(self._word_padding(text))
+        after = before.copy()
+        for _, end in _terminators(text, self.line_start):
+            if end < len(text):  # no line starts at the end of the text
+                after[end - 1] = "\n"
+        for start, end in _terminators(text, self.line_end):
+            if end == len(text) or "m" in (self.line_end or ""):
+                before[start] = "\n"
+        return "".join(map("".join, zip(before, text, after, strict=True)))
+
+    def _word_padding(self, text: str) -> Iterator[str]:
+        if self.boundary == "U":
+            word = predefined("w", unicode=True)
+            highs = [high for _, high in word]
+            for point in map(ord, text):
+                at = bisect_left(highs, point)
+                yield "w" if at < len(word) and word[at][0] <= point else " "
+            return
+        has_base = False  # a non-spacing mark belongs to the letter or digit before it
+        for char in text:
+            is_word = char.isalpha() or char.isdecimal()
+            if category(char) == "Mn":
+                is_word = has_base
+            else:
+                has_base = is_word and char <= _BMP_LAST
+            yield "w" if is_word or char == "_" else " "
+
+
+def _terminators(text: str, flags: str | None) -> Iterator[tuple[int, int]]:
+    if flags is not None:
+        for match in re.finditer("\n" if "d" in flags else _TERMINATOR, text):
+            yield match.span()
