@@ -4,6 +4,10 @@ It is one of the connections of the node's server (:mod:`app.peers.connections`)
 places, their TLS, their least pace and their graceful stop. A stranger gets ten seconds and short
 messages, one at a time. A client that has shown its key may rest in a driver's pool for as long as
 nobody needs the place.
+
+Two rules differ from HTTP. Drivers read rows from the socket only as the application consumes them,
+so an authenticated client may read at any rate above zero. And drivers give up on a silent server,
+so NOOP chunks are sent while a request is being received or executed.
 """
 
 from __future__ import annotations
@@ -16,8 +20,8 @@ from typing import Any, Final
 
 from uvicorn.server import ServerState
 
-from app.bolt.conversation import Conversation
-from app.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, Chunks, agree
+from app.bolt.conversation import OUT_BYTES, Conversation
+from app.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, NOOP, Chunks, agree
 from app.bolt.messages import RESET
 from app.bolt.session import State
 from app.gateway.main import Gateway
@@ -33,10 +37,10 @@ GREETING_BYTES_MAX: Final = 4 << 10
 AHEAD_MAX: Final = 32
 AHEAD_BYTES_MAX: Final = 64 << 10
 """Messages that wait for their turn; beyond either nothing more is read."""
-OUT_BYTES: Final = 64 << 10
-"""Answers leave together, when nothing more is asked or they are so long."""
 HELD_S_MAX: Final = 600.0
-"""For so long a client that says nothing keeps its transaction, or the rest of a result."""
+"""How long a client may leave a transaction or result open, or output unread, without progress."""
+KEEP_ALIVE_S: Final = 1.0
+"""Interval of NOOP chunks. Far below ``RECEIVE_TIMEOUT_S``, since a busy event loop runs late."""
 LINGER_S: Final = 1.0
 """Who is still sending when the connection is closed may never read why."""
 
@@ -68,9 +72,12 @@ class BoltConnection(asyncio.Protocol):
         self._writable = asyncio.Event()
         self._writable.set()
         self._since = self._loop.time()
-        """When a known client last had an answer; before that, when it came."""
+        """When an authenticated client last got or read output; before that, when it connected."""
         self._received = 0
         self._sending = Pace()
+        self._taken: int | None = None
+        """Bytes that the client had read at the last check; None if no output was pending."""
+        self._keep_alive: asyncio.TimerHandle | None = None
         self._is_stopping = False
 
     # What the server asks.
@@ -79,12 +86,16 @@ class BoltConnection(asyncio.Protocol):
         session = self._conversation and self._conversation.session
         if not session or not session.is_known:
             return now - self._since > HEAD_S_MAX
-        if session.holds and not self._is_answering and now - self._since > HELD_S_MAX:
+        taken, unread = self.transport.progress()
+        if unread and taken != self._taken:
+            self._since = now
+        self._taken = taken if unread else None
+        waits_for_client = unread or (session.holds and not self._is_answering)
+        if waits_for_client and now - self._since > HELD_S_MAX:
             return True
-        owing = bool(self._chunks) and self._has_room()
-        if not self._sending.is_kept(now, self._received, owing=owing):
-            return True
-        return self.transport.is_late(now)  # type: ignore[no-any-return]
+        # While a request is executed the client waits for the server, whatever it has pipelined.
+        owing = bool(self._chunks) and self._has_room() and not self._is_answering
+        return not self._sending.is_kept(now, self._received, owing=owing)
 
     def shutdown(self) -> None:
         """What is begun may come to its end: a transaction too, or its commit would be in doubt."""
@@ -108,6 +119,8 @@ class BoltConnection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._server.connections.discard(self)
         self._all.left(self)
+        if self._keep_alive is not None:
+            self._keep_alive.cancel()
         if self._conversation is not None:
             self._conversation.interrupt()
         self._news.set()
@@ -132,6 +145,8 @@ class BoltConnection(asyncio.Protocol):
             self._loop.call_soon(self._read_on)
         if self._working is None and (self._waiting or self._refused):
             self._working = spawn(self._work(self._conversation), self._server.tasks)
+        if self._keep_alive is None:
+            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
         self._news.set()
 
     # Coming in.
@@ -149,7 +164,7 @@ class BoltConnection(asyncio.Protocol):
             else:
                 self.transport.write(bytes(version))
                 client = self.transport.get_extra_info("peername")
-                self._conversation = Conversation(self._gateway, version, client)
+                self._conversation = Conversation(self._gateway, version, client, self._flush)
         return said[HANDSHAKE_BYTES:]
 
     def _take_in(self, conversation: Conversation, size: int = 0) -> None:
@@ -219,7 +234,9 @@ class BoltConnection(asyncio.Protocol):
         if len(conversation.out) >= OUT_BYTES:
             self._send(conversation)
         await self._writable.wait()
-        await conversation.answer(self._waiting.popleft())
+        message = self._waiting.popleft()
+        self._take_in(conversation)  # a RESET or a disconnect behind a large message must be seen
+        await conversation.answer(message)
         self._is_answering = False
         if conversation.session.is_known:
             self._since = self._loop.time()
@@ -231,6 +248,23 @@ class BoltConnection(asyncio.Protocol):
         if conversation.out:
             self.transport.write(bytes(conversation.out))
             conversation.out.clear()
+
+    async def _flush(self) -> None:
+        """Send the buffered messages, and wait until the transport accepts more."""
+        assert self._conversation is not None
+        self._send(self._conversation)
+        await asyncio.sleep(0)  # the transport defers a write to the end of the loop iteration
+        await self._writable.wait()
+
+    def _send_keep_alive(self) -> None:
+        """Repeats while a request is pending. Only whole messages are written to the transport, so
+        a NOOP never lands inside one."""
+        self._keep_alive = None
+        is_pending = self._is_answering or self._waiting or self._chunks
+        if is_pending and self._conversation and self._conversation.session.is_known:
+            if self._writable.is_set():
+                self.transport.write(NOOP)
+            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
 
     def _rest(self, conversation: Conversation) -> None:
         session = conversation.session

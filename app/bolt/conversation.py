@@ -7,11 +7,13 @@ message: so a key that is revoked does nothing more, and commits nothing that it
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager
 from secrets import token_hex
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final
+
+from msgspec.structs import replace
 
 from app.bolt import messages
 from app.bolt.failures import Interrupted, NoDatabase, OnlyReads, failure_of
@@ -21,6 +23,7 @@ from app.bolt.packstream import Structure, unpack, writer
 from app.bolt.session import Session
 from app.bolt.summaries import (
     DATABASE,
+    SYSTEM_DATABASE,
     bookmark_of,
     greeting,
     routing_table,
@@ -38,12 +41,14 @@ from cluster_core.errors import KotobaError, TooLarge
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, CypherTransaction
 
-__all__ = ["Conversation"]
+__all__ = ["OUT_BYTES", "Conversation"]
 
 VALUES_MAX: Final = 200_000
 """In one message: ten thousand rows of twenty fields."""
 GREETING_VALUES_MAX: Final = 200
 """The same of who has shown no key."""
+OUT_BYTES: Final = 64 << 10
+"""Responses are buffered until no request is left or the buffer has this size."""
 
 _write: Final = writer(structure_of)
 _COUNTED: Final = ("RUN", "COMMIT")
@@ -51,11 +56,23 @@ _COUNTED: Final = ("RUN", "COMMIT")
 
 
 class Conversation:
-    """See the module. Answers gather in ``out``. ``client``: host and port."""
+    """Executes the requests of one connection and buffers the responses in ``out``.
 
-    def __init__(self, gateway: Gateway, version: Version, client: tuple[str, int]) -> None:
+    ``client`` is its host and port. ``flush`` sends ``out`` and waits for a slow reader.
+    """
+
+    def __init__(
+        self,
+        gateway: Gateway,
+        version: Version,
+        client: tuple[str, int],
+        flush: Callable[[], Awaitable[None]],
+    ) -> None:
         self.session: Final = Session(version)
         self.out: Final = bytearray()
+        self._flush = flush
+        self._response_start = 0
+        """Offset in ``out`` of the unsent part of the current response."""
         self._database = gateway.database
         self._access = gateway.access
         self._metrics = gateway.metrics
@@ -81,7 +98,7 @@ class Conversation:
 
     async def answer(self, data: bytes) -> None:
         """Do what the message ``data`` asks for, and say how it went."""
-        started, before, name = perf_counter(), len(self.out), "UNREAD"
+        started, self._response_start, name = perf_counter(), len(self.out), "UNREAD"
         was_ignoring, self._commits = self.session.ignores, False
         try:
             request = await self._read(data)
@@ -97,12 +114,12 @@ class Conversation:
             else:
                 self._say(messages.IGNORED)
         except Exception as exception:
-            del self.out[before:]
+            del self.out[self._response_start :]
             error = presentable(exception, doing=f"answering {name} of Bolt")
             self._fail(error, is_ignored=was_ignoring)
             self._metrics.observe("bolt", name, error.status, perf_counter() - started)
         if self.session.is_known:
-            self._access.answered(self._scope, len(self.out) - before)
+            self._access.answered(self._scope, len(self.out) - self._response_start)
         if not self.session.holds:
             self._let_go()
 
@@ -212,7 +229,7 @@ class Conversation:
                 f"The answer is larger than a node gives at once ({result.bound}): ask for less, "
                 "with WHERE and LIMIT"
             )
-        summary = summary_of(result)
+        summary = summary_of(result, self.session.version)
         if self._transaction is None:
             summary["bookmark"] = bookmark_of(result.session)
         self._has_committed = self._commits and self._transaction is None
@@ -224,7 +241,7 @@ class Conversation:
         kind = await self._database.cypher_access(run.statement)
         with self._access.stating(self._scope, kind):
             if kind != "read" and self._only_reads:
-                raise OnlyReads("This session or transaction only reads, and the statement writes")
+                raise OnlyReads("Writing in read access mode not allowed: use a write transaction")
             if self._transaction is not None:
                 self._commits = kind == "schema"
                 async with self._while_wanted():
@@ -250,18 +267,45 @@ class Conversation:
             self._check()
         rows, summary = self.session.take(wanted)
         if sends:
-            for _ in write_nested(self._framed(map(messages.record, rows)), self.out, _write):
-                await self._pace.turn()
+            await self._stream(iter(rows))
         return {"has_more": True} if summary is None else summary
+
+    async def _stream(self, rows: Iterator[object]) -> None:
+        """Encode rows no faster than the client reads them. The request stays admitted meanwhile,
+        so ``key_reads_max`` bounds the results that slow readers keep in memory."""
+        while True:
+            for _ in write_nested(self._framed(self._records(rows)), self.out, _write):
+                await self._pace.turn()
+            if len(self.out) < OUT_BYTES:
+                return
+            self._access.answered(self._scope, len(self.out) - self._response_start)
+            self._response_start = 0
+            await self._flush()
+            await self._pace.turn()
+            if self.session.ignores:
+                raise Interrupted("The remaining rows were discarded, as the client asked")
+
+    def _records(self, rows: Iterator[object]) -> Iterator[Structure]:
+        """The next rows as RECORD messages, until the buffer is full."""
+        for row in rows:
+            yield messages.record(row)
+            if len(self.out) >= OUT_BYTES:
+                return
 
     def _route(self, route: messages.Route) -> dict[str, Any]:
         self._admit()
-        self._take_up(route.options or Options())
-        return routing_table(self._database.bolt_addresses(), route.context.get("address"))
+        options = route.options or Options()
+        is_system = (options.db or "").lower() == SYSTEM_DATABASE
+        self._take_up(replace(options, db=None) if is_system else options)
+        return routing_table(
+            SYSTEM_DATABASE if is_system else DATABASE,
+            self._database.bolt_addresses(),
+            route.context.get("address"),
+        )
 
     def _take_up(self, options: Options) -> None:
         if options.db and options.db.lower() != DATABASE:
-            raise NoDatabase(f"A cluster has one database: call it {DATABASE}, or name none")
+            raise NoDatabase(f"Database does not exist. A cluster has one database, {DATABASE}")
         if options.imp_user:
             raise Forbidden("Nobody can act as another user here: log on with that one's API key")
         self._only_reads = options.mode == "r"

@@ -9,6 +9,7 @@ from cluster_core.errors import RequestError, TooLarge
 __all__ = [
     "HANDSHAKE_BYTES",
     "MAGIC",
+    "NOOP",
     "NO_VERSION",
     "Chunks",
     "Version",
@@ -21,6 +22,8 @@ MAGIC: Final = b"\x60\x60\xb0\x17"
 HANDSHAKE_BYTES: Final = 20
 """The magic, and four offers."""
 NO_VERSION: Final = bytes(4)
+NOOP: Final = bytes(2)
+"""An empty chunk between two messages: a keep-alive."""
 
 CHUNK_BYTES_MAX: Final = 0xFFFF
 CHUNKS_AT_ONCE_MAX: Final = 1_000

@@ -403,14 +403,14 @@ class Holding:
 
     def is_late(self, now: float) -> bool:
         """Whether the other end takes what is for it too slowly."""
-        taken, left = self._progress()
+        taken, left = self.progress()
         return not self._taking.is_kept(now, taken, owing=left > 0)
 
     def is_taken(self) -> bool:
         """Whether the other end has all that is for it, or will without our doing."""
-        return self._progress()[1] == 0
+        return self.progress()[1] == 0
 
-    def _progress(self) -> tuple[int, int]:
+    def progress(self) -> tuple[int, int]:
         """Bytes that the other end has taken, and bytes that wait for it. With TLS a transport does
         not count what it has handed to the one beneath; where that waits, something waits in the
         kernel too."""

@@ -93,7 +93,12 @@ class _QueryProgram:
         columns = list(self._query.columns)
         if self._mode == "explain":
             plan = await self._plan(store)
-            return Table(columns=columns, rows=[], plan=explained(plan.pipeline, columns))
+            return Table(
+                columns=columns,
+                rows=[],
+                plan=explained(plan.pipeline, columns),
+                explained_access="write" if self._query.writes else "read",
+            )
         self._require(parameters)
         plan = await self._plan(store)
         with closing(Run(store, parameters, world, commons, self.limits)) as run:

@@ -36,7 +36,8 @@ class SchemaProgram:
                 await self._drop(command, store)
         name = ("Create" if isinstance(command, CreateIndex) else "Drop") + self._noun.title()
         plan = None if self._mode == "run" else PlanStep(name=name, details=command.name or "")
-        return Table(columns=[], rows=[], plan=plan)
+        explained: Access | None = "schema" if self._mode == "explain" else None
+        return Table(columns=[], rows=[], plan=plan, explained_access=explained)
 
     async def _create(self, command: CreateIndex, store: Store) -> None:
         index = Index(command.label, tuple(command.properties), command.unique, command.name or "")

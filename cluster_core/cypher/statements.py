@@ -41,6 +41,8 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     bound: str | None = None
     """The limit that cut the rows of a statement that only reads."""
     plan: PlanStep | None = None
+    explained_access: Access | None = None
+    """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
 
 
 class Program(Protocol):
@@ -102,6 +104,8 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
     elapsed_ms: float = 0.0
     consistency: ServedConsistency = "strong"
     asked_session: Timestamp = 0
+    explained_access: Access | None = None
+    """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
 
     @property
     def truncated(self) -> bool:

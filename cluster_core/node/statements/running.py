@@ -109,6 +109,7 @@ async def run_once(rooms: Rooms, statement: Statement, store: SnapshotStore) -> 
         effects=effects,
         bound=table.bound,
         plan=table.plan,
+        explained_access=table.explained_access,
         scanned=store.scanned,
         elapsed_ms=(rooms.reads.steady_s() - begin_s) * 1000,
         consistency=store.sight.consistency,

@@ -11,13 +11,16 @@ from typing import Any
 import pytest
 
 from app.audit import AUDIT_LOG
+from app.bolt import connection
 from app.bolt.connection import GREETING_BYTES_MAX, HELD_S_MAX
-from app.bolt.framing import MAGIC, NO_VERSION
+from app.bolt.framing import MAGIC, NO_VERSION, NOOP
 from app.bolt.packstream import Structure
+from app.bolt.summaries import RECEIVE_TIMEOUT_S
 from app.gateway.main import Gateway, create_app
 from app.peers.connections import HEAD_S_MAX, IDLE_S_MAX, IDLE_S_MIN
 from cluster_core import errors
-from cluster_core.config import LimitConfig
+from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.cypher.statements import CypherResult
 from tests.app.bolt.wire import (
     ALL,
     BEGIN,
@@ -29,6 +32,7 @@ from tests.app.bolt.wire import (
     RUN,
     Message,
     Port,
+    Wire,
     framed,
     greeting,
     handshake,
@@ -196,6 +200,7 @@ async def test_drivers_are_told_to_retry_only_what_is_certainly_not_committed(
         ((RUN, "CREATE", {}, {"mode": "r"}), "Statement.AccessMode"),
         ((BEGIN, {"db": "other"}), "Database.DatabaseNotFound"),
         ((ROUTE, {}, [], {"db": "other"}), "Database.DatabaseNotFound"),
+        ((BEGIN, {"db": "system"}), "Database.DatabaseNotFound"),
         ((BEGIN, {"imp_user": "admin"}), "Security.Forbidden"),
         ((BEGIN, {"bookmarks": ["FB:kcwQ"]}), "Transaction.InvalidBookmark"),
         (run("RETURN", a=Structure(ord("X"), (1, 1.0, 2.0))), "Statement.TypeError"),
@@ -315,3 +320,126 @@ async def test_a_node_that_stops_lets_a_transaction_commit(port: Port) -> None:
     assert await holding.ask((COMMIT,)) == [OK]
     assert await holding.next() == ("END", None)
     await draining
+
+
+@pytest.fixture
+def large_messages(database):
+    database.config = ClusterConfig()
+
+
+@pytest.mark.usefixtures("large_messages")
+@pytest.mark.parametrize("behind", [b"", framed(run("RETURN", a=bytes(200_000)))[:-9]], ids=len)
+async def test_a_large_message_keeps_its_connection_while_it_is_executed(port, database, behind):
+    database.cypher_may_end.clear()
+    wire = await port.client("writer")
+    wire.writer.write(framed(run("CREATE", a=bytes(100_000)), ALL) + behind)
+    await until_asked(database, "CREATE")
+    for seconds in (1, 60):
+        await pass_time(port, seconds)
+    database.cypher_may_end.set()
+    assert [(await wire.next())[0] for _ in range(3)] == [OK, "RECORD", OK]
+
+
+@pytest.mark.usefixtures("large_messages")
+async def test_a_reset_behind_a_large_message_interrupts_it(port, database):
+    database.cypher_may_end.clear()
+    wire = await port.client("reader")
+    wire.say(run("RETURN", a=bytes(100_000)), ALL)
+    await until_asked(database, "RETURN")
+    wire.say((RESET,))
+    assert [(await wire.next())[0] for _ in range(3)] == ["FAILURE", IGNORED, OK]
+
+
+async def test_a_client_that_stalls_inside_a_message_is_disconnected(port):
+    wire = await port.client("reader")
+    wire.writer.write(framed(run("RETURN"), ALL) + framed(run("RETURN"))[:-3])
+    assert [(await wire.next())[0] for _ in range(3)] == [OK, "RECORD", OK]
+    for seconds in (1, 60):
+        await pass_time(port, seconds)
+    assert await wire.next() == ("END", None)
+
+
+LARGE_RESULT_ROWS = 1_000
+
+
+async def start_large_result(port: Port, gateway: Gateway) -> Wire:
+    """Request far more rows than the socket buffers hold, and read only the first."""
+
+    async def execute(*_arguments, **_options):
+        rows = [[bytes(100_000)]] * LARGE_RESULT_ROWS
+        return CypherResult(columns=["a"], rows=rows, access="read", timestamp=TIMESTAMP)
+
+    gateway.database.execute_cypher = execute
+    wire = await port.client("writer")
+    wire.say(run("RETURN"), ALL)
+    assert [(await wire.next())[0] for _ in range(2)] == [OK, "RECORD"]
+    await until_output_blocks(port)
+    return wire
+
+
+async def until_output_blocks(port: Port) -> None:
+    (served,) = port.server.connections._connected
+    async with asyncio.timeout(30):
+        before = None
+        while (now := served.transport.progress()) != before or not now[1]:
+            before = now
+            await asyncio.sleep(0.1)
+
+
+async def test_a_slow_reader_gets_all_rows_and_counts_against_its_key():
+    gateway = limited(key_bytes_per_s_max=1 << 40, key_reads_max=1)
+    async with serving_bolt(gateway) as port:
+        wire = await start_large_result(port, gateway)
+        for step in range(3):
+            await pass_time(port, step * (HELD_S_MAX - 60))
+            await pass_time(port, (step + 1) * (HELD_S_MAX - 60))
+            assert {(await wire.next())[0] for _ in range(100)} == {"RECORD"}
+            await until_output_blocks(port)
+        assert await (await port.stranger()).ask(*greeting("writer")) == [OK, BUSY]
+        assert {(await wire.next())[0] for _ in range(LARGE_RESULT_ROWS - 301)} == {"RECORD"}
+        assert (await wire.next())[0] == OK
+
+
+async def test_a_client_that_stops_reading_is_disconnected():
+    gateway = limited(key_bytes_per_s_max=1 << 40)
+    async with serving_bolt(gateway) as port:
+        wire = await start_large_result(port, gateway)
+        for seconds in (0, HELD_S_MAX + 1):
+            await pass_time(port, seconds)
+        while (kind := (await wire.next())[0]) == "RECORD":
+            pass
+        assert kind == "END"
+
+
+async def test_keep_alives_are_sent_while_a_request_is_received_or_executed(
+    port, database, monkeypatch
+):
+    monkeypatch.setattr(connection, "KEEP_ALIVE_S", 0.01)
+    wire = await port.stranger()
+    wire.say(*greeting("writer"))
+    hints = (await wire.next())[1]["hints"]
+    assert hints["connection.recv_timeout_seconds"] == RECEIVE_TIMEOUT_S
+    assert (await wire.next())[0] == OK
+    database.cypher_may_end.clear()
+    request = framed(run("CREATE"), ALL)
+    async with asyncio.timeout(10):
+        for part in (request[:5], request[5:]):
+            wire.writer.write(part)
+            assert await wire.reader.readexactly(10) == 5 * NOOP
+    database.cypher_may_end.set()
+    assert [(await wire.next())[0] for _ in range(3)] == [OK, "RECORD", OK]
+
+
+@pytest.mark.parametrize("name", ["neo4j", "system"])
+async def test_the_routing_table_names_the_requested_database(port, name):
+    wire = await port.client("reader")
+    wire.say((ROUTE, {}, [], {"db": name}))
+    assert (await wire.next())[1]["rt"]["db"] == name
+
+
+@pytest.mark.parametrize(("minor", "has_statuses"), [(4, False), (6, True)])
+async def test_statuses_are_sent_from_version_5_6(port, minor, has_statuses):
+    wire = await port.stranger(minor)
+    wire.say(*greeting("reader"), run("RETURN"), ALL)
+    *_, (_, summary) = [await wire.next() for _ in range(5)]
+    assert ("statuses" in summary) == has_statuses

@@ -18,6 +18,7 @@ from neo4j.exceptions import (
 )
 from neo4j.time import Date, DateTime, Duration, Time
 
+from cluster_core.cypher import procedures
 from tests.fuzz.runs import KEY, serving
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -51,6 +52,7 @@ async def value_of(driver: AsyncDriver, statement: str, **parameters: Any) -> An
 
 async def test_the_password_is_the_api_key(url: str, driver: AsyncDriver) -> None:
     assert "Kotoba" in (await driver.get_server_info()).agent
+    assert await driver.verify_authentication(("anybody", KEY))
     assert not await driver.verify_authentication(("anybody", "guessed"))
     async with AsyncGraphDatabase.driver(url) as without:
         with pytest.raises(AuthError):
@@ -145,3 +147,58 @@ async def test_plans_are_in_the_summary(driver: AsyncDriver) -> None:
     assert explained.plan["operatorType"]
     assert profiled.profile is not None
     assert profiled.profile["rows"] == 2
+
+
+@pytest.fixture
+def writing_procedure():
+    async def body(store):
+        return []
+
+    procedures.register(procedures.Procedure("test.write", {}, {}, body, writes=True))
+    yield
+    procedures.unregister("test.write")
+
+
+@pytest.mark.usefixtures("writing_procedure")
+@pytest.mark.parametrize(
+    ("statement", "query_type"),
+    [
+        ("MATCH (n:Typed) RETURN n", "r"),
+        ("CALL db.labels()", "r"),
+        ("SHOW INDEXES", "r"),
+        ("CALL { MATCH (n:Typed) RETURN n } RETURN n", "r"),
+        ("CREATE (:Typed)", "w"),
+        ("MERGE (n:Typed) RETURN n", "rw"),
+        ("MATCH (n:Typed) SET n.a = 1", "w"),
+        ("MATCH (n:Typed) REMOVE n.a RETURN n", "rw"),
+        ("MATCH (n:Typed) DETACH DELETE n FINISH", "w"),
+        ("FOREACH (i IN [] | CREATE (:Typed))", "w"),
+        ("CALL { CALL { CREATE (:Typed) } } RETURN 1", "rw"),
+        ("CALL { CREATE (:Typed) } IN TRANSACTIONS", "w"),
+        ("RETURN 1 AS a UNION CREATE (:Typed) RETURN 2 AS a", "rw"),
+        ("CALL test.write()", "w"),
+        ("CREATE INDEX IF NOT EXISTS FOR (n:Typed) ON (n.a)", "s"),
+        ("CREATE CONSTRAINT IF NOT EXISTS FOR (n:Typed) REQUIRE n.b IS UNIQUE", "s"),
+        ("DROP INDEX absent IF EXISTS", "s"),
+        ("DROP CONSTRAINT absent IF EXISTS", "s"),
+    ],
+)
+async def test_explain_and_profile_report_the_query_type(driver, statement, query_type):
+    explained = await driver.execute_query(f"EXPLAIN {statement}", routing_=RoutingControl.READ)
+    assert explained.summary.query_type == query_type
+    assert not explained.summary.counters.contains_updates
+    async with driver.session() as session:
+        for prefix in ("PROFILE ", ""):
+            summary = await (await session.run(prefix + statement)).consume()
+            assert summary.query_type == query_type
+
+
+@pytest.mark.parametrize(
+    ("statement", "status"),
+    [("RETURN 1", "00000"), ("UNWIND [] AS a RETURN a", "02000"), ("CREATE ()", "00001")],
+)
+async def test_the_gql_status_describes_a_result_that_was_discarded(driver, statement, status):
+    async with driver.session() as session:
+        summary = await (await session.run(statement)).consume()
+    assert [one.gql_status for one in summary.gql_status_objects] == [status]
+    assert summary.metadata["statuses"][0]["gql_status"] == status
