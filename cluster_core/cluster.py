@@ -381,15 +381,22 @@ class KotobaCluster:
         consistency: Consistency = "strong",
         session: Timestamp | None = None,
         timeout_ms: int | None = None,
+        eager_constraints: bool = False,
     ) -> CypherTransaction:
         """A transaction of several statements; ``consistency`` counts where it is ``read_only``.
 
         ``timeout_ms`` is for all of it. Without that it may last as long as a request at most, and
-        each statement as long as a request does by default.
+        each statement as long as a request does by default. With ``eager_constraints`` a statement
+        that leaves a duplicate unique key fails, instead of the commit.
         """
         self._deadline(timeout_ms)  # raises for one that is too long
         freshness = Freshness(consistency, session)
-        return self.node.statements.begin(freshness, read_only=read_only, timeout_ms=timeout_ms)
+        return self.node.statements.begin(
+            freshness,
+            read_only=read_only,
+            timeout_ms=timeout_ms,
+            eager_constraints=eager_constraints,
+        )
 
     # Indexes.
 
@@ -405,7 +412,8 @@ class KotobaCluster:
         state is ``ready``. The second value says whether it is new.
         """
         deadline = self._deadline(timeout_ms)
-        return await self.node.indexes.declare(label, names, deadline, unique=unique)
+        status, existing = await self.node.indexes.declare(label, names, deadline, unique=unique)
+        return status, existing is None
 
     async def drop_index(
         self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None

@@ -217,6 +217,7 @@ class Conversation:
             read_only=self._only_reads,
             session=session_in(options.bookmarks or ()),
             timeout_ms=self._timeout_of(options),
+            eager_constraints=True,
         )
 
     async def _run(self, run: messages.Run) -> dict[str, Any]:

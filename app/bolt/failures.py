@@ -10,7 +10,13 @@ from typing import Any, Final, NamedTuple
 
 from app.bolt.framing import Version, Violation
 from app.gateway.problems import Forbidden, RateLimited, Unauthorized, problem_document
-from cluster_core.cypher.errors import CypherError, ErrorType
+from cluster_core.cypher.errors import (
+    CypherError,
+    ErrorType,
+    NeedsImplicitTransaction,
+    SchemaError,
+    StatementTimedOut,
+)
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
@@ -98,6 +104,7 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
     OnlyReads: _Code("ClientError.Statement.AccessMode", _RULE),
     NoDatabase: _Code("ClientError.Database.DatabaseNotFound", _RULE),
     Interrupted: _Code("ClientError.Transaction.Terminated", _ROLLBACK),
+    NeedsImplicitTransaction: _Code("DatabaseError.Transaction.TransactionStartFailed", _RULE),
     BadBookmark: _BOOKMARK,
     HistoryLost: _BOOKMARK,
     AlreadyExists: _CONSTRAINT,
@@ -120,6 +127,8 @@ def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[s
     whether what failed would have committed something."""
     code, problem = _code_of(error, commits=commits), problem_document(error)
     message = problem["detail"]
+    if isinstance(error, AlreadyExists) and "existing" in error.extra:
+        message = _unique_violation(error.extra)
     if code is _MAYBE_COMMITTED:
         message = f"It is not known whether this was committed: {message}"
     if "line" in (place := problem.get("cypher", {})):
@@ -137,9 +146,22 @@ def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[s
     }
 
 
+def _unique_violation(fields: dict[str, Any]) -> str:
+    """Programs match "already exists with label", and some parse the names that follow."""
+    start = f"Node({fields['existing']}) already exists with label"
+    if "label" not in fields:
+        return f"{start} and properties that must be unique"
+    names = ", ".join(f"`{name}`" for name in fields["properties"])
+    noun = "property" if len(fields["properties"]) == 1 else "properties"
+    return f"{start} `{fields['label']}` and {noun} {names}, which must be unique"
+
+
 def _code_of(error: KotobaError, *, commits: bool) -> _Code:
-    if commits and not isinstance(error, RequestError | RetryError):
+    if commits and not isinstance(error, RequestError | RetryError | StatementTimedOut):
         return _MAYBE_COMMITTED
+    if isinstance(error, SchemaError):
+        blame = "DatabaseError" if error.fault.endswith("Failed") else "ClientError"
+        return _Code(f"{blame}.Schema.{error.fault}", _RULE)
     if isinstance(error, CypherError):
         return _OF_STATEMENTS[error.type]
     if error.extra.get("name") == "timeout_ms":  # a transaction that was open for too long

@@ -163,6 +163,7 @@ class Database(Protocol):
         read_only: bool = False,
         session: Timestamp | None = None,
         timeout_ms: int | None = None,
+        eager_constraints: bool = False,
     ) -> CypherTransaction: ...
 
     async def declare_index(

@@ -69,6 +69,7 @@ class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
     property: _Name
     unique: tuple[_Name, ...] = ()
     name: Annotated[str, Meta(max_length=4096)] = ""
+    for_relationships: bool = False
 
 
 class ArchivedKey(msgspec.Struct, frozen=True):
@@ -182,7 +183,10 @@ def _times(span: Span) -> tuple[str | None, str]:
 
 
 def _seal(backup: _Backup) -> str:
-    return digest_of(msgspec.json.encode(msgspec.structs.replace(backup, sha256=""))).hex()
+    """Omits ``for_relationships``: releases without that field must compute the same hash."""
+    replace = msgspec.structs.replace
+    indexes = tuple(replace(one, for_relationships=False) for one in backup.indexes)
+    return digest_of(msgspec.json.encode(replace(backup, indexes=indexes, sha256=""))).hex()
 
 
 def _written(content: msgspec.Struct) -> bytes:

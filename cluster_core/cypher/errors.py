@@ -10,14 +10,18 @@ from __future__ import annotations
 
 from typing import Final, Literal, Self
 
-from cluster_core.errors import HasEdges, InvalidRequest
+from cluster_core.errors import HasEdges, InvalidRequest, OutcomeUnknown
 
 __all__ = [
     "COMPILE_TIME",
     "RUNTIME",
     "CypherError",
     "ErrorType",
+    "NeedsImplicitTransaction",
     "Phase",
+    "SchemaError",
+    "SchemaFault",
+    "StatementTimedOut",
     "StillConnected",
     "argument_error",
     "arithmetic_error",
@@ -88,6 +92,43 @@ class StillConnected(CypherError):
     def __init__(self) -> None:
         sentence = "a node that still has relationships cannot be deleted: use DETACH DELETE"
         super().__init__("ConstraintVerificationFailed", "DeleteConnectedNode", sentence)
+
+
+SchemaFault = Literal[
+    "EquivalentSchemaRuleAlreadyExists",
+    "IndexAlreadyExists",
+    "ConstraintAlreadyExists",
+    "IndexDropFailed",
+    "ConstraintDropFailed",
+    "ConstraintCreationFailed",
+]
+
+
+class SchemaError(CypherError):
+    """An index or constraint cannot be created or dropped. ``fault`` is Neo4j's name for why."""
+
+    def __init__(self, fault: SchemaFault, message: str) -> None:
+        if fault == "ConstraintCreationFailed":
+            super().__init__("ConstraintVerificationFailed", "NotUnique", message)
+        else:
+            reason = "NotFound" if fault.endswith("DropFailed") else "AlreadyExists"
+            super().__init__("SemanticError", reason, message)
+        self.fault: Final = fault
+
+
+class NeedsImplicitTransaction(InvalidRequest):
+    """``IN TRANSACTIONS`` in an explicit transaction. Libraries match "in an implicit transaction"
+    in the message, and then repeat the statement with auto-commit."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "CALL { … } IN TRANSACTIONS can only be executed in an implicit transaction: send it "
+            "by itself, with session.run"
+        )
+
+
+class StatementTimedOut(OutcomeUnknown):
+    """A statement that writes timed out before any commit was attempted, so it had no effect."""
 
 
 def syntax_error(reason: str, sentence: str, offset: int | None = None) -> CypherError:

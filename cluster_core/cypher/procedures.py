@@ -61,8 +61,8 @@ def unregister(name: str) -> None:
 
 def name_of(index: Index) -> str:
     """One that was declared without a name is called by what it is on."""
-    kind = "constraint" if index.unique else "index"
-    return index.name or "_".join((kind, index.label, *index.properties))
+    kind = "unique" if index.unique else "index"
+    return index.name or "_".join((kind, index.label, *sorted(index.properties)))
 
 
 async def _labels(store: Store) -> Records:
@@ -106,7 +106,7 @@ async def _indexes(store: Store) -> Records:
             name_of(index),
             states.get(index.state, index.state.upper()),
             "RANGE",
-            "NODE",
+            "RELATIONSHIP" if index.for_relationships else "NODE",
             [index.label],
             list(index.properties),
             name_of(index) if index.unique else None,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from cluster_core.cypher.commons import Commons
-from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.errors import SchemaError, SchemaFault
 from cluster_core.cypher.functions import World
 from cluster_core.cypher.procedures import name_of
 from cluster_core.cypher.statements import Access, PlanStep, Table
@@ -40,16 +40,57 @@ class SchemaProgram:
         return Table(columns=[], rows=[], plan=plan, explained_access=explained)
 
     async def _create(self, command: CreateIndex, store: Store) -> None:
-        index = Index(command.label, tuple(command.properties), command.unique, command.name or "")
-        if not await store.create_index(index) and not command.if_not_exists:
-            sentence = f"this {self._noun} is there already, or one of that name"
-            raise CypherError("SemanticError", "AlreadyExists", f"{sentence}: add IF NOT EXISTS")
+        index = Index(
+            command.label,
+            tuple(command.properties),
+            command.unique,
+            command.name or "",
+            for_relationships=command.for_relationships,
+        )
+        existing = await store.create_index(index)
+        if existing is not None and not command.if_not_exists:
+            raise _already_exists(index, existing)
 
     async def _drop(self, command: DropIndex, store: Store) -> None:
-        for index in await store.indexes():
-            named = name_of(index) == command.name and index.unique == command.unique
-            if named and await store.drop_index(index):
+        name = command.name
+        named = [index for index in await store.indexes() if name_of(index) == name]
+        for index in named:
+            if index.unique == command.unique and await store.drop_index(index):
                 return
-        if not command.if_exists:
-            sentence = f"no {self._noun} is called `{command.name}`: SHOW INDEXES tells the names"
-            raise CypherError("SemanticError", "NotFound", sentence)
+        if command.if_exists:
+            return
+        if command.unique:
+            message = f"Unable to drop constraint `{name}`: No such constraint."
+            raise SchemaError("ConstraintDropFailed", f"{message} SHOW CONSTRAINTS lists them.")
+        if any(index.unique for index in named):
+            message = f"Unable to drop index: Index belongs to constraint: `{name}`."
+            raise SchemaError("IndexDropFailed", f"{message} Use DROP CONSTRAINT.")
+        message = f"Unable to drop index called `{name}`. There is no such index."
+        raise SchemaError("IndexDropFailed", f"{message} SHOW INDEXES lists them.")
+
+
+def _already_exists(wanted: Index, existing: Index) -> SchemaError:
+    """Programs match the first words of these messages, which are therefore Neo4j's."""
+    name = name_of(existing)
+    fault: SchemaFault = "ConstraintAlreadyExists" if existing.unique else "IndexAlreadyExists"
+    called = f"{'a constraint' if existing.unique else 'an index'} called `{name}`"
+    if _target(wanted) != _target(existing):
+        return SchemaError(fault, f"There already exists {called}. Choose another name.")
+    if wanted.for_relationships != existing.for_relationships:
+        message = (
+            f"There already exists {called} on the same property. It serves both the nodes with "
+            f"the label `{existing.label}` and the relationships of that type."
+        )
+    elif name_of(wanted) == name:
+        fault = "EquivalentSchemaRuleAlreadyExists"
+        noun = "constraint" if existing.unique else "index"
+        message = f"An equivalent {noun} already exists, `{name}`."
+    elif existing.unique:
+        message = f"Constraint already exists: `{name}` is on the same properties."
+    else:
+        message = f"There already exists {called} on the same property."
+    return SchemaError(fault, f"{message} Add IF NOT EXISTS to accept it.")
+
+
+def _target(index: Index) -> tuple[str, frozenset[str], bool]:
+    return index.label, frozenset(index.properties), index.unique

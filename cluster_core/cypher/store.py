@@ -61,6 +61,8 @@ class Index(NamedTuple):
     name: str = ""
     state: str = "ready"
     """As in :class:`~cluster_core.status.IndexStatus`."""
+    for_relationships: bool = False
+    """It was declared for a relationship type. It serves nodes and relationships either way."""
 
 
 class Population(Protocol):
@@ -217,9 +219,9 @@ class Store(Protocol):
         """All that are declared."""
         ...
 
-    async def create_index(self, index: Index) -> bool:
-        """False where there is one on the same, or of the same name. Waits for a unique one, which
-        is not made where nodes have the same values."""
+    async def create_index(self, index: Index) -> Index | None:
+        """Returns None if it was created, else the existing index with the same target or name.
+        Waits until a unique index is built, and creates none if nodes have duplicate values."""
         ...
 
     async def drop_index(self, index: Index) -> bool:

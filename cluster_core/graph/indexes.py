@@ -83,6 +83,8 @@ class IndexDefinition(msgspec.Struct, array_like=True, frozen=True):
     """Of a unique index, all of its properties, sorted; ``property`` is the first."""
     name: str = ""
     """What Cypher calls it, where it was given a name."""
+    for_relationships: bool = False
+    """Cypher declared it for a relationship type. Only reported: it indexes vertices as well."""
 
 
 encode_definition: Final = msgspec.msgpack.Encoder().encode

@@ -44,6 +44,7 @@ __all__ = [
     "changes_of_keys",
     "check_moves",
     "evaluate_ownership",
+    "key_taken",
     "keys_after",
     "keys_of",
     "keys_of_block",
@@ -147,11 +148,11 @@ def _change_key(part: ChangeKey, view: View) -> Outcome:
     if owner == part.taker:
         return Outcome()
     if owner and not is_given:
-        raise _is_taken(owner, index)
+        raise key_taken(owner, index)
     return Outcome(writes=[(entry, part.taker)])
 
 
-def _is_taken(owner: Digest, index: IndexDefinition | None) -> AlreadyExists:
+def key_taken(owner: Digest, index: IndexDefinition | None) -> AlreadyExists:
     """It says of which index, where this partition has heard of it."""
     cid = cid_text(owner)
     if index is None:

@@ -84,6 +84,8 @@ class _Branch:
         for clause in clauses:
             if _ends(clause) and clause is not clauses[-1]:
                 raise _misplaced("nothing can follow RETURN or FINISH: use WITH", clause)
+            if isinstance(clauses[0], tree.Show) and len(self.clauses) == 1:
+                _require_shown(clause, clauses[0].subject)
             if not isinstance(clause, tree.Finish):
                 self.clauses.append(self._clause(clause))
         self._conclude(clauses)
@@ -156,6 +158,16 @@ class _Branch:
             scope.refuse_if_bound(Variable(name, start=call.query.branches[0][-1].start))
             scope.own[name] = slot
         return checked.CallSubquery(query, call.optional, rows)
+
+
+def _require_shown(clause: tree.Clause, subject: str) -> None:
+    """Refuse the ``YIELD`` of a column that this ``SHOW`` command does not have."""
+    shown = SHOWN[subject]
+    for item in clause.items if isinstance(clause, tree.Projection) else ():
+        column = item.expression
+        if isinstance(column, Variable) and column.name not in shown.gives:
+            message = f"{shown.name} has no column `{column.name}`, only {', '.join(shown.gives)}"
+            raise syntax_error("UndefinedVariable", message, column.start)
 
 
 def _ends(clause: tree.Clause) -> bool:

@@ -162,6 +162,7 @@ class CreateIndex(Placed):
     properties: list[str]
     unique: bool
     if_not_exists: bool
+    for_relationships: bool
 
 
 @dataclass(slots=True)

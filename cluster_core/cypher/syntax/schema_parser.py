@@ -39,7 +39,8 @@ def schema_command(parser: PatternParser) -> CreateIndex | DropIndex | None:
     if parser.accept("CREATE", "CONSTRAINT"):
         return parser.placed(_create(parser, unique=True), start)
     if (kind := parser.keys[parser.position + 1]) in _OTHER_INDEXES:
-        raise parser.unsupported(f"there are no {kind} indexes: CREATE INDEX makes a range index")
+        advice = ": a plain CREATE INDEX serves = and STARTS WITH" if kind == "TEXT" else ""
+        raise parser.unsupported(f"{kind} indexes are not supported{advice}")
     return None
 
 
@@ -63,7 +64,7 @@ def _create(parser: PatternParser, *, unique: bool) -> CreateIndex:
     name = None if parser.sees("FOR", "(") or parser.sees("IF", "NOT") else parser.name()
     if_not_exists = parser.accept("IF", "NOT", "EXISTS")
     parser.expect("FOR")
-    variable, label = _subject(parser, unique=unique)
+    variable, label, for_relationships = _subject(parser, unique=unique)
     parser.expect("REQUIRE" if unique else "ON")
     if parser.accept("("):
         properties = parser.separated(lambda: _property(parser, variable))
@@ -74,11 +75,11 @@ def _create(parser: PatternParser, *, unique: bool) -> CreateIndex:
         raise parser.unsupported("the only constraint is IS UNIQUE")
     if not unique and len(properties) > 1:
         raise parser.unsupported("an index is on one property: make one for the most telling")
-    return CreateIndex(name, label, properties, unique, if_not_exists)
+    return CreateIndex(name, label, properties, unique, if_not_exists, for_relationships)
 
 
-def _subject(parser: PatternParser, *, unique: bool) -> tuple[str, str]:
-    """The variable and the label of ``(n:Label)`` or ``()-[r:TYPE]-()``."""
+def _subject(parser: PatternParser, *, unique: bool) -> tuple[str, str, bool]:
+    """The variable and the label of ``(n:Label)`` or ``()-[r:TYPE]-()``; True for the latter."""
     path = parser.path()
     if path.relationships and unique:
         raise parser.unsupported("constraints are for nodes, not for relationships")
@@ -86,7 +87,7 @@ def _subject(parser: PatternParser, *, unique: bool) -> tuple[str, str]:
     labels = element.labels.names("all") if element.labels else None
     if element.variable is None or not labels or len(labels) > 1 or len(path.nodes) > 2:
         raise parser.refusal("expected FOR (n:Label) or FOR ()-[r:TYPE]-() before this")
-    return element.variable.name, labels[0]
+    return element.variable.name, labels[0], bool(path.relationships)
 
 
 def _property(parser: PatternParser, variable: str) -> str:

@@ -232,7 +232,10 @@ def _indexes(meta: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
         return index.state <= IndexState.READY
 
     found = filter(counts, meta.definitions.values())
-    return tuple(ArchivedIndex(one.label, one.property, one.unique, one.name) for one in found)
+    return tuple(
+        ArchivedIndex(one.label, one.property, one.unique, one.name, one.for_relationships)
+        for one in found
+    )
 
 
 def _archived(key: ApiKey) -> ArchivedKey:

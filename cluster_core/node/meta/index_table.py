@@ -64,6 +64,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
     drop: bool = False
     unique: tuple[str, ...] = ()
     name: str = ""
+    for_relationships: bool = False
 
 
 class _Changed(msgspec.Struct, array_like=True, frozen=True):
@@ -142,17 +143,20 @@ class IndexTable:
         *,
         unique: bool = False,
         name: str = "",
-    ) -> tuple[IndexStatus, bool]:
-        """Declare an index; True when neither it nor one of this ``name`` was declared before. It
-        is built from now on.
+        for_relationships: bool = False,
+    ) -> tuple[IndexStatus, IndexDefinition | None]:
+        """Declare an index, which is built from now on. If it or one of this ``name`` exists,
+        nothing changes, and the second value is that definition.
 
         Raises InvalidRequest for names that no entity can have, TooLarge past INDEXES_MAX.
         """
         _check_names(label, names, self._config.limits)
-        change = msgspec.structs.replace(_named(label, names, unique), name=name)
+        change = msgspec.structs.replace(
+            _named(label, names, unique), name=name, for_relationships=for_relationships
+        )
         changed = await self._change(change, deadline)
         (status,) = await self._statuses([changed.definition])
-        return status, changed.changed
+        return status, None if changed.changed else changed.definition
 
     async def drop(
         self, label: str, names: Collection[str], deadline: float, *, unique: bool = False
@@ -248,6 +252,7 @@ class IndexTable:
                 draft.timestamp,
                 change.unique,
                 change.name,
+                change.for_relationships,
             )
         else:
             definition = _moved(before, IndexState.DROPPING, draft.timestamp)

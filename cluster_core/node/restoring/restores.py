@@ -129,7 +129,14 @@ class Restores:
             cluster=last.span.cluster,
             indexes=tuple(
                 IndexDefinition(
-                    0, one.label, one.property, IndexState.BUILDING, 0, one.unique, one.name
+                    0,
+                    one.label,
+                    one.property,
+                    IndexState.BUILDING,
+                    0,
+                    one.unique,
+                    one.name,
+                    one.for_relationships,
                 )
                 for one in last.indexes
             ),

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from cluster_core.cypher.errors import StatementTimedOut
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.store import Store
 from cluster_core.errors import (
@@ -21,6 +22,7 @@ from cluster_core.errors import (
     NameTaken,
     OutcomeUnknown,
     Outdated,
+    RequestError,
     RetryError,
 )
 from cluster_core.graph.several import PlacedOperation
@@ -53,6 +55,8 @@ class Batches:
         self._rooms = rooms
         self._deadline = deadline
         self._committed = 0
+        self._is_in_doubt = False
+        """The commit of a batch was sent, and its outcome is not known."""
         self._latest: Timestamp = 0
         sight = rooms.sight(noting=False, lasting=True)
         sight.begin(deadline)
@@ -63,10 +67,16 @@ class Batches:
             return await self._run(statement)
         except KotobaError as error:
             if not self._committed:
+                if isinstance(error, OutcomeUnknown) and not self._is_in_doubt:
+                    raise StatementTimedOut(error.detail, **error.extra) from None
                 raise
             detail = f"{error.detail}; {self._committed} of its transactions are committed"
+            if self._is_in_doubt:
+                detail += ", and one more may be"
             if isinstance(error, RetryError):
                 raise OutcomeUnknown(detail, committed=self._committed) from None
+            if isinstance(error, StatementTimedOut):  # true of the last batch only
+                raise OutcomeUnknown(detail, **error.extra, committed=self._committed) from None
             error.detail, error.extra["committed"] = detail, self._committed
             raise
 
@@ -91,14 +101,26 @@ class Batches:
             outcome, effects = done
             timestamp = store.sight.timestamp
             if operations:
-                timestamp = (await tries.commit(store, operations)).timestamp
-                self._committed += 1
+                timestamp = await self._commit(tries, store, operations)
             self._latest = max(self._latest, timestamp)
             self._store.add(effects, store.scanned)
             await _give_records(store, timestamp)
             return outcome
 
         return await tries.until_done(partial(writable, self._rooms), whole, end)
+
+    async def _commit(
+        self, tries: Tries, store: SnapshotStore, operations: list[PlacedOperation]
+    ) -> Timestamp:
+        self._is_in_doubt = True
+        try:
+            timestamp = (await tries.commit(store, operations)).timestamp
+        except (RequestError, RetryError):
+            self._is_in_doubt = False
+            raise
+        self._is_in_doubt = False
+        self._committed += 1
+        return timestamp
 
 
 async def _give_records(store: SnapshotStore, timestamp: Timestamp) -> None:

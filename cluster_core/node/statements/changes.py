@@ -175,7 +175,7 @@ class Changes:
             self._before[identity] = None if is_created else _state_of(element)
             self.touched[identity] = element
             if len(self.touched) - len(self.detached) > self._limits.statement_changes_max:
-                what = "change so many nodes and relationships"
+                what = "changes more than {:,} nodes and relationships"
                 raise self._too_many("statement_changes_max", what)
         if self._by_value and isinstance(element, Node):
             self._log.append(element)
@@ -183,12 +183,12 @@ class Changes:
     def _detach(self, relationship: Relationship) -> None:
         self.detached[identity_of(relationship)] = relationship
         if len(self.detached) > self._limits.statement_detach_edges_max:
-            what = "delete so many relationships with their nodes"
+            what = "deletes more than {:,} relationships with their nodes"
             raise self._too_many("statement_detach_edges_max", what)
 
     def _too_many(self, name: str, what: str) -> TooLarge:
         most = getattr(self._limits, name)
-        detail = f"{most}: a transaction may {what}; CALL {{ … }} IN TRANSACTIONS makes several"
+        detail = f"This transaction {what.format(most)}. Use CALL {{ … }} IN TRANSACTIONS."
         return TooLarge.beyond(name, most, detail)
 
     # What reads have to know.
@@ -258,6 +258,11 @@ class Changes:
         return Links(links.nodes, counts, links.outward, fars, edges, types)
 
     # The end of a statement.
+
+    def changed_nodes(self) -> list[Node]:
+        """The nodes that the current statement has created or changed, and not deleted."""
+        changed = map(self.touched.__getitem__, self._before)
+        return [one for one in changed if isinstance(one, Node) and not one.deleted]
 
     def take_effects(self) -> Effects:
         """Of what was changed since this was last asked."""

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from cluster_core.cypher.engine import prepare
-from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.errors import CypherError, StatementTimedOut
 from cluster_core.cypher.functions.signatures import World
 from cluster_core.cypher.statements import CypherResult, Program
 from cluster_core.cypher.values import Datum
@@ -172,7 +172,12 @@ class Tries:
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
         except OutcomeUnknown as error:
-            raise (lost() if self._has_lost else error) from None
+            if self._has_lost:
+                raise lost() from None
+            # A schema command, which takes effect as it runs, has a store without notes.
+            if store.sight.notes is None or self._is_unsure:
+                raise
+            raise StatementTimedOut(error.detail, **error.extra) from None
         except KotobaError:
             if await store.sight.stands():
                 raise

@@ -6,7 +6,8 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.errors import SchemaError
+from cluster_core.cypher.procedures import name_of
 from cluster_core.cypher.store import Index
 from cluster_core.deadlines import left_ms
 from cluster_core.errors import NotFound, OutcomeUnknown
@@ -40,19 +41,25 @@ class Schema:
         alive = [(one, status) for one, status in found if one.state < IndexState.DROPPING]
         return [_told(one)._replace(state=status.state) for one, status in alive]
 
-    async def create(self, index: Index, deadline: float) -> bool:
+    async def create(self, index: Index, deadline: float) -> Index | None:
+        """Implements ``Store.create_index``."""
         if len(index.name) > NAME_MAX:
             raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
-        status, is_new = await self._table.declare(
-            index.label, index.properties, deadline, unique=index.unique, name=index.name
+        status, existing = await self._table.declare(
+            index.label,
+            index.properties,
+            deadline,
+            unique=index.unique,
+            name=index.name,
+            for_relationships=index.for_relationships,
         )
         if status.unique and (twins := (await self._built(status, deadline)).twins):
-            if is_new:
+            if existing is None:
                 await self.drop(index, deadline)
             first, second = map(cid_text, twins[0])
-            sentence = f"nodes {first} and {second} have the same {' and '.join(status.properties)}"
-            raise CypherError("ConstraintVerificationFailed", "NotUnique", sentence)
-        return is_new
+            cause = f"nodes {first} and {second} have the same {' and '.join(status.properties)}"
+            raise SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
+        return None if existing is None else _told(existing)
 
     async def _built(self, status: IndexStatus, deadline: float) -> IndexStatus:
         while status.state == "building":
@@ -78,7 +85,12 @@ class Schema:
 
 
 def _told(definition: IndexDefinition) -> Index:
-    """One without a name is called after what it is on."""
     names, unique = definition.unique or (definition.property,), bool(definition.unique)
-    called = "_".join(("unique" if unique else "index", definition.label, *names))
-    return Index(definition.label, names, unique, definition.name or called)
+    index = Index(
+        definition.label,
+        names,
+        unique,
+        definition.name,
+        for_relationships=definition.for_relationships,
+    )
+    return index._replace(name=name_of(index))

@@ -17,7 +17,7 @@ from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.records import EDGE, VERTEX, decode_record, record_entity, record_kind
-from cluster_core.graph.unique import unique_key
+from cluster_core.graph.unique import UniqueKey, unique_key
 from cluster_core.graph.values import Value
 from cluster_core.node.meta.index_table import IndexTable
 from cluster_core.node.reading.reads import Reads
@@ -205,6 +205,10 @@ class Sight:
         owners = [one for one in await gather.owners(sought) if one is not None]
         vertices = await self.entities(VERTEX, owners, owners)
         return [one for one in vertices if isinstance(one, Vertex)]
+
+    async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
+        """The owner of each unique key. Not added to the read set: the commit checks uniqueness."""
+        return await (await self._reading()).owners(wanted)
 
     # Entities.
 

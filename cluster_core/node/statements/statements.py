@@ -60,10 +60,20 @@ class Statements:
         return await prepared_of(self._rooms, text, parameters)
 
     def begin(
-        self, freshness: Freshness, *, read_only: bool, timeout_ms: int | None
+        self,
+        freshness: Freshness,
+        *,
+        read_only: bool,
+        timeout_ms: int | None,
+        eager_constraints: bool,
     ) -> OpenTransaction:
         return OpenTransaction(
-            self._rooms, self._admission, freshness, read_only=read_only, timeout_ms=timeout_ms
+            self._rooms,
+            self._admission,
+            freshness,
+            read_only=read_only,
+            timeout_ms=timeout_ms,
+            eager_constraints=eager_constraints,
         )
 
     async def run(

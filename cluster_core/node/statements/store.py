@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mappi
 from contextlib import aclosing
 from typing import Any, TypeVar, cast
 
-from cluster_core.cypher.errors import StillConnected
+from cluster_core.cypher.errors import NeedsImplicitTransaction, StillConnected
 from cluster_core.cypher.statements import Effects
 from cluster_core.cypher.store import Census, Index, Links, Of, Search, Store
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
@@ -22,6 +22,7 @@ from cluster_core.node.statements.naming import Naming, Origin
 from cluster_core.node.statements.rooms import Rooms
 from cluster_core.node.statements.schema import Schema
 from cluster_core.node.statements.sight import PAGE_MAX, Sight
+from cluster_core.node.statements.uniqueness import UniquenessCheck
 from cluster_core.node.writing.assembly import CREATIONS_PER_TURN
 from cluster_core.query.gather import in_chunks
 from cluster_core.query.plan import Direction, OrderBy
@@ -40,7 +41,13 @@ class SnapshotStore:
     """It may be changed where its ``sight`` takes notes."""
 
     def __init__(
-        self, rooms: Rooms, sight: Sight, origin: Callable[[], Origin], apart: Apart | None = None
+        self,
+        rooms: Rooms,
+        sight: Sight,
+        origin: Callable[[], Origin],
+        apart: Apart | None = None,
+        *,
+        eager_constraints: bool = False,
     ) -> None:
         self._rooms = rooms
         self._origin = origin
@@ -51,6 +58,9 @@ class SnapshotStore:
         self._scanned_before = 0
         self._undetached: list[EntityId] = []
         self._show(sight)
+        self._uniqueness = (
+            UniquenessCheck(sight, self.changes, self.digest_of) if eager_constraints else None
+        )
 
     def _show(self, sight: Sight) -> None:
         limits, writes = self._rooms.limits, sight.notes is not None
@@ -169,7 +179,7 @@ class SnapshotStore:
 
     async def in_transaction(self, work: Callable[[Store], Awaitable[T]]) -> T:
         if self._apart is None:
-            raise InvalidRequest("CALL { … } IN TRANSACTIONS cannot be inside of a transaction")
+            raise NeedsImplicitTransaction
         if self.changes.touched:
             raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
         return cast("T", await self._apart(work))
@@ -203,11 +213,12 @@ class SnapshotStore:
     async def indexes(self) -> list[Index]:
         return await self._schema.declared(self.sight.deadline)
 
-    async def create_index(self, index: Index) -> bool:
-        is_new = await self._schema.create(index, self.sight.deadline)
+    async def create_index(self, index: Index) -> Index | None:
+        existing = await self._schema.create(index, self.sight.deadline)
+        is_new = existing is None
         self._effects.constraints_added += is_new and index.unique
         self._effects.indexes_added += is_new and not index.unique
-        return is_new
+        return existing
 
     async def drop_index(self, index: Index) -> bool:
         was_there = await self._schema.drop(index, self.sight.deadline)
@@ -218,7 +229,7 @@ class SnapshotStore:
     # The end of a statement.
 
     async def finish(self) -> Effects:
-        """What it has changed. Raises StillConnected."""
+        """What it has changed. Raises StillConnected, and AlreadyExists with eager constraints."""
         deleted, self._undetached = list(dict.fromkeys(self._undetached)), []
         if deleted:
             async with aclosing(self.expand(deleted, "both", None, first=1)) as pieces:
@@ -227,6 +238,8 @@ class SnapshotStore:
         effects, self._effects = self._effects, Effects()
         if self.changes.touched:
             await self.load(self.naming.unread_ends())
+            if self._uniqueness is not None:
+                await self._uniqueness.check_statement(self._rooms.indexes.known())
             effects.add(self.changes.take_effects())
         return effects
 

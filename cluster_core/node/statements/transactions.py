@@ -15,6 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from cluster_core.cypher.errors import NeedsImplicitTransaction
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.cypher.values import Datum
 from cluster_core.deadlines import in_ms
@@ -59,6 +60,7 @@ class OpenTransaction:
         *,
         read_only: bool,
         timeout_ms: int | None,
+        eager_constraints: bool,
     ) -> None:
         """Without ``timeout_ms`` it has the most that a request may ask for, and each step as much
         as a request has. Raises Overloaded."""
@@ -71,7 +73,9 @@ class OpenTransaction:
         sight = rooms.sight(
             freshness if read_only else Freshness(), noting=not read_only, lasting=True
         )
-        self._store: SnapshotStore | None = SnapshotStore(rooms, sight, self._origin)
+        self._store: SnapshotStore | None = SnapshotStore(
+            rooms, sight, self._origin, eager_constraints=eager_constraints
+        )
         """None once it has ended."""
         self._said: list[tuple[Statement, bytes]] | None = None if read_only else []
         """Each statement with its answer; None where they are too many."""
@@ -147,8 +151,7 @@ class OpenTransaction:
         if self._is_read_only and statement.program.access != "read":
             raise InvalidRequest("this transaction was begun as one that only reads")
         if statement.program.in_transactions:
-            detail = "CALL { … } IN TRANSACTIONS cannot be inside of a transaction"
-            raise InvalidRequest(f"{detail}: send it by itself, with session.run")
+            raise NeedsImplicitTransaction
 
     # Replaying.
 

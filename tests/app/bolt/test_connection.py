@@ -225,7 +225,12 @@ async def test_bookmarks_are_sessions_and_time_outs_are_ours(
     *_, (_, summary) = [await wire.next() for _ in range(3)]
     bookmarks = ["kotoba:1.00000", summary["bookmark"]]
     await wire.ask((BEGIN, {"bookmarks": bookmarks, "tx_timeout": 1 << 40, "db": "neo4j"}))
-    assert database.calls[-1][1] == {"read_only": False, "session": TIMESTAMP, "timeout_ms": 60_000}
+    assert database.calls[-1][1] == {
+        "read_only": False,
+        "session": TIMESTAMP,
+        "timeout_ms": 60_000,
+        "eager_constraints": True,
+    }
 
 
 async def test_a_reset_ends_a_read_at_once_and_waits_for_a_write(

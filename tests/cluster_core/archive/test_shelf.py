@@ -85,6 +85,15 @@ def test_no_flipped_bit_of_a_manifest_changes_what_it_says() -> None:
             decode_manifest(content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :])
 
 
+def test_a_relationship_index_keeps_the_manifest_readable_by_earlier_releases():
+    index = ArchivedIndex("A", "b", for_relationships=True)
+    manifest = replace(listed(10, 20), pages=(bytes(32),), indexes=(index,))
+    content = encode_manifest(manifest)
+    assert decode_manifest(content) == manifest
+    with_unknown_field = content.replace(b"for_relationships", b"unknown")
+    assert decode_manifest(with_unknown_field).indexes == (ArchivedIndex("A", "b"),)
+
+
 TARGETS = Targets(["/var/backups/", "s3://bucket/graph"], MemoryTarget)
 
 

@@ -52,11 +52,11 @@ def test_true_one_and_one_point_zero_are_three_things() -> None:
 
 def test_commands_about_the_schema() -> None:
     assert parse("create index for ()-[r:T]-() on (r.a)").body == CreateIndex(
-        None, "T", ["a"], False, False
+        None, "T", ["a"], False, False, True
     )
     assert parse(
         "CREATE CONSTRAINT c IF NOT EXISTS FOR (n:L) REQUIRE (n.a, n.b) IS UNIQUE;"
-    ).body == (CreateIndex("c", "L", ["a", "b"], True, True))
+    ).body == (CreateIndex("c", "L", ["a", "b"], True, True, False))
     assert parse("DROP INDEX i IF EXISTS").body == DropIndex("i", False, True)
     assert isinstance(parse("CREATE index = ()").body, Query)
 

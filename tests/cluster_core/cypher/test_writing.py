@@ -115,7 +115,7 @@ async def test_an_index_and_a_constraint_come_and_go(node: KotobaCluster) -> Non
 
     await node.execute_cypher("DROP CONSTRAINT one")
     await node.execute_cypher("DROP INDEX other IF EXISTS")
-    with pytest.raises(CypherError, match="no constraint is called"):
+    with pytest.raises(CypherError, match="No such constraint"):
         await node.execute_cypher("DROP CONSTRAINT index_X_a")
     assert await rows_of(node, "SHOW CONSTRAINTS") == []
 
