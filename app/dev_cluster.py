@@ -399,9 +399,12 @@ def _signal(node: LocalNode, number: signal.Signals) -> None:
 
 
 def _check_folders(folders: Iterable[Path]) -> None:
+    from cluster_core.migration import needs_migration  # imports the whole database
+
     try:
         for folder in folders:
-            check_folder(folder)
+            if not needs_migration(folder):
+                check_folder(folder)
     except StorageFailed as error:
         raise ClusterFailed(str(error)) from None
 

@@ -1,10 +1,10 @@
 """The format of a data folder: what has to be known before anything in it is opened.
 
-The file ``FORMAT`` says it, beside the store's own files: which format the folder has, and which
-version of the program began with it. It is on the disk before there is a store. A folder of a later
-format, or of one that is not read any more, is refused as it is: nothing in it is opened, and
-nothing written. One of an earlier format that is read is given ours before its store is opened:
-from then on older programs refuse it, which would misread what we write.
+The file ``FORMAT``, beside the store's own files, has the format number and the version of the
+program that wrote it. It is on the disk before there is a store. A folder of a later format is
+refused untouched. A folder of an earlier format that is read as it is gets the current number
+before its store is opened, so that older programs, which would misread what we write, refuse it.
+Format 1 has no such file; ``migration.py`` recognizes and converts it.
 
 What may change without another format is in ``docs/architecture.md``, *Formats*.
 """
@@ -23,7 +23,15 @@ from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.status import VERSION
 from cluster_core.wire import UNREADABLE
 
-__all__ = ["FORMAT_VERSION", "OLDEST_READ", "begin_folder", "check_folder", "has_data"]
+__all__ = [
+    "FORMAT_VERSION",
+    "OLDEST_READ",
+    "begin_folder",
+    "check_folder",
+    "declared_format",
+    "has_data",
+    "sync_folder",
+]
 
 FORMAT_VERSION: Final = 6
 """Counts the changes after which older data cannot be read, or older programs would misread it.
@@ -74,14 +82,21 @@ def check_folder(folder: str | os.PathLike[str]) -> None:
             private=str(path),
         )
     if found.format < OLDEST_READ:
-        lost = "; if its file FORMAT got lost, copy it from the folder of another node"
         raise StorageFailed(
-            f"the data folder has format {found.format}, and this is kotoba-db-cluster {VERSION}, "
-            f"which reads formats {OLDEST_READ} to {FORMAT_VERSION}: export the graph with "
-            f"{found.program}, and import it into a cluster with new folders"
-            f"{lost if found is _FIRST else ''}",
+            "the file FORMAT of the data folder is missing or wrong, and the store is not of "
+            f"format 1: if no version later than {VERSION} has used the folder, write "
+            f'{{"format":{FORMAT_VERSION}}} into that file; otherwise copy it from another server '
+            "of this cluster",
             private=str(path),
         )
+
+
+def declared_format(folder: str | os.PathLike[str]) -> int | None:
+    """Return the format that the file ``FORMAT`` states: 1 if it is missing, None if unreadable."""
+    try:
+        return _read(Path(folder) / _FILE).format
+    except StorageFailed:
+        return None
 
 
 def begin_folder(folder: str | os.PathLike[str]) -> None:
@@ -97,7 +112,7 @@ def begin_folder(folder: str | os.PathLike[str]) -> None:
             file.flush()
             os.fsync(file.fileno())
         new.replace(path / _FILE)
-        _sync_folder(path)
+        sync_folder(path)
     except OSError as error:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             raise StorageFull(
@@ -125,7 +140,8 @@ def _read(path: Path) -> _Format:
         ) from error
 
 
-def _sync_folder(path: Path) -> None:
+def sync_folder(path: Path) -> None:
+    """Make the entries of a folder durable."""
     folder = os.open(path, os.O_RDONLY)
     try:
         os.fsync(folder)

@@ -36,6 +36,7 @@ from cluster_core.membership.forming import (
     encode_report,
 )
 from cluster_core.membership.hello import SPOKEN
+from cluster_core.migration import migrate
 from cluster_core.node.acquaintances import ACQUAINT, Place
 from cluster_core.node.clock_watch import BelievedWall
 from cluster_core.node.entry import JOIN, admit, enter
@@ -98,6 +99,7 @@ class Life:
         self.supervisor: Supervisor = getattr(transport, "supervisor", None) or Supervisor()
         """Shared with a transport that has tasks of its own, to report their failures too."""
         self._wall: Clock = clock or SystemClock()
+        self._data_dir = data_dir
         self._open_engine = open_engine or self._store_of(data_dir)
         self._engine: Engine | None = None
         self._random: Random = random or random_module.Random()
@@ -127,6 +129,8 @@ class Life:
         """See :meth:`~cluster_core.cluster.KotobaCluster.start`."""
         assert not self.address, "a cluster object is started once"
         self.address = self._advertise or address
+        if self._data_dir is not None:
+            migrate(Path(self._data_dir))
         try:
             await self._open()
         except StorageFull as error:

@@ -25,6 +25,7 @@ from app.private_files import give_to_owner, write_privately
 from cluster_core.data_format import has_data
 from cluster_core.errors import KotobaError, StorageFailed
 from cluster_core.hlc import first_of_ms, rfc3339
+from cluster_core.migration import needs_migration
 from cluster_core.refounding import FORMAT, Fate, Refounding, Remains, inspect, plan, rewrite
 from cluster_core.storage import RocksEngine
 from cluster_core.types import Timestamp
@@ -107,6 +108,11 @@ async def _store(data_dir: Path) -> AsyncIterator[RocksEngine]:
         raise CommandFailed(f"--data-dir: there is no data of a node in {data_dir}", exit_code=2)
     write_privately()
     try:
+        if needs_migration(data_dir):
+            raise CommandFailed(
+                f"the data folder {data_dir} has format 1: start the server on it once, which "
+                "migrates it even without its peers, stop it, and run this command again"
+            )
         engine = RocksEngine(data_dir)
     except StorageFailed as error:
         give_to_owner(data_dir)  # an opening that fails makes files too

@@ -26,6 +26,7 @@ from app.traces import start_traces
 from cluster_core.data_format import check_folder
 from cluster_core.descriptors import raise_limit
 from cluster_core.errors import CannotListen, KotobaError, StorageFailed
+from cluster_core.migration import migrate, needs_migration
 from cluster_core.supervision import Supervisor, spawn
 
 if TYPE_CHECKING:
@@ -81,6 +82,7 @@ def _run_node(settings: NodeSettings) -> None:
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     configure_logs(settings.log_level, settings.log_format)
     _close_data_path(settings.data_path)
+    _migrate(settings.data_path)
     send_last_traces = _start_traces(settings.node_id)
     try:
         with asyncio.Runner(loop_factory=_loop_factory()) as runner:
@@ -336,9 +338,18 @@ def _say(line: str) -> None:
         sys.stdout = open(os.devnull, "w")  # noqa: SIM115
 
 
+def _migrate(path: Path) -> None:
+    """Runs before the signal handlers are installed, so that a signal interrupts it."""
+    try:
+        migrate(path)
+    except StorageFailed as error:
+        raise CommandFailed(f"cannot start: {error}") from None
+
+
 def _check_data_path(path: Path) -> None:
     try:
-        check_folder(path)
+        if not needs_migration(path):
+            check_folder(path)
     except StorageFailed as error:
         raise CommandFailed(f"cannot start: {error}") from None
     probe = path / ".writable"

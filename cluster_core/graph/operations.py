@@ -65,6 +65,7 @@ __all__ = [
     "encode_result",
     "entity_nonce",
     "fingerprint",
+    "format1_batch_name",
     "home_partition",
     "keyed_partition",
     "place_among",
@@ -499,6 +500,12 @@ def request_name(principal: str, idempotency_key: str) -> bytes:
 def batch_name(principal: str, idempotency_key: str) -> bytes:
     """As :func:`request_name`, for a batch."""
     return _remembered_name(principal, idempotency_key, _BATCH)
+
+
+def format1_batch_name(principal: str, idempotency_key: str) -> bytes:
+    """The name that :func:`batch_name` had in format 1."""
+    name: bytes = _seed(principal, idempotency_key, _BATCH).digest()[:NONCE_BYTES]
+    return name
 
 
 def answer_name(batch: bytes, index: int) -> bytes:

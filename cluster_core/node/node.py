@@ -53,6 +53,7 @@ from cluster_core.node.reading.reads import Reads
 from cluster_core.node.restoring.job import Job
 from cluster_core.node.restoring.restores import Restores
 from cluster_core.node.writing.delivery import Delivery
+from cluster_core.node.writing.format1_requests import Format1Requests
 from cluster_core.node.writing.merges import Merges
 from cluster_core.node.writing.writes import Writes
 from cluster_core.placement.table import GroupTable, smallest_quorum
@@ -309,6 +310,7 @@ class ClusterNode:
             self.queries.locate_edges,
             self.acquaintances.address_of,
             Merges(self.indexes, owners, delivery, config.limits, count, random),
+            Format1Requests(engine, clock, config, count, delivery, self.queries.locate_edges),
         )
         self.clearing = Clearing(self.queries, self.writes)
         self.liveness = Liveness(

@@ -23,9 +23,9 @@ OLDER = b'{"format":1,"program":"0.0.7"}'
 
 REFUSED = [
     pytest.param(NEWER, "start 9.1.0 or a later version on it", id="newer"),
-    pytest.param(OLDER, "export the graph with 0.0.7, and import it", id="older"),
-    pytest.param(None, "export the graph with an earlier version", id="the first"),
-    pytest.param(None, "if its file FORMAT got lost, copy it from the folder", id="lost"),
+    pytest.param(OLDER, "FORMAT of the data folder is missing or wrong", id="older"),
+    pytest.param(None, f'write {{"format":{FORMAT_VERSION}}} into that', id="lost, alone"),
+    pytest.param(None, "copy it from another server of this cluster", id="lost"),
     pytest.param(b"", "the file FORMAT of the data folder cannot be read", id="damaged"),
     pytest.param(b'{"format":2,"program":"\xff"}', "the file FORMAT of the data", id="no UTF-8"),
 ]

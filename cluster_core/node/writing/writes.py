@@ -62,6 +62,7 @@ from cluster_core.graph.several import fingerprint_of_batch
 from cluster_core.node.writing.assembly import Assembler, created_once, fingerprint_in_pauses
 from cluster_core.node.writing.creations import PACKED_MIN, StickyPlacement, packed_partitions
 from cluster_core.node.writing.delivery import Delivery, Outcome, as_told, unknown
+from cluster_core.node.writing.format1_requests import Format1Requests
 from cluster_core.node.writing.merges import LATE, PAUSE_S, Findings, Merges
 from cluster_core.ports import Random
 from cluster_core.replication.router import Router
@@ -109,8 +110,10 @@ class Writes:
         locate: LocateEdges,
         address_of: Callable[[NodeId], str],
         merges: Merges,
+        format1: Format1Requests,
     ) -> None:
         self.merges = merges
+        self._format1 = format1
         self.processed = 0
         self.failures: Final = Counter(dict.fromkeys(_WATCHED, 0))
         """By the codes of their errors."""
@@ -142,6 +145,13 @@ class Writes:
         self._enter(1)
         try:
             item: Item | None
+            if idempotency_key is not None and self._format1.may_exist:
+                first = await self._format1.operation(
+                    operation, principal, idempotency_key, deadline
+                )
+                if first is not None:
+                    self.processed += 1
+                    return first
             if idempotency_key is not None and not isinstance(operation, CreateNode):
                 item = await self._claimed(operation, idempotency_key, principal, deadline)
             elif (item := self._item_alone(operation, idempotency_key, principal, nonce)) is None:
@@ -243,7 +253,11 @@ class Writes:
         that packs none may have begun it. Raises IdempotencyKeyReused."""
         print_ = await fingerprint_in_pauses(operations)
         origin = _Origin(principal, key, batch_name(principal, key), print_)
-        if sum(isinstance(one.operation, CreateNode) for one in operations) >= PACKED_MIN:
+        creations = sum(isinstance(one.operation, CreateNode) for one in operations)
+        is_format1 = self._format1.may_exist and await self._format1.has_batch(
+            operations, principal, key, print_, deadline
+        )
+        if creations >= PACKED_MIN and not is_format1:
             asked = self._assembler.named(key, principal, fingerprint_of_batch(print_, packed=True))
             with suppress(IdempotencyKeyReused):
                 await self._delivery.transaction(asked, deadline)
@@ -306,6 +320,12 @@ class Writes:
         findings = Findings(self.merges, operations)
         if idempotency_key is None:
             return await self._find_and_transact(findings, None, principal, b"", deadline)
+        if self._format1.may_exist:
+            first = await self._format1.transaction(
+                operations, principal, idempotency_key, deadline
+            )
+            if first is not None:
+                return first
         print_ = await fingerprint_in_pauses(operations)
         try:
             return await self._find_and_transact(
@@ -436,6 +456,14 @@ class Writes:
         if lost:
             found = await self._locate_all(lost, outcomes, deadline)
             items += [(position, _answered(item, origin, position)) for position, item in found]
+        if origin.key is not None and self._format1.may_exist:
+            asked = [(position, item.operation) for position, item in items]
+            first = await self._format1.batch_outcomes(
+                asked, origin.principal, origin.key, deadline
+            )
+            for position, answered in first.items():
+                outcomes[position] = answered
+            items = [(position, item) for position, item in items if position not in first]
         results = await self._delivery.each([item for _, item in items], eventual, deadline)
         for (position, _), result in zip(items, results, strict=True):
             outcomes[position] = result
