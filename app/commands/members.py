@@ -37,7 +37,8 @@ def list_members(url: str, *, as_json: bool, watch: bool) -> None:
     def view(_: Console) -> RenderableType:
         members = request(url, "GET", "/v1/members")["members"]
         waiting = [one for one in members if one["state"] in ("draining", "lost")]
-        return page([*_notices(members), *_pause(url, waiting)], _table(members))
+        notices = _notices(members) or [_verdict(url, members)]
+        return page([*notices, *_pause(url, waiting)], _table(members))
 
     show(lambda: request(url, "GET", "/v1/members"), view, as_json=as_json, watch=watch)
 
@@ -51,7 +52,16 @@ def _notices(members: list[Member]) -> list[Notice]:
         notices.append(Notice(f"{names(slow)} just stopped answering", "yellow"))
     for member in members:
         notices += _move(member) if member not in silent else []
-    return notices or [Notice(f"{_count(members)}, all well", "green")]
+    return notices
+
+
+def _verdict(url: str, members: list[Member]) -> Notice:
+    """All members answer, which does not mean that they hold the replicas that they should."""
+    reasons = request(url, "GET", "/v1/health", accept=(503,))["reasons"]
+    if not reasons:
+        return Notice(f"{_count(members)}, all well", "green")
+    advice = (*reasons, "what to do: kotoba issues")
+    return Notice(f"{_count(members)}, but the cluster is not healthy", "yellow", advice)
 
 
 def _silence(silent: list[Member], members: list[Member]) -> Notice:
@@ -202,8 +212,18 @@ def _as_of_now(url: str, member: Member) -> Member:
     try:
         listed = request(url, "GET", "/v1/members", parameters={"removed": "true"})["members"]
     except CommandFailed as error:  # the node that we ask may be the one that leaves
-        return {**member, "state": "removed"} if SAID_WHEN_REMOVED in str(error) else member
+        return _removed_if_asked(url, member) if SAID_WHEN_REMOVED in str(error) else member
     return next((one for one in listed if one["member_id"] == member["member_id"]), member)
+
+
+def _removed_if_asked(url: str, member: Member) -> Member:
+    """The server at ``url`` was removed. That says nothing about any other member."""
+    asked = request(url, "GET", "/v1/status")["node_id"]
+    if asked != member["node_id"]:
+        raise CommandFailed(
+            f"{asked} was removed and cannot report on {member['node_id']}: ask another server"
+        )
+    return {**member, "state": "removed"}
 
 
 def keep(url: str, name: str) -> None:

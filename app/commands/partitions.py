@@ -57,6 +57,9 @@ def _page(
     moving = {} if moves is None else {one["partition"]: one for one in moves["moving"]}
     rows = sorted(_row(one, heard, moving.get(one["partition"])) for one in partitions)
     notices = _notices(rows, heard)
+    if not notices and (short := status["partitions"]["under_replicated"]):
+        text = f"{short} of {len(rows)} partitions are under-replicated"
+        notices.append(Notice(text, "yellow", ("what to do: kotoba issues",)))
     if moves is not None:
         notices.append(notice(moves))
     if not notices:

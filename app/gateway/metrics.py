@@ -8,6 +8,7 @@ Which of these numbers should worry whom is in ``docs/alerts.md``.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -23,7 +24,13 @@ from prometheus_client.core import (
 
 from cluster_core.compat.aliases import METRICS
 from cluster_core.measures import BUCKETS_S, Durations, Measures
-from cluster_core.status import BackupJobStatus, ClusterStatus, HealthStatus, TaskStatus
+from cluster_core.status import (
+    BackupJobStatus,
+    ClusterStatus,
+    FollowStatus,
+    HealthStatus,
+    TaskStatus,
+)
 
 __all__ = ["Metrics", "Seen"]
 
@@ -151,11 +158,13 @@ def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
     )
     yield _gauge(
         "kotoba_partitions_under_replicated",
-        "Partitions with a replica at a node that is not heard.",
+        "Partitions with fewer working voters than they should have, as far as this server knows.",
         partitions.under_replicated,
     )
     yield _gauge(
-        "kotoba_partitions_moving", "Partitions whose replicas are on their way.", partitions.moving
+        "kotoba_partitions_moving",
+        "Partitions with a move under way or planned.",
+        partitions.moving,
     )
     yield _gauge("kotoba_replicas", "Replicas of partitions here.", own.replicas if own else 0)
     yield _gauge(
@@ -193,8 +202,8 @@ def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
     follow = status.follow
     yield _gauge(
         "kotoba_follow_lag_seconds",
-        "How far this cluster is behind the one that it follows; 0 where it follows none.",
-        (follow.lag_ms or 0) / 1000 if follow and follow.state != "stopped" else 0,
+        "How far this cluster is behind its source; NaN during the first copy, 0 without a source.",
+        _standby_lag_s(follow),
     )
     yield _gauge(
         "kotoba_follow_unfenced",
@@ -206,6 +215,12 @@ def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
         "The age of the oldest pin: so much history is kept at least. 0 without any.",
         max((pin.age_s for pin in status.pins), default=0),
     )
+
+
+def _standby_lag_s(follow: FollowStatus | None) -> float:
+    if follow is None or follow.state == "stopped":
+        return 0
+    return math.nan if follow.state == "copying" else (follow.lag_ms or 0) / 1000
 
 
 def _of_work(measures: Measures) -> Iterator[Metric]:

@@ -18,6 +18,7 @@ __all__ = [
     "nothing_may_fail",
     "rebalancing_paused",
     "removal_waits",
+    "under_replicated",
 ]
 
 BEHIND_MS: Final = 15_000.0
@@ -46,6 +47,27 @@ def copy_missing(facts: Facts) -> Iterator[Issue]:
         nodes=sorted(map(name_of, missing)),
         partitions=[one.partition for one in lacking],
     )
+
+
+def under_replicated(facts: Facts) -> Iterator[Issue]:
+    """Covers the partitions that ``copy_missing`` and ``copy_differs`` do not explain."""
+    differing = {group - 1 for groups in facts.differing.values() for group in groups}
+    short = [
+        one
+        for one in facts.partitions
+        if one.partition in facts.under_replicated
+        and one.partition not in differing
+        and (one.partition in facts.too_few_voters or all(map(facts.is_there, one.voters)))
+    ]
+    if short:
+        yield Issue(
+            code="under_replicated",
+            severity="warning",
+            summary=f"{counted(short)} under-replicated: replicas are missing or not up to date",
+            action="Do not stop a server until this clears; see how far the copying is",
+            command="kotoba rebalance --watch",
+            partitions=[one.partition for one in short],
+        )
 
 
 def _spare_voters(facts: Facts, partition: PartitionFacts) -> int:
@@ -87,7 +109,12 @@ def copy_behind(facts: Facts) -> Iterator[Issue]:
 
 
 def nothing_may_fail(facts: Facts) -> Iterator[Issue]:
-    weak = [one for one in facts.partitions if len(one.voters) <= 2]
+    """Not for partitions that are due to get more voters: no further server is needed for them."""
+    weak = [
+        one
+        for one in facts.partitions
+        if len(one.voters) <= 2 and one.partition not in facts.too_few_voters
+    ]
     if not weak:
         return
     decisive = sorted({name_of(node) for one in weak for node in one.voters})

@@ -45,6 +45,7 @@ Code = Literal[
     "member_mute",
     "connection_missing",
     "copy_missing",
+    "under_replicated",
     "copy_differs",
     "copy_behind",
     "nothing_may_fail",
@@ -152,6 +153,10 @@ class Facts:
     replication_factor: int = 3
     clock_offset_ms_max: int = 500
     partitions: Sequence[PartitionFacts] = ()
+    under_replicated: Collection[int] = ()
+    """Partitions, for any reason."""
+    too_few_voters: Collection[int] = ()
+    """Partitions that have fewer voters than the replication factor and the members allow."""
     disks: Mapping[NodeId, str] = field(default_factory=dict)
     """ok, full or failed."""
     differing: Mapping[NodeId, Collection[int]] = field(default_factory=dict)
@@ -183,5 +188,5 @@ class Facts:
 
     def is_there(self, node: NodeId) -> bool:
         """Whether its replicas take part."""
-        heard = any(one.member_id == node and one.heard == "active" for one in self.members)
+        heard = any(one.member_id == node and one.heard == "active" for one in self.serving)
         return heard and self.disks.get(node) != "failed"

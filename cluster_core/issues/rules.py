@@ -21,6 +21,7 @@ _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
     members.member_mute,
     members.connection_missing,
     copies.copy_missing,
+    copies.under_replicated,
     copies.copy_differs,
     copies.copy_behind,
     copies.removal_waits,

@@ -19,6 +19,7 @@ from cluster_core.errors import KotobaError
 from cluster_core.issues import Facts, PartitionFacts, Report, Surroundings
 from cluster_core.node.node import ClusterNode
 from cluster_core.node.observe import leaders_of, members_status, replication_lag_ms
+from cluster_core.node.redundancy import redundancy_of
 from cluster_core.ports import Clock
 from cluster_core.status import VERSION, IndexStatus
 from cluster_core.types import META_GROUP, NodeId, group_of
@@ -56,7 +57,7 @@ class Examination:
             _in_time(self._indexes(deadline), deadline),
             self._ask_peers(deadline),
         )
-        leaders = leaders_of(node)
+        leaders, redundancy = leaders_of(node), redundancy_of(node)
         leader = node.router.leader(META_GROUP)
         return Facts(
             own=node.node_id,
@@ -70,6 +71,8 @@ class Examination:
                 for partition in range(node.founding.partition_count)
                 for group in (group_of(partition),)
             ],
+            under_replicated={group - 1 for group in redundancy.under_replicated},
+            too_few_voters={group - 1 for group in redundancy.too_few_voters},
             disks=node.storage.states(),
             differing=node.comparison.distrusted(),
             reports={

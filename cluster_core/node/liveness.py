@@ -81,6 +81,10 @@ class Liveness:
         """By this node, whatever the others say. It hears itself."""
         return self._ears.state(node) == "active"
 
+    def is_confirmed(self, node: NodeId) -> bool:
+        """As :meth:`is_heard`, but False for a peer that has not been heard since the start."""
+        return self.is_heard(node) and (node == self._mesh.node_id or self._ears.knows(node))
+
     def unheard_s(self, node: NodeId) -> float:
         """For how long this node has not heard it."""
         return self._ears.silent_s(node, self._now())

@@ -355,7 +355,6 @@ class ClusterNode:
             self.placements,
             self.rebalancer,
             self.outgoing,
-            founding.replication_factor,
         )
         self.feed = Feed(self.router, self.closed, engine, clock, config, bus, self._require_kept)
         self.backups = Backups(
@@ -407,6 +406,8 @@ class ClusterNode:
         self._told = known.members
         """The member list of which subscribers know."""
         self._tasks: list[asyncio.Task[None]] = []
+        self.was_restarted = False
+        """True if it started with Raft state on disk, which may be out of date."""
         self._events = 0
         self.leader_changes = 0
         """Of all groups that have a replica here."""
@@ -440,6 +441,7 @@ class ClusterNode:
         self._residence.load()
         self.comparison.load(self.tables)
         is_new = all(one.raft.term <= FOUNDING_TERM for one in self.host.replicas.values())
+        self.was_restarted = not is_new
         self._follow_members()
         self.host.start()
         self.storage.look()

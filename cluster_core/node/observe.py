@@ -11,6 +11,7 @@ from cluster_core.config import ClusterConfig
 from cluster_core.errors import NotFound
 from cluster_core.membership.members import Member
 from cluster_core.node.node import ClusterNode
+from cluster_core.node.redundancy import meta_voters, redundancy_of
 from cluster_core.placement.distribution import DistributionStats, distribution
 from cluster_core.placement.layout import Layout
 from cluster_core.placement.table import GroupTable
@@ -130,7 +131,7 @@ def _status_before_founding(cluster: Observed) -> ClusterStatus:
             partition_count=cluster.config.partition_count,
             replication_factor=cluster.config.replication_factor,
             without_leader=cluster.config.partition_count,
-            under_replicated=0,
+            under_replicated=cluster.config.partition_count,
             moving=0,
             variance=0.0,
         ),
@@ -164,8 +165,7 @@ def _leader_of(node: ClusterNode, group: int) -> NodeId | None:
 
 def _membership(node: ClusterNode) -> MembershipStatus:
     leaders = list(leaders_of(node).values())
-    meta = node.tables[META_GROUP]
-    voters = meta.voter_nodes
+    voters = meta_voters(node)
     members = [
         MemberStatus(
             node_id=member.name,
@@ -184,7 +184,7 @@ def _membership(node: ClusterNode) -> MembershipStatus:
     ]
     states = [member.state for member in members]
     active = states.count("active")
-    reached = sum(node.liveness.is_heard(voter) for voter in voters)
+    reached = sum(node.liveness.is_confirmed(voter) for voter in voters)
     return MembershipStatus(
         total_nodes=len(members),
         active_nodes=active,
@@ -238,17 +238,12 @@ def members_status(node: ClusterNode, *, removed: bool = False) -> MembersStatus
 
 
 def _partitions(node: ClusterNode) -> PartitionsStatus:
-    under = sum(
-        any(node.liveness.state(name) != "active" for name in table.nodes)
-        for group, table in node.tables.items()
-        if group != META_GROUP
-    )
     return PartitionsStatus(
         partition_count=node.founding.partition_count,
         replication_factor=node.founding.replication_factor,
         without_leader=sum(leader is None for leader in leaders_of(node).values()),
-        under_replicated=under,
-        moving=sum(not table.settled for table in node.tables.values()),
+        under_replicated=len(redundancy_of(node).under_replicated),
+        moving=len(node.rebalancer.unfinished(node.acquaintances.members)),
         variance=distribution_of(node).variance,
     )
 
@@ -323,6 +318,10 @@ def health_of(cluster: Observed) -> HealthStatus:
         reasons.append("fewer than half of the nodes are reachable")
     if status.partitions.without_leader:
         reasons.append(f"{status.partitions.without_leader} partitions have no leader")
+    elif status.leader is None:
+        reasons.append("the meta group has no leader")
+    if status.mode == "restoring":
+        reasons.append("the cluster is being restored, and answers no queries")
     reasons += [
         f"the disk of {name_of(name)} {'is full' if state == 'full' else 'failed'}"
         for name, state in cluster.founded.storage.states().items()
@@ -343,6 +342,7 @@ def health_of(cluster: Observed) -> HealthStatus:
         for name, groups in cluster.founded.comparison.distrusted().items()
         for group in sorted(groups)
     ]
+    reasons += _redundancy_reasons(cluster.founded)
     return HealthStatus(
         is_healthy=not reasons,
         failed_nodes_count=status.membership.failed_nodes,
@@ -351,6 +351,26 @@ def health_of(cluster: Observed) -> HealthStatus:
         and status.membership.has_quorum
         and not cluster.fatal_failures,
     )
+
+
+def _redundancy_reasons(node: ClusterNode) -> list[str]:
+    found, own = redundancy_of(node), name_of(node.node_id)
+    if found.is_stale:
+        return [f"{own} has not caught up with the cluster, so its view may be out of date"]
+    reasons = []
+    if found.under_replicated:
+        total = node.founding.partition_count
+        reasons.append(f"{len(found.under_replicated)} of {total} partitions are under-replicated")
+    if found.catching_up:
+        reasons.append(f"{own} is catching up on {len(found.catching_up)} of its replicas")
+    if found.meta_has_too_few_voters:
+        reasons.append("the meta group has fewer voters than the members allow")
+    reasons += [
+        f"{member.name} was forced out, and is not replaced yet"
+        for member in node.acquaintances.members
+        if member.state == "lost"
+    ]
+    return reasons
 
 
 def readiness_of(cluster: Observed) -> ReadyStatus:
@@ -392,8 +412,8 @@ def cautions_of(cluster: Observed) -> list[str]:
     node = cluster.founded
     if node is None or node.founding.replication_factor == 1:
         return []
-    tables = [table for group, table in node.tables.items() if group != META_GROUP]
-    if all(len(table.voters) > 1 for table in tables):
+    groups = (group for group in node.tables if group != META_GROUP)
+    if all(node.placements.voters_at_least(group) > 1 for group in groups):
         return []
     return ["what is acknowledged may be on one disk only, until three nodes vote"]
 

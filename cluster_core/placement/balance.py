@@ -18,13 +18,21 @@ from itertools import chain, islice
 
 import msgspec
 
-from cluster_core.placement.layout import Holder, Layout, Wanted
+from cluster_core.placement.layout import Holder, Layout, Nodes, Wanted
 from cluster_core.placement.levelling import level_leaders, level_replicas
 from cluster_core.placement.mending import mend, redirect
 from cluster_core.placement.table import GroupTable
 from cluster_core.types import GroupId, NodeId
 
-__all__ = ["Shortfall", "next_wanted", "resting_places", "shortfall", "yet_to_move"]
+__all__ = [
+    "Shortfall",
+    "next_wanted",
+    "resting_places",
+    "shortfall",
+    "unfinished_moves",
+    "voters_possible",
+    "yet_to_move",
+]
 
 
 def next_wanted(
@@ -66,11 +74,30 @@ def yet_to_move(
     holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable], *, replication_factor: int
 ) -> int:
     """How many replicas have yet to be copied until all is at rest."""
+    return sum(unfinished_moves(holders, tables, replication_factor=replication_factor).values())
+
+
+def unfinished_moves(
+    holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable], *, replication_factor: int
+) -> dict[GroupId, int]:
+    """The partitions with a move under way or planned, and how many replicas each has to move.
+
+    A change that copies nothing, such as the promotion of a learner, counts as one.
+    """
     rest = resting_places(holders, tables, replication_factor=replication_factor)
-    on_their_way = sum(not table.settled for table in tables.values())
-    return on_their_way + sum(
-        len(set(wanted.nodes).difference(tables[group].nodes)) for group, wanted in rest.items()
-    )
+    counts = {group: _moves_left(tables[group], wanted) for group, wanted in rest.items()}
+    return {group: count for group, count in counts.items() if count}
+
+
+def _moves_left(table: GroupTable, rest: Wanted) -> int:
+    differs = set(rest.voters) != set(table.voter_nodes) or set(rest.nodes) != set(table.nodes)
+    planned = max(len(set(rest.nodes).difference(table.nodes)), int(differs))
+    return planned + (not table.settled)
+
+
+def voters_possible(holders: Iterable[Holder], replication_factor: int) -> int:
+    """How many voters the balancer gives a group when it can place replicas on ``holders``."""
+    return Nodes(holders, (), replication_factor).voters
 
 
 class Shortfall(msgspec.Struct, frozen=True):

@@ -255,6 +255,14 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
         [("warning", "task_failed", "background task 'backups' failed on node2 (KeyError)")],
     ),
     (
+        replace(voted_by("node1"), under_replicated={0}, too_few_voters={0}),
+        [("warning", "under_replicated", "partition 0 is under-replicated")],
+    ),
+    (
+        with_member("node3", state="lost"),
+        [("warning", "copy_missing", "3 partitions are without one of the copies")],
+    ),
+    (
         with_report("node2", sync_ms=140.0),
         [("warning", "disk_slow", "the disk of node2 takes 140 ms to sync")],
     ),

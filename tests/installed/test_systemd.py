@@ -117,11 +117,11 @@ def test_the_clock_is_asked_as_its_alert_says(shell: Shell) -> None:
 
 
 def test_it_is_upgraded(shell: Shell) -> None:
-    issues, *commands, rebalance = typed_in(DOCUMENT, under="Upgrade")
+    issues, *commands, status = typed_in(DOCUMENT, under="Upgrade")
     shell.do_until(issues)
     for command in commands:
         do(shell, command)
-    shell.do_until(rebalance, "every replica is where it belongs")
+    shell.do_until(status, "0 under-replicated, 0 moving")
 
     compile_, version, _ = typed_in(DOCUMENT, under="The compiled build")
     if build_kind() == "compiled":

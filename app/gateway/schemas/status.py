@@ -63,8 +63,14 @@ class PartitionCounts(AnswerModel):
     partition_count: int
     replication_factor: int
     without_leader: int
-    under_replicated: int
-    moving: int
+    under_replicated: Annotated[
+        int,
+        Field(
+            description="Partitions with fewer voters than the replication factor and the members "
+            "allow, or with a replica that this server does not know to be working."
+        ),
+    ]
+    moving: Annotated[int, Field(description="Partitions with a move under way or planned.")]
     variance: Annotated[float, Field(description="Of the number of replicas per node.")]
 
 

@@ -445,7 +445,10 @@ class PartitionCounts(Struct, frozen=True, kw_only=True, omit_defaults=True):
     replication_factor: int
     without_leader: int
     under_replicated: int
+    """Partitions with fewer voters than the replication factor and the members allow, or with a
+    replica that this server does not know to be working."""
     moving: int
+    """Partitions with a move under way or planned."""
     variance: float
     """Of the number of replicas per node."""
 

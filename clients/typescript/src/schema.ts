@@ -2427,7 +2427,7 @@ export interface components {
             indexes: string[];
         };
         /** @enum {string} */
-        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "restore_waits" | "restoring" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
+        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "restore_waits" | "restoring" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
         /** @enum {string} */
         IssueSeverity: "critical" | "warning" | "notice";
         /** IssuesAnswer */
@@ -3045,11 +3045,13 @@ export interface components {
             /**
              * Under Replicated
              * Format: int64
+             * @description Partitions with fewer voters than the replication factor and the members allow, or with a replica that this server does not know to be working.
              */
             under_replicated: number;
             /**
              * Moving
              * Format: int64
+             * @description Partitions with a move under way or planned.
              */
             moving: number;
             /**

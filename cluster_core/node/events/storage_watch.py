@@ -84,6 +84,12 @@ class StorageWatch:
     def without_room(self) -> frozenset[NodeId]:
         return frozenset(node for node, state in self.states().items() if state != "ok")
 
+    def has_replicas(self, node: NodeId) -> bool:
+        """False if ``node`` has given up its replicas because of its disk, as last reported."""
+        if node == self._host.node_id:
+            return self._host.storage_error is None
+        return node not in self._broken
+
     def broken_s(self, node: NodeId) -> float:
         """For how long ``node`` has had no replicas for its disk, as it says itself."""
         now = asyncio.get_running_loop().time()

@@ -87,6 +87,8 @@ class Placements:
     ) -> None:
         self.tables = router.tables
         self._founded = dict(router.tables)
+        self._settled = dict(router.tables)
+        """The last table of each group that this server saw settled."""
         self._meta = meta
         self._host = router.host
         self._replication_factor = founding.replication_factor
@@ -106,6 +108,11 @@ class Placements:
         the replica of the meta group is here, which may be in the middle of being replaced."""
         return self._seen >= 0
 
+    def voters_at_least(self, group: GroupId) -> int:
+        """A lower bound on the voters in the partition's Raft configuration. It holds during a move
+        because no move takes their number below the smaller of what it was and what is wanted."""
+        return min(len(self._settled[group].voters), len(self.tables[group].voters))
+
     def refresh(self) -> None:
         """Take over what the meta group has applied here."""
         meta = self._meta.replica
@@ -119,6 +126,8 @@ class Placements:
             if after == before:
                 continue
             self.tables[group] = after
+            if after.settled:
+                self._settled[group] = after
             replica = self._host.find(group)
             if replica is not None:
                 replica.members = after.members

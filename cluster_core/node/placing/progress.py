@@ -23,7 +23,6 @@ from cluster_core.node.meta.group import MetaGroup
 from cluster_core.node.meta.members import Members
 from cluster_core.node.meta.placements import Placements
 from cluster_core.node.placing.rebalancer import Rebalancer
-from cluster_core.placement.balance import yet_to_move
 from cluster_core.placement.layout import Holder
 from cluster_core.placement.table import GroupTable
 from cluster_core.replication.replica import Replica
@@ -104,7 +103,6 @@ class Progress:
         placements: Placements,
         rebalancer: Rebalancer,
         snapshots: Sender,
-        replication_factor: int,
     ) -> None:
         self._meta = meta
         self._router = router
@@ -112,7 +110,6 @@ class Progress:
         self._placements = placements
         self._rebalancer = rebalancer
         self._snapshots = snapshots
-        self._replication_factor = replication_factor
         self._pace = Pace()
         meta.serve("rebalancing.status", self._serve_status)
         router.mesh.handle("rebalancing.copies", self._serve_copies)
@@ -137,8 +134,12 @@ class Progress:
         await confirm(replica)
         self._placements.refresh()
         tables = self._placements.tables
-        holders = self._rebalancer.holders(self._members.applied)
-        left = yet_to_move(holders, tables, replication_factor=self._replication_factor)
+        members = self._members.applied
+        holders = self._rebalancer.holders(members)
+        left = sum(self._rebalancer.unfinished(members).values())
+        stranded = 0 if left else _stranded(holders, tables)
+        if not (left or stranded or self._rebalancer.has_meta_voters(members, replica)):
+            left = 1  # the last move is the meta group's
         wanted = self._rebalancer.wanted
         now = asyncio.get_running_loop().time()
         status = RebalancingStatus(
@@ -147,7 +148,7 @@ class Progress:
             moving=await self._moves(),
             replicas_left=left,
             seconds_left=None if wanted.paused else self._pace.seconds_for(left, now),
-            stranded=0 if left else _stranded(holders, tables),
+            stranded=stranded,
         )
         return _encode(status)
 

@@ -19,7 +19,7 @@ members.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -31,14 +31,14 @@ from cluster_core.membership.members import Member, MemberList
 from cluster_core.node.meta.group import MetaGroup
 from cluster_core.node.meta.members import Members
 from cluster_core.node.meta.placements import Placements
-from cluster_core.placement.balance import next_wanted, shortfall, yet_to_move
+from cluster_core.placement.balance import next_wanted, shortfall, unfinished_moves, yet_to_move
 from cluster_core.placement.layout import Holder, Standing
 from cluster_core.placement.meta_voters import next_voters
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
-from cluster_core.types import META_GROUP, NodeId, ReplicaId
+from cluster_core.types import META_GROUP, GroupId, NodeId, ReplicaId
 
 __all__ = ["Rebalancer", "Rebalancing"]
 
@@ -100,6 +100,8 @@ class Rebalancer:
         self._silent_s = silent_s
         self._at_rest: object = None
         """The members and tables with which there was nothing to want."""
+        self._unfinished: tuple[object, Mapping[GroupId, int]] = (None, {})
+        """The last result of :meth:`unfinished`, after the inputs that it was computed from."""
         self._moves = False
         """Whether the log says so."""
         meta.serve("rebalancing.change", self._serve_change)
@@ -246,6 +248,21 @@ class Rebalancer:
         if missing is not None:
             why = str(missing)
             raise InvalidRequest(why, errors=[{"where": "node_id", "why": why}])
+
+    def unfinished(self, members: MemberList) -> Mapping[GroupId, int]:
+        """The partitions with a move under way or planned, and how many replicas each has to move.
+        Cached, since every status request asks."""
+        holders, tables = inputs = self.holders(members), dict(self._placements.tables)
+        if inputs != self._unfinished[0]:
+            moves = unfinished_moves(holders, tables, replication_factor=self._replication_factor)
+            self._unfinished = inputs, moves
+        return self._unfinished[1]
+
+    def has_meta_voters(self, members: MemberList, replica: Replica) -> bool:
+        """True if the meta group's applied configuration has the voters that it should have."""
+        configuration = replica.raft.applied_configuration
+        is_final = set(configuration.voters) == set(self._meta_voters(members))
+        return is_final and not configuration.is_joint
 
     def holders(self, members: MemberList) -> list[Holder]:
         """The members as those who hold replicas."""

@@ -79,11 +79,39 @@ def moving(*, paused: bool = False) -> None:
     respx.get(f"{URL}/v1/rebalance").respond(json={"paused": paused})
 
 
+def health(*reasons: str) -> None:
+    respx.get(f"{URL}/v1/health").respond(json={"is_healthy": not reasons, "reasons": reasons})
+
+
 # Members
 
 
 @respx.mock
+def test_members_that_all_answer_are_not_all_well_while_replicas_are_missing(capsys):
+    health("56 partitions are under-replicated")
+    respx.get(f"{URL}/v1/members").respond(json=listed(member("node1"), member("node2")))
+    assert kotoba("members") == 0
+    assert lines_of(capsys)[:2] == [
+        "2 nodes, but the cluster is not healthy",
+        "  56 partitions are under-replicated",
+    ]
+
+
+@respx.mock
+def test_the_removal_of_the_server_that_is_asked_is_not_that_of_another(monkeypatch, capsys):
+    monkeypatch.setattr(members, "_POLL_S", 0)
+    moving()
+    respx.delete(f"{URL}/v1/members/node3").respond(202, json=member("node3", state="draining"))
+    refusal = {"code": "unavailable", "detail": cluster_core.life.REMOVED}
+    respx.get(f"{URL}/v1/members").respond(503, json=refusal)
+    respx.get(f"{URL}/v1/status").respond(json={"node_id": "node1"})
+    assert kotoba("members", "remove", "node3", "--wait-s=60") == 1
+    assert "node1 was removed and cannot report on node3" in capsys.readouterr().err
+
+
+@respx.mock
 def test_when_all_is_well_the_list_says_so(capsys: pytest.CaptureFixture[str]) -> None:
+    health()
     answer = listed(member("node1"), member("node2"))
     respx.get(f"{URL}/v1/members").respond(json=answer)
     assert kotoba("members") == 0
@@ -115,6 +143,7 @@ def test_what_is_wrong_comes_first_and_then_what_to_do(capsys: pytest.CaptureFix
 
 @respx.mock
 def test_what_others_have_named_is_shown_as_it_is(capsys: pytest.CaptureFixture[str]) -> None:
+    health()
     respx.get(f"{URL}/v1/members").respond(json=listed(member("node1", zone="[/red] [bold]")))
     assert kotoba("members") == 0
     assert "[/red] [bold]" in lines_of(capsys)[-1]
@@ -217,6 +246,7 @@ def test_one_can_wait_until_a_node_may_be_switched_off(
     moving()
     leaving, gone = (member("node3", state=state) for state in ("draining", "removed"))
     respx.delete(f"{URL}/v1/members/node3").respond(202, json=leaving)
+    respx.get(f"{URL}/v1/status").respond(json={"node_id": "node3"})
     detail = cluster_core.life.REMOVED
     refusal = respx.MockResponse(503, json={"code": "unavailable", "detail": detail})
     respx.get(f"{URL}/v1/members").side_effect = [
@@ -247,12 +277,12 @@ def test_who_waits_in_vain_is_told_what_is_left(
 # Partitions
 
 
-def status(*states: str, moving: int = 0) -> dict[str, Any]:
+def status(*states: str, moving: int = 0, under_replicated: int = 0) -> dict[str, Any]:
     nodes = [{"node_id": f"node{n}", "state": state} for n, state in enumerate(states, start=1)]
     return {
         "leader": "node1",
         "membership": {"nodes": nodes},
-        "partitions": {"moving": moving},
+        "partitions": {"moving": moving, "under_replicated": under_replicated},
     }
 
 
@@ -296,6 +326,14 @@ def test_what_moves_says_how_far_it_is(capsys: pytest.CaptureFixture[str]) -> No
     lines = lines_of(capsys)
     assert lines[0] == "3 replicas still to move: about 3 min"
     assert lines[3].endswith("node1 to node4: catching up, 12.0 MiB")
+
+
+@respx.mock
+def test_partitions_are_not_all_well_while_some_are_under_replicated(capsys):
+    respx.get(f"{URL}/v1/status").respond(json=status("active", under_replicated=1))
+    respx.get(f"{URL}/v1/partitions").respond(json={"partitions": [partition(0, "node1", "node1")]})
+    assert kotoba("partitions") == 0
+    assert lines_of(capsys)[0] == "1 of 1 partitions are under-replicated"
 
 
 @respx.mock
@@ -382,6 +420,7 @@ def test_who_watches_through_a_pipe_is_told_what_changes_and_what_fails(
 def test_on_a_terminal_the_last_answer_stays_while_there_is_no_newer_one(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    health()
     monkeypatch.setattr(views, "REFRESH_S", 0)
     monkeypatch.setenv("FORCE_COLOR", "1")
     monkeypatch.setenv("COLUMNS", "80")

@@ -253,7 +253,10 @@ def test_a_failed_sync_is_final_for_the_process_which_passes_requests_on() -> No
         assert await is_there(broken, made.digest)
         await create(broken)
         health = await broken.ask(lambda cluster: cluster.check_health())
-        assert health.reasons == [f"the disk of {broken.name} failed"]
+        assert health.reasons == [
+            f"the disk of {broken.name} failed",
+            "4 of 4 partitions are under-replicated",
+        ]
         assert not health.can_serve
         elsewhere = await other.ask(lambda cluster: cluster.check_health())
         assert elsewhere.reasons == health.reasons

@@ -44,7 +44,9 @@ def test_a_follower_that_differs_is_quarantined_and_made_anew(what: Damage) -> N
         await world.until(lambda: distrusted(world) == {victim.name}, 5, "all know")
         health = await leader.ask(lambda cluster: cluster.check_health())
         assert health.reasons == [
-            f"the replica of partition 0 at {victim.name} differs from the others, and is made anew"
+            f"the replica of partition 0 at {victim.name} differs from the others, and is made "
+            "anew",
+            f"1 of {world.config.partition_count} partitions are under-replicated",
         ]
         await world.until(lambda: serves(victim), 20, "it is back")
         await world.until(lambda: len(events.seen) == 2, 10, "all know")

@@ -36,6 +36,14 @@ export function verdictOf(cluster: Cluster, issues: readonly Issue[]): Verdict {
       text: "Writes there wait until one is elected, which takes a second or two.",
     };
   }
+  const short = cluster.status.partitions.under_replicated;
+  if (short) {
+    return {
+      tone: "worry",
+      title: `${count(short, "partition")} ${short === 1 ? "is" : "are"} under-replicated`,
+      text: "Do not stop a server until the missing replicas are up to date.",
+    };
+  }
   const [warning] = warnings;
   if (warning === undefined) return { tone: "well", title: "All is well", text: calm(cluster) };
   return {

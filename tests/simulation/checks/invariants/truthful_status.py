@@ -1,0 +1,56 @@
+"""No server reports the cluster as safe or at rest before the Raft configurations are.
+
+A report is compared with the newest configuration that any replica has applied. It is judged by
+the members that the reporting server knows: news of a member takes a message to arrive.
+"""
+
+from __future__ import annotations
+
+from cluster_core.node.node import ClusterNode
+from cluster_core.node.observe import Observed, health_of, status_of
+from cluster_core.types import META_GROUP, GroupId, NodeId
+from tests.simulation.checks.invariants.view import ReplicaView
+
+__all__ = ["TruthfulStatus"]
+
+
+class TruthfulStatus:
+    """For clusters without zones. ``unsafe`` counts the checks at which a group lacked voters."""
+
+    def __init__(self) -> None:
+        self.unsafe = 0
+
+    def check(self, replicas: list[ReplicaView]) -> None:
+        newest = {view.group: view for view in sorted(replicas, key=lambda view: view.applied)}
+        voters = {group: _voters(view) for group, view in newest.items()}
+        for server in dict.fromkeys(view.founded for view in replicas):
+            if server.arrival.trouble is None:
+                self._check(server, voters)
+
+    def _check(self, server: ClusterNode, voters: dict[GroupId, list[set[NodeId]]]) -> None:
+        members = server.acquaintances.members
+        count = sum(one.state == "active" and one.role == "voter" for one in members)
+        needed = min(server.founding.replication_factor, count - 1 + count % 2)
+        gone = {one.node_id for one in members.members if one.state in ("lost", "removed")}
+        short = {
+            group
+            for group, halves in voters.items()
+            if any(len(half - gone) < needed for half in halves)
+        }
+        if not short:
+            return
+        self.unsafe += 1
+        seen = Observed(server.node_id, server.config, server.engine, server, None)
+        said, where = status_of(seen).partitions, f"{server.node_id}, with voters {voters}"
+        assert not health_of(seen).is_healthy, f"{where}, reports a healthy cluster"
+        short.discard(META_GROUP)
+        assert said.under_replicated >= len(short), f"{where}, reports {said}"
+        if all(one.node_id in (server.node_id, *server.peers_up) for one in members):
+            assert said.moving >= len(short), f"{where}, reports {said}"
+
+
+def _voters(view: ReplicaView) -> list[set[NodeId]]:
+    """One set, or both halves of a joint configuration."""
+    configuration, members = view.replica.raft.applied_configuration, view.replica.members
+    halves = filter(None, (configuration.voters, configuration.outgoing))
+    return [{members[one] for one in half if one in members} for half in halves]
