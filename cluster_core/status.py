@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from importlib.metadata import PackageNotFoundError, version
 from typing import Final, Literal
 
@@ -187,6 +188,14 @@ class BackupJobStatus(msgspec.Struct, kw_only=True):
     """Set where increments did not add up to the full backup that followed them."""
     backups: list[BackupStatus]
     """The last ones, newest first."""
+
+    def unsaved_s(self, now_s: float) -> float:
+        """``age_s``, or how long the job has been trying if it has saved nothing yet. ``now_s`` is
+        in seconds since 1970."""
+        if self.age_s is not None:
+            return self.age_s
+        asked = (datetime.fromisoformat(one.asked_at).timestamp() for one in self.backups)
+        return max(0.0, now_s - min(asked, default=now_s))
 
     @property
     def has_failed(self) -> bool:

@@ -9,6 +9,7 @@ Which of these numbers should worry whom is in ``docs/alerts.md``.
 from __future__ import annotations
 
 import math
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -304,9 +305,9 @@ def _of_tasks(tasks: Sequence[TaskStatus]) -> Iterator[Metric]:
 def _of_backups(jobs: Sequence[BackupJobStatus]) -> Iterator[Metric]:
     yield _gauges(
         "kotoba_backup_age_seconds",
-        "The age of the newest moment that a job of backups has saved.",
+        "Age of the newest moment that a job has saved; before that, the age of its first try.",
         "backup",
-        {job.id: job.age_s for job in jobs if job.age_s is not None},
+        {job.id: job.unsaved_s(time.time()) for job in jobs if job.every_s or job.upto},
     )
     yield _gauges(
         "kotoba_backup_interval_seconds",

@@ -11,24 +11,35 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from datetime import timedelta
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 from uuid import uuid4
 
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 from obstore.store import LocalStore, ObjectStore, from_url
 
+from cluster_core.archive.store_settings import (
+    PREFIXES,
+    client_options,
+    malformed_setting,
+    unparsable_setting,
+)
 from cluster_core.errors import BackupDamaged, TargetFailed
+from cluster_core.supervision import is_crash
 
 __all__ = ["Bucket", "Folder"]
 
 RETRY_S: Final = 10
 """The library tries again for so long; then whoever asked hears of it, and tells the operator."""
+
+REQUEST_S: Final = 120
+"""The time limit of one request, unless ``AWS_TIMEOUT`` or its like sets one: as long as a backup
+waits for a page. The library's default of 30 s is too short for a page on a slow link."""
 
 _THREADS: Final = ThreadPoolExecutor(8, "target")
 
@@ -42,6 +53,7 @@ _NO_CREDENTIALS: Final = "the environment has no credentials, and the machine gi
 _HINTS: Final = {
     "169.254.169.254": _NO_CREDENTIALS,
     "metadata.google.internal": _NO_CREDENTIALS,
+    "TimedOut": "the request timed out",
     "BadScheme": "an endpoint without TLS needs AWS_ALLOW_HTTP=true",
 }
 """By what the library's story has, where its own words would mislead."""
@@ -58,21 +70,30 @@ class Bucket:
         return self._open()
 
     def _open(self) -> ObjectStore:
-        retries = timedelta(seconds=RETRY_S)
-        return from_url(self.url, retry_config={"max_retries": 3, "retry_timeout": retries})
-
-    @contextmanager
-    def _failing(self, verb: str) -> Iterator[None]:
-        """What the library says may name paths and hosts: all of it is for the log only."""
-        try:
-            yield
-        except (BaseError, OSError, ValueError) as error:
-            detail = f"{self.url} cannot be {verb}: {_reason(error)}"
-            raise TargetFailed(detail, private=str(error).partition("\n")[0]) from None
+        prefix = PREFIXES[self.url.partition(":")[0]]
+        if (problem := malformed_setting(prefix, os.environ)) is not None:
+            raise ValueError(problem)
+        options: Any = client_options(prefix, os.environ, REQUEST_S)
+        retries: Any = {"max_retries": 3, "retry_timeout": timedelta(seconds=RETRY_S)}
+        return from_url(self.url, client_options=options, retry_config=retries)
 
     async def _do(self, verb: str, work: Callable[[], _T]) -> _T:
-        with self._failing(verb):
+        """What the library says may name paths and hosts: all of it is for the log only."""
+        try:
             return await asyncio.get_running_loop().run_in_executor(_THREADS, work)
+        except BaseException as error:
+            is_panic = is_crash(error) and not isinstance(error, Exception)
+            if not is_panic and not isinstance(error, BaseError | OSError | ValueError):
+                raise
+            detail = f"{self.url} cannot be {verb}: {self._explain(error)}"
+            raise TargetFailed(detail, private=str(error).partition("\n")[0]) from None
+
+    def _explain(self, error: BaseException) -> str:
+        prefix = PREFIXES.get(self.url.partition(":")[0])
+        if not isinstance(error, Exception):  # PyO3's PanicException
+            advice = f"; check the {prefix}* variables" if prefix else ""
+            return f"the storage library panicked{advice}"
+        return (prefix and unparsable_setting(prefix, os.environ, str(error))) or _reason(error)
 
     async def get(self, name: str, bytes_max: int) -> bytes | None:
         return await self._do("read", partial(self._get, name, bytes_max))

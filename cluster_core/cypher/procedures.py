@@ -8,6 +8,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final
 
+from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
 from cluster_core.cypher.store import Index, Of, Search, Store
 from cluster_core.cypher.values import Datum, Kind
@@ -94,9 +95,16 @@ async def _ping(store: Store) -> Records:
 
 
 async def _await_indexes(store: Store, _seconds: int | None = None) -> Records:
-    while any(index.state == "building" for index in await store.indexes()):  # noqa: ASYNC110
+    """Fails for a unique index with duplicates, which does not become ready by waiting."""
+    while True:
+        indexes = await store.indexes()
+        for index in indexes:
+            if index.state == "conflicted":
+                sentence = f"the index {name_of(index)} is not ready: nodes have duplicate values"
+                raise CypherError("ConstraintVerificationFailed", "NotUnique", sentence)
+        if not any(index.state == "building" for index in indexes):
+            return []
         await asyncio.sleep(_AWAIT_POLL_S)
-    return []
 
 
 async def _indexes(store: Store) -> Records:

@@ -40,6 +40,7 @@ def restore(facts: Facts) -> Iterator[Issue]:
 
 
 def backups(facts: Facts) -> Iterator[Issue]:
+    now_s = facts.reports[facts.own].wall_ms / 1000
     for job in facts.backups:
         saved = "nothing is saved there"
         if job.age_s is not None:
@@ -52,7 +53,7 @@ def backups(facts: Facts) -> Iterator[Issue]:
                 action="See why; mend its target, or stop the job",
                 command="kotoba backups",
             )
-        elif job.every_s and (job.age_s or 0) > LATE_INTERVALS * job.every_s + LATE_S:
+        elif job.every_s and job.unsaved_s(now_s) > LATE_INTERVALS * job.every_s + LATE_S:
             yield Issue(
                 code="backup_late",
                 severity="warning",

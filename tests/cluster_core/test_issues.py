@@ -432,3 +432,11 @@ def _parse(command: Any, arguments: list[str]) -> None:
 def test_issues_are_plain_data() -> None:
     (issue,) = issues_in(replace(WELL, leader=None))
     assert msgspec.convert(msgspec.to_builtins(issue), Issue) == issue
+
+
+def test_a_scheduled_job_that_has_never_saved_anything_becomes_late() -> None:
+    first = changed(BACKUP_JOB.backups[0], asked_at="1970-01-01T00:00:00.000Z", ended_at=None)
+    facts = with_job(upto=None, age_s=None, every_s=60, backups=[first])
+    assert issues_in(facts) == []
+    later = replace(facts, reports={name: report(wall_ms=3_600_000) for name in NODES})
+    assert [issue.code for issue in issues_in(later)] == ["backup_late"]

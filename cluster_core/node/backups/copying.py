@@ -24,6 +24,7 @@ from cluster_core.errors import (
     KotobaError,
     OutcomeUnknown,
     RetryError,
+    TargetFailed,
     Unavailable,
 )
 from cluster_core.node.backups.job_table import Copied
@@ -151,9 +152,13 @@ class Copying:
         try:
             return await self._reading.ask(node, step, deadline)
         except KotobaError:
+            self._shunned[node] = within(SHUNNED_S)
             if within(0) >= deadline:
                 self._step_s = max(self._step_s, min(2 * step_s, STEP_S_MAX))
-            self._shunned[node] = within(SHUNNED_S)
+                if step_s == STEP_S_MAX and step.wanted == "write":
+                    # Other timeouts are retried without end, which would hide a target that hangs.
+                    why = f"{name_of(node)} could not write a page within {step_s:g} s"
+                    raise TargetFailed(why) from None
             raise
 
 

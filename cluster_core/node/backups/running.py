@@ -33,7 +33,8 @@ from cluster_core.node.backups.reading import PageReading, Step
 from cluster_core.node.meta.api_keys import ApiKey
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router
-from cluster_core.types import Timestamp
+from cluster_core.supervision import is_crash, report_failure
+from cluster_core.types import Timestamp, name_of
 
 __all__ = ["Means", "Running"]
 
@@ -101,6 +102,13 @@ class Running:
             why = error.detail
             await self._change(lambda job, now: job.failed(why, now, node))
             log.warning("a backup to %s failed: %s", job.target, error)
+        except BaseException as error:
+            if not is_crash(error):
+                raise
+            # Retrying the step would most likely crash again, and the backup would never end.
+            report_failure(log, "a backup to %s crashed", job.target)
+            why = f"internal error ({type(error).__name__}); see the log of {name_of(node)}"
+            await self._change(lambda job, now: job.failed(why, now, node))
 
     async def _change(self, change: Callable[[Job, Timestamp], Job]) -> None:
         await self._means.table.change(self._led, self._id, change)

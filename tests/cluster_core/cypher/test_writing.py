@@ -100,6 +100,14 @@ async def test_what_transactions_return_is_seen_behind_them(node: KotobaCluster)
     assert await rows_of(node, statement) == [[5, 2], [6, 1], [5, 2]]
 
 
+async def test_awaiting_an_index_with_duplicates_fails(node: KotobaCluster) -> None:
+    await node.execute_cypher("CREATE (:Twice {v: 1}), (:Twice {v: 1})")
+    await node.declare_index("Twice", "v", unique=True)
+    with pytest.raises(CypherError, match="is not ready: nodes have duplicate values"):
+        await node.execute_cypher("CALL db.awaitIndexes()", timeout_ms=60_000)
+    await node.drop_index("Twice", "v", unique=True)
+
+
 async def test_an_index_and_a_constraint_come_and_go(node: KotobaCluster) -> None:
     await node.execute_cypher("CREATE INDEX FOR (n:X) ON (n.a)")
     await node.execute_cypher("CREATE CONSTRAINT one FOR (n:X) REQUIRE n.b IS UNIQUE")

@@ -25,12 +25,13 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.operations import CreateNode
 from cluster_core.hlc import parse_timestamp
+from cluster_core.node.backups import copying
 from cluster_core.node.backups.job_table import JOBS_MAX
 from cluster_core.node.backups.pins import PINS_MAX, Pin, PinTable
 from cluster_core.storage import keys
 from tests.simulation.checks.backups import rows_of
 from tests.simulation.checks.watch import Watch
-from tests.simulation.harness.world import World, play
+from tests.simulation.harness.world import World, play, simulate
 from tests.simulation.runs import run
 from tests.simulation.schedules import backups as schedules
 from tests.simulation.schedules.backups import FORGETS_SOON, FORGOTTEN_S, STEPS, Archive
@@ -274,3 +275,47 @@ async def all_is_bounded(world: World) -> None:
 def test_backups(live: Live, nodes: int) -> None:
     """The other schedules are played by the hunts for their mutants, with and without these."""
     play(0, live, nodes=nodes, config=FORGETS_SOON)
+
+
+async def require_reported_failure(archive, detail):
+    while not (job := await archive.job()).has_failed:  # noqa: ASYNC110
+        await asyncio.sleep(5)
+    assert detail in job.backups[0].detail
+    issues = await archive.world.nodes[0].ask(lambda cluster: cluster.issues())
+    assert "backup_failed" in [issue.code for issue in issues]
+
+
+def test_a_backup_that_crashes_is_a_failed_backup_and_the_next_one_runs(monkeypatch):
+    class Panic(BaseException):
+        pass
+
+    async def panic(*_):
+        raise Panic
+
+    async def scenario(world):
+        archive = await Archive(world).open()
+        with monkeypatch.context() as patch:
+            patch.setattr(archive.target, "create", panic)
+            await archive.ask()
+            async with asyncio.timeout(30):
+                await require_reported_failure(archive, "internal error (Panic)")
+        assert (await archive.back_up()).state == "done"
+
+    (logged,) = simulate(0, scenario, config=FORGETS_SOON).failures
+    assert "crashed" in logged
+
+
+def test_a_backup_to_a_target_that_hangs_fails(monkeypatch):
+    async def hang(*_):
+        await asyncio.Event().wait()
+
+    async def scenario(world):
+        archive = await Archive(world).open()
+        monkeypatch.setattr(Shelf, "put_page", hang)
+        await archive.ask()
+        async with asyncio.timeout(60):
+            await require_reported_failure(archive, "could not write a page within 2 s")
+
+    monkeypatch.setattr(copying, "STEP_S", 1.0)
+    monkeypatch.setattr(copying, "STEP_S_MAX", 2.0)
+    play(0, scenario, config=FORGETS_SOON)
