@@ -32,7 +32,7 @@ from cluster_core.ports import DATA, RAFT
 from cluster_core.replication.snapshots.staging import Manifest
 from cluster_core.storage import RocksEngine, keys
 
-SEEDS = (1, 2)
+SEEDS = (9, 14)
 
 
 def pack(folder, archive):
