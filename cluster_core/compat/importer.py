@@ -199,6 +199,7 @@ def _accepting(function: Callable[..., Any], renames: Renames) -> Callable[..., 
     added = (Parameter(old, Parameter.KEYWORD_ONLY, default=None) for old in renames)
     parameters = sorted([*declared.parameters.values(), *added], key=attrgetter("kind"))
     wrapper.__signature__ = declared.replace(parameters=parameters)
+    wrapper.old_keywords = {old: _scaled(new).name for old, new in renames.items()}
     return wrapper  # type: ignore[no-any-return]
 
 
