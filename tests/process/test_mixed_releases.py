@@ -1,0 +1,140 @@
+"""A cluster of the previous release is upgraded, and one server rolled back, under load."""
+
+import asyncio
+import io
+import random
+import shlex
+import subprocess
+import sys
+import tarfile
+import time
+
+import httpx
+import pytest
+
+from app.dev_cluster import LocalCluster
+from tests.documents import ROOT
+from tests.process.recorded import Recorder
+
+pytestmark = [pytest.mark.process, pytest.mark.operations]
+
+PREVIOUS = "bd8746e"
+PATIENCE_S = 120.0
+OPTIONS = {"partition_count": 8, "full_sync_interval_ms": 1_000, "full_sync_share": 0.2}
+"""Replicas compare their checksums every second, also across releases."""
+
+
+@pytest.fixture
+def previous_release(tmp_path):
+    """The source of the previous release. It runs with the dependencies of this one."""
+    command = ["git", "archive", PREVIOUS, "app", "cluster_core", "clients/python/kotoba_client"]
+    try:
+        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip(f"the git history with release {PREVIOUS} is not available")
+    folder = tmp_path / "previous"
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        files.extractall(folder, filter="data")
+    return folder
+
+
+async def until(condition, what):
+    deadline = time.monotonic() + PATIENCE_S
+    while not await condition():
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        await asyncio.sleep(0.1)
+
+
+class Edges:
+    """Creates pairs of nodes with an edge, in transactions that span partitions."""
+
+    def __init__(self, http, urls):
+        self.acknowledged = set()
+        self._http = http
+        self._urls = urls
+
+    async def run(self, recorder):
+        operations = [
+            {"op": "create_node", "ref": "a"},
+            {"op": "create_node", "ref": "b"},
+            {"op": "create_edge", "label": "L", "source_cid": "$a", "target_cid": "$b"},
+        ]
+        while not recorder.stopping:
+            await asyncio.sleep(0.05)
+            url = f"{random.choice(self._urls)}/v1/transactions"
+            try:
+                answer = await self._http.post(url, json={"operations": operations})
+            except httpx.TransportError:
+                continue
+            assert answer.status_code in (200, 409, 503, 504), answer.text
+            if answer.is_success:
+                self.acknowledged.add(answer.json()["results"][2]["cid"])
+
+
+async def local_contents(http, url):
+    """Return every entity in the replicas of one server, by CID."""
+    entities = {}
+    for kind in ("find_nodes", "find_edges"):
+        body = {"query": {"kind": kind, "limit": 10_000}, "consistency": "eventual"}
+        while True:
+            page = (await http.post(f"{url}/v1/query", json=body)).raise_for_status().json()
+            entities |= {row["cid"]: row for row in page["rows"]}
+            if page["cursor"] is None:
+                break
+            body["query"]["cursor"] = page["cursor"]
+    return entities
+
+
+@pytest.mark.timeout(900)
+async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release, tmp_path):
+    cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS)
+    path = f"PYTHONPATH={previous_release}:{previous_release}/clients/python"
+    current = {name: node.command for name, node in cluster.nodes.items()}
+    previous = {name: ["env", path, *command] for name, command in current.items()}
+    for name, node in cluster.nodes.items():
+        node.command = previous[name]
+    probe = ["env", path, sys.executable, "-P", "-c", "import app; print(app.__file__)"]
+    assert str(previous_release) in await asyncio.to_thread(subprocess.getoutput, shlex.join(probe))
+    recorder = Recorder(cluster.urls, random.randrange(1 << 30))
+    http = httpx.AsyncClient(timeout=60, trust_env=False)
+    edges = Edges(http, cluster.urls)
+
+    async def serve_some_load():
+        writes, pairs = recorder.acknowledged + 40, len(edges.acknowledged) + 10
+
+        async def has_progressed():
+            return recorder.acknowledged >= writes and len(edges.acknowledged) >= pairs
+
+        await until(has_progressed, "writes")
+
+    async def switch(name, release, stop):
+        await asyncio.to_thread(stop, name)
+        cluster.nodes[name].command = release[name]
+        cluster.start(name)
+        await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
+        await serve_some_load()
+
+    async def replicas_agree():
+        first, *others = [await local_contents(http, url) for url in cluster.urls]
+        return edges.acknowledged <= first.keys() and all(other == first for other in others)
+
+    async with http:
+        with cluster:
+            await asyncio.to_thread(cluster.wait_ready, PATIENCE_S)
+            async with asyncio.TaskGroup() as load:
+                load.create_task(recorder.run(3))
+                load.create_task(edges.run(recorder))
+                await serve_some_load()
+                await switch("node1", current, cluster.stop)
+                await switch("node2", current, cluster.kill)
+                await switch("node1", previous, cluster.kill)
+                await switch("node3", current, cluster.stop)
+                await switch("node1", current, cluster.stop)
+                recorder.stopping = True
+            for url in cluster.urls:
+                await recorder.read_all(url)
+            await until(replicas_agree, "equal replicas with every acknowledged edge")
+    recorder.verdict()
+    for node in cluster.nodes.values():
+        log = node.log.read_text()
+        assert not any(word in log for word in ("Traceback", "cannot be read", " differ")), log
