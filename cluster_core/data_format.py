@@ -29,7 +29,9 @@ __all__ = [
     "begin_folder",
     "check_folder",
     "declared_format",
+    "format_of",
     "has_data",
+    "raise_format",
     "sync_folder",
 ]
 
@@ -40,6 +42,10 @@ FORMAT_VERSION: Final = 6
 without entries. 4: temporal values, which it takes for maps. 5: table files in logs, which it
 passes over, and a third column family. 6: what a restore has gathered there lies by columns.
 """
+
+FORMAT_AT_START: Final = 6
+"""The format that a server writes when it starts. Later formats wait for the cluster version, so
+that the previous release can open the folder until every member has been upgraded."""
 
 OLDEST_READ: Final = 2
 """The earliest format that is read as it is."""
@@ -103,12 +109,26 @@ def begin_folder(folder: str | os.PathLike[str]) -> None:
     """Check ``folder``, which exists, and note in it that what is written from now on is ours."""
     check_folder(folder)
     path = Path(folder)
-    if has_data(path) and _read(path / _FILE).format == FORMAT_VERSION:
-        return
+    if not has_data(path) or _read(path / _FILE).format < FORMAT_AT_START:
+        _write(path, FORMAT_AT_START)
+
+
+def format_of(cluster_version: int) -> int:
+    """Return the folder format of a cluster version. The two numbers advance together."""
+    return cluster_version - 1
+
+
+def raise_format(folder: str | os.PathLike[str], number: int) -> None:
+    """Durably raise the format of an open folder to ``number``. The format never falls."""
+    if _read(Path(folder) / _FILE).format < number:
+        _write(Path(folder), number)
+
+
+def _write(path: Path, number: int) -> None:
     new = path / f"{_FILE}.new"  # so that at no moment there is half a file
     try:
         with open(new, "wb") as file:
-            file.write(msgspec.json.encode(_Format(FORMAT_VERSION, VERSION)) + b"\n")
+            file.write(msgspec.json.encode(_Format(number, VERSION)) + b"\n")
             file.flush()
             os.fsync(file.fileno())
         new.replace(path / _FILE)

@@ -17,6 +17,7 @@ from typing import Final
 
 from cluster_core.archive.targets import Targets, open_store
 from cluster_core.config import ClusterConfig
+from cluster_core.data_format import format_of, raise_format
 from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
@@ -91,6 +92,9 @@ class Life:
         self.config = config
         self.address = ""
         self.protocols = SPOKEN
+        self.raise_format: Callable[[int], None] = self._raise_format
+        """Closes the data folder to releases before a cluster version; replaced in simulation."""
+        self._folder = data_dir if open_engine is None else None
         self._peers = list(peers)
         self._advertise = advertise
         self._peer_address = peer_address
@@ -151,6 +155,10 @@ class Life:
             return lambda: MemoryEngine(disk)
         reserve_bytes = self.config.storage.reserve_bytes
         return lambda: RocksEngine(data_dir, reserve_bytes=reserve_bytes)
+
+    def _raise_format(self, cluster_version: int) -> None:
+        if self._folder is not None:
+            raise_format(self._folder, format_of(cluster_version))
 
     async def _open(self) -> None:
         """Open the store and read who we are. Leaves nothing open when it fails."""
@@ -257,7 +265,7 @@ class Life:
             peer_address=self._peer_address,
             virtual_nodes=self.config.virtual_nodes,
         )
-        self._formation = Forming(own, self._peers, self.config, identity.proposed)
+        self._formation = Forming(own, self._peers, self.config, identity.proposed, self.protocols)
         if isinstance(self._transport, NoTransport):
             self._formation.on_silence()
         try:
@@ -268,6 +276,7 @@ class Life:
                 config=self.config,
                 transport=self._transport,
                 on_problem=lambda problem: self._note_trouble(problem, "not in a cluster yet: %s"),
+                raise_format=self.raise_format,
             )
         except StorageFull as error:
             self._note_trouble(error)
@@ -292,6 +301,7 @@ class Life:
             place=Place(self._own.start, self.address, self._peer_address, self._bolt_address),
             dial=self._peers,
             protocols=self.protocols,
+            raise_format=self.raise_format,
             engine=self._engine,
             clock=clock,
             wall=wall,
@@ -489,7 +499,7 @@ class Life:
             proposed=founding,
             founded=founding,
             admin_key=founding.admin_key,
-            protocols=SPOKEN,
+            protocols=self.protocols if self._node is None else self._node.acquaintances.protocols,
         )
 
 

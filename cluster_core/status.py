@@ -38,6 +38,7 @@ __all__ = [
     "RestoreStatus",
     "StorageStatus",
     "TaskStatus",
+    "UpgradeStatus",
 ]
 
 try:
@@ -236,6 +237,16 @@ class FollowStatus(msgspec.Struct, kw_only=True):
     problem: str | None
 
 
+class UpgradeStatus(msgspec.Struct, kw_only=True):
+    """The progress of a rolling upgrade."""
+
+    cluster_version: int
+    supported_version: int
+    """The newest cluster version that this server supports."""
+    waiting_for: list[NodeName]
+    """The members that hold the cluster version back: not upgraded yet, or not connected."""
+
+
 class ClusterStatus(msgspec.Struct, kw_only=True):
     cluster_id: str | None
     node_id: NodeName
@@ -251,6 +262,7 @@ class ClusterStatus(msgspec.Struct, kw_only=True):
     """open, restoring, following or fenced."""
     pins: list[PinStatus] = []
     follow: FollowStatus | None = None
+    upgrade: UpgradeStatus | None = None
 
 
 class HealthStatus(msgspec.Struct, kw_only=True):

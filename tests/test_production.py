@@ -30,12 +30,9 @@ SETTINGS: Final = dict(
 
 
 def test_the_document_has_the_format_and_the_protocol_of_this_version() -> None:
-    text = (ROOT / "docs/production.md").read_text()
-    assert f"| format of the data folder | {FORMAT_VERSION} | {OLDEST_READ} and later:" in text
-    assert SPOKEN.oldest == SPOKEN.newest, "say from which one on"
-    assert (
-        f"| protocol between nodes | {SPOKEN.newest} | nodes that speak {SPOKEN.oldest} |" in text
-    )
+    text = (ROOT / "docs/upgrading.md").read_text()
+    assert SPOKEN.oldest == SPOKEN.newest, "name the range of cluster versions"
+    assert f"| this one | {SPOKEN.newest} | {FORMAT_VERSION}; reads {OLDEST_READ} and later" in text
 
 
 def test_the_settings_of_the_unit_are_settings() -> None:

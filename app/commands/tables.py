@@ -39,6 +39,12 @@ def print_status(console: Console, status: dict[str, Any], health: dict[str, Any
         console.print(Text(f"  {reason}", "red"))
     if status.get("mode", "open") != "open":
         console.print(Text(f"  {status['mode']}: it takes no writes", "yellow"))
+    upgrade = status.get("upgrade")
+    if upgrade and upgrade["waiting_for"]:
+        old, new = upgrade["cluster_version"], upgrade["supported_version"]
+        waiting = ", ".join(upgrade["waiting_for"])
+        line = f"  upgrade from cluster version {old} to {new}: waiting for {waiting}"
+        console.print(Text(line, "yellow"))
     cautions = status.get("cautions", [])
     for caution in cautions:
         console.print(Text(f"  {status['node_id']}: {caution}", "yellow"), soft_wrap=True)

@@ -34,7 +34,7 @@ import msgspec
 
 from cluster_core.config import ClusterConfig
 from cluster_core.errors import HistoryLost, KotobaError, NoNode, Unavailable, Unreachable
-from cluster_core.membership.hello import SPOKEN, too_old
+from cluster_core.membership.hello import FIRST_CLUSTER_VERSION, SPOKEN, too_old
 from cluster_core.placement.founders import Places, first_places
 from cluster_core.placement.layout import Holder
 from cluster_core.ports import Protocols, Transport
@@ -87,6 +87,8 @@ class Profile(msgspec.Struct, array_like=True, frozen=True, order=True):
     peer_address: Address | None = None
     """Where the other nodes reach it, if that is not where clients do."""
     virtual_nodes: VirtualNodes = 100
+    supported_version: int = FIRST_CLUSTER_VERSION
+    """Set only in a request to join: the newest cluster version that the server supports."""
 
     @property
     def address_for_peers(self) -> str:
@@ -224,7 +226,9 @@ class Forming:
         peers: Sequence[str],
         config: ClusterConfig,
         proposed: Founding | None,
+        protocols: Protocols = SPOKEN,
     ) -> None:
+        self.protocols = protocols
         self._config = config
         self._proposed = proposed
         self._given = own.address_for_peers
@@ -251,7 +255,7 @@ class Forming:
             admin_key=self._config.keys.admin,
             seen=self._complete_set(),
             proposed=self._proposed,
-            protocols=SPOKEN,
+            protocols=self.protocols,
         )
 
     def on_report(self, address: str, report: Report | None, complaint: str | None = None) -> None:
@@ -406,7 +410,7 @@ class Forming:
     def _too_old(self) -> str | None:
         for report in self._sorted_reports():
             other = report.member.node_id
-            problem = too_old(self._own.node_id, SPOKEN, other, report.protocols)
+            problem = too_old(self._own.node_id, self.protocols, other, report.protocols)
             if problem is not None:
                 return problem
         return None

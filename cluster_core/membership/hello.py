@@ -27,7 +27,7 @@ from cluster_core.errors import Refused
 from cluster_core.ports import Hello, Protocols
 from cluster_core.types import NodeId, NodeName, name_of
 
-__all__ = ["SESSION_BYTES", "SPOKEN", "Welcome", "judge", "too_old"]
+__all__ = ["FIRST_CLUSTER_VERSION", "SESSION_BYTES", "SPOKEN", "Welcome", "judge", "too_old"]
 
 SESSION_BYTES: Final = 16
 
@@ -42,6 +42,9 @@ the other.
 6: table files in entries. Who speaks 5 would pass over them, and lack what was restored.
 7: the keys of a restore by columns. Who speaks 6 could not read them.
 """
+
+FIRST_CLUSTER_VERSION: Final = 7
+"""The version of a cluster that has not recorded one (``node/meta/cluster_version.py``)."""
 
 
 class Welcome(msgspec.Struct, array_like=True, frozen=True):
@@ -84,5 +87,5 @@ def too_old(one: NodeId, its: Protocols, other: NodeId, others: Protocols) -> st
         return None
     return (
         f"the program of {one} is too old for that of {other}: it speaks no protocol after "
-        f"{its.newest}, and {other} none before {others.oldest}"
+        f"{its.newest}, and {other} none before {others.oldest}; upgrade {one}"
     )

@@ -26,6 +26,7 @@ import msgspec
 
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, Refused
 from cluster_core.membership.forming import Founding, Profile
+from cluster_core.membership.hello import FIRST_CLUSTER_VERSION
 from cluster_core.placement.table import GroupTable
 from cluster_core.types import NodeId, ReplicaId
 
@@ -96,6 +97,8 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
     next_number: ReplicaId
     forgets: bool = False
     """Whether there were more. Then any name may have been an id."""
+    cluster_version: int = FIRST_CLUSTER_VERSION
+    """The newest protocol that every member supports (``node/meta/cluster_version.py``)."""
 
     # Looking
 
@@ -157,7 +160,13 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
 
     def admit(self, profile: Profile, heard: Collection[NodeId]) -> MemberList:
         """Let a new store in, as ``joining``. One that asks again is known. Raises AlreadyExists
-        where the name is taken, and Refused for a store that was removed."""
+        where the name is taken, and Refused for a store that was removed or a release that
+        is too old."""
+        if profile.supported_version < self.cluster_version:
+            raise Refused(
+                f"{profile.node_id} supports cluster versions up to {profile.supported_version}, "
+                f"but this cluster has version {self.cluster_version}; upgrade {profile.node_id}"
+            )
         known = self.of_store(profile.store_id)
         if known is not None:
             if known.state == "removed":
@@ -259,6 +268,14 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         if voters == self.voters:
             return self
         return msgspec.structs.replace(self, version=self.version + 1, voters=voters)
+
+    def upgrade(self, cluster_version: int) -> MemberList:
+        """Raise the cluster version. It never falls."""
+        if cluster_version <= self.cluster_version:
+            return self
+        return msgspec.structs.replace(
+            self, version=self.version + 1, cluster_version=cluster_version
+        )
 
     def _with_states(
         self, state: State, node_ids: Collection[NodeId], of: tuple[State, ...] = ()

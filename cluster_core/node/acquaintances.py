@@ -111,6 +111,8 @@ class Acquaintances:
         self._store_id = store_id
         self._founding = founding
         self._protocols = protocols
+        self.announced: dict[NodeId, Protocols] = {}
+        """The protocols in each member's latest hello."""
         self._places = {**known.places, own: place}
         self._dial = [address for address in dial if address != place.for_peers]
         self._heard = heard
@@ -168,11 +170,17 @@ class Acquaintances:
 
     # Hellos.
 
+    @property
+    def protocols(self) -> Protocols:
+        """The protocols that this server accepts: none older than the cluster version."""
+        oldest = max(self._protocols.oldest, self.members.cluster_version)
+        return Protocols(oldest, self._protocols.newest)
+
     def hello(self) -> Hello:
         """What this node says of itself now."""
         place = self._places[self.own]
         return Hello(
-            self._protocols,
+            self.protocols,
             self._founding.cluster_id,
             self.own,
             self._store_id,
@@ -208,6 +216,7 @@ class Acquaintances:
                 "the two may run"
             )
         self._learn_places({theirs.node_id: place})
+        self.announced[theirs.node_id] = theirs.protocols
         return protocol
 
     def _is_copy(self, node: NodeId, place: Place) -> bool:

@@ -56,6 +56,7 @@ async def enter(
     config: ClusterConfig,
     transport: Transport,
     on_problem: OnProblem,
+    raise_format: Callable[[int], None],
 ) -> Founding:
     """The cluster that this store belongs to from now on, persisted. ``on_problem`` is told what is
     in the way, as long as something is. Raises what the store raises."""
@@ -71,10 +72,12 @@ async def enter(
             known = Known(founding_members(found))
             await identity.enter(found, known, first_records(found, own.node_id))
             return found
-        admission = await _ask(found, own, transport, on_problem)
+        applicant = msgspec.structs.replace(own, supported_version=forming.protocols.newest)
+        admission = await _ask(found, applicant, transport, on_problem)
         if admission is not None:
             member = admission.known.members.of_store(own.store_id)
             assert member is not None, "who lets us in knows us"
+            raise_format(admission.known.members.cluster_version)
             await identity.enter(
                 admission.founding, admission.known, newcomer_records(member.number)
             )

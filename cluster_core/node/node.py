@@ -34,6 +34,7 @@ from cluster_core.node.following.following import Following
 from cluster_core.node.identity import Identity
 from cluster_core.node.liveness import LOOK_EVERY_S, Liveness
 from cluster_core.node.meta.api_keys import ApiKeys
+from cluster_core.node.meta.cluster_version import ClusterVersion
 from cluster_core.node.meta.founding_tables import partition_table
 from cluster_core.node.meta.group import MetaGroup
 from cluster_core.node.meta.index_table import IndexTable
@@ -116,6 +117,7 @@ class ClusterNode:
         place: Place,
         dial: Sequence[str],
         protocols: Protocols,
+        raise_format: Callable[[int], None],
         engine: Engine,
         clock: HybridClock,
         wall: BelievedWall,
@@ -213,6 +215,9 @@ class ClusterNode:
             self.peers_up,
             is_missed=lambda node: self.liveness.state(node) != "active",
             require_places=lambda members: self.rebalancer.require_places(members),  # noqa: PLW0108
+        )
+        self.cluster_version = ClusterVersion(
+            meta, self.mesh, self.members, self.acquaintances, self.peers_up, raise_format
         )
         self.placements = Placements(meta, self.router, founding, self.members, self._report_move)
         self.outgoing = Sender(
@@ -462,6 +467,7 @@ class ClusterNode:
             "rebalancer": self.rebalancer.run,
             "replica comparison": self.comparison.run,
             "member discovery": self.acquaintances.run,
+            "cluster version": self.cluster_version.run,
             "housekeeping": self._keep_house,
         }
         if self.founding.lost:

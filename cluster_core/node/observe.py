@@ -108,6 +108,7 @@ def status_of(cluster: Observed) -> ClusterStatus:
         mode=node.mode().name,
         pins=node.backups.pins.known(),
         follow=node.following.known(),
+        upgrade=node.cluster_version.status(),
     )
 
 

@@ -122,11 +122,13 @@ def plan(remains: Sequence[Remains]) -> Refounding:
     )
     before = [] if source is None else survivors[source].decided
     built = [one for fate in fates for one in groups[group_of(fate.partition)].indexes(fate.node)]
+    version = max(one.known.members.cluster_version for one in remains)
+    first_list = msgspec.structs.replace(founding_members(founding), cluster_version=version)
     return Refounding(
         format=FORMAT,
         replaces=old.cluster_id,
         founding=founding,
-        known=Known(founding_members(founding), {one.name: _place(one) for one in remains}),
+        known=Known(first_list, {one.name: _place(one) for one in remains}),
         ceiling=until,
         terms={number: group.next_term for number, group in enumerate(groups)},
         decided=carried_over(before, founding, built),

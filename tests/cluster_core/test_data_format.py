@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import os
 import subprocess
@@ -13,9 +14,11 @@ from pathlib import Path
 import pytest
 
 from app.dev_cluster import ClusterFailed, LocalCluster
+from cluster_core import ClusterConfig, KotobaCluster, data_format
 from cluster_core.data_format import FORMAT_VERSION, OLDEST_READ, begin_folder, check_folder
 from cluster_core.errors import StorageFailed, StorageFull
-from cluster_core.ports import DATA
+from cluster_core.membership.hello import SPOKEN
+from cluster_core.ports import DATA, Protocols
 from cluster_core.storage import RocksEngine
 
 NEWER = b'{"format":%d,"program":"9.1.0","unheard of":[1]}' % (FORMAT_VERSION + 1)
@@ -132,3 +135,30 @@ def test_a_folder_without_data_is_begun_again(tmp_path: Path) -> None:
     begin_folder(tmp_path)
     assert b'"format":%d' % FORMAT_VERSION in (tmp_path / "FORMAT").read_bytes()
     check_folder(tmp_path)
+
+
+def test_the_newest_format_is_that_of_the_newest_cluster_version() -> None:
+    assert data_format.format_of(SPOKEN.newest) == FORMAT_VERSION
+    assert data_format.format_of(SPOKEN.oldest) == data_format.FORMAT_AT_START
+
+
+async def test_the_format_rises_with_the_cluster_version(tmp_path, monkeypatch) -> None:
+    async def run_next_release():
+        cluster = KotobaCluster("node1", ClusterConfig(partition_count=1), data_dir=tmp_path)
+        cluster.life.protocols = Protocols(SPOKEN.oldest, SPOKEN.newest + 1)
+        await cluster.start("127.0.0.1:8080")
+        try:
+            await cluster.ready()
+            while cluster.node.cluster_version.current == SPOKEN.newest:  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+        finally:
+            await cluster.stop()
+
+    with monkeypatch.context() as next_release:
+        next_release.setattr(data_format, "FORMAT_VERSION", FORMAT_VERSION + 1)
+        RocksEngine(tmp_path).close()
+        assert b'"format":%d' % FORMAT_VERSION in (tmp_path / "FORMAT").read_bytes()
+        await run_next_release()
+        RocksEngine(tmp_path).close()
+    with pytest.raises(StorageFailed, match=f"has format {FORMAT_VERSION + 1}"):
+        check_folder(tmp_path)

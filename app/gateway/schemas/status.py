@@ -97,6 +97,21 @@ class Pin(AnswerModel):
     ends_at: Annotated[InstantText, Field(description="Unless it is renewed.")]
 
 
+class Upgrade(AnswerModel):
+    """The progress of a rolling upgrade."""
+
+    cluster_version: Annotated[
+        int, Field(description="Releases that do not support this version are refused.")
+    ]
+    supported_version: Annotated[
+        int, Field(description="The newest cluster version that this server supports.")
+    ]
+    waiting_for: Annotated[
+        list[str],
+        Field(description="Members that hold the version back: not upgraded, or not connected."),
+    ]
+
+
 class ClusterStatus(AnswerModel):
     """The cluster as this node sees it."""
 
@@ -115,6 +130,7 @@ class ClusterStatus(AnswerModel):
     ]
     pins: list[Pin] = Field(default_factory=list)
     follow: Annotated[Follow | None, Field(description="As of `GET /v1/follow`.")]
+    upgrade: Upgrade | None = None
     cautions: Annotated[
         list[str],
         Field(

@@ -57,6 +57,7 @@ __all__ = [
     "StorageState",
     "TraversedEdge",
     "TraversedNode",
+    "Upgrade",
     "Version",
     "entity_from_json",
 ]
@@ -261,6 +262,7 @@ class ClusterStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     pins: list[Pin] | None = None
     follow: Follow | None
     """As of ``GET /v1/follow``."""
+    upgrade: Upgrade | None = None
     cautions: list[str]
     """What whoever runs this node should see to, in sentences: it is insecure, a certificate
     expires, or a new one is no good."""
@@ -590,6 +592,17 @@ class TraversedNode(Struct, frozen=True, kw_only=True, omit_defaults=True):
     node: Node
     depth: int
     via: str | None = None
+
+
+class Upgrade(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The progress of a rolling upgrade."""
+
+    cluster_version: int
+    """Releases that do not support this version are refused."""
+    supported_version: int
+    """The newest cluster version that this server supports."""
+    waiting_for: list[str]
+    """Members that hold the version back: not upgraded, or not connected."""
 
 
 class Version(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -1605,6 +1605,7 @@ export interface components {
             pins?: components["schemas"]["Pin"][];
             /** @description As of `GET /v1/follow`. */
             follow: components["schemas"]["Follow"] | null;
+            upgrade?: components["schemas"]["Upgrade"] | null;
             /**
              * Cautions
              * @description What whoever runs this node should see to, in sentences: it is insecure, a certificate expires, or a new one is no good.
@@ -3948,6 +3949,29 @@ export interface components {
             if_version?: string | null;
         };
         /**
+         * Upgrade
+         * @description The progress of a rolling upgrade.
+         */
+        Upgrade: {
+            /**
+             * Cluster Version
+             * Format: int64
+             * @description Releases that do not support this version are refused.
+             */
+            cluster_version: number;
+            /**
+             * Supported Version
+             * Format: int64
+             * @description The newest cluster version that this server supports.
+             */
+            supported_version: number;
+            /**
+             * Waiting For
+             * @description Members that hold the version back: not upgraded, or not connected.
+             */
+            waiting_for: string[];
+        };
+        /**
          * Version
          * @description One version of an entity; ``entity`` is null where it was deleted.
          */
@@ -4232,6 +4256,7 @@ export type TraversedEdge = components['schemas']['TraversedEdge'];
 export type TraversedNode = components['schemas']['TraversedNode'];
 export type UpdateEdge = components['schemas']['UpdateEdge'];
 export type UpdateNode = components['schemas']['UpdateNode'];
+export type Upgrade = components['schemas']['Upgrade'];
 export type Version = components['schemas']['Version'];
 export type Where = components['schemas']['Where'];
 export type WriteConsistency = components['schemas']['WriteConsistency'];

@@ -76,7 +76,9 @@ class Members:
     ) -> None:
         self._meta = meta
         self._acquaintances = acquaintances
-        self._founded = founding_members(founding)
+        known = acquaintances.members
+        # The first list of a recovered cluster has the cluster version of its predecessor.
+        self._founded = known if known.version == 0 else founding_members(founding)
         self._heard = heard
         self._is_missed = is_missed
         self._require_places = require_places

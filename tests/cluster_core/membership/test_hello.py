@@ -54,12 +54,12 @@ def test_two_nodes_speak_the_newest_protocol_that_both_know(
         (
             (1, 2),
             "the program of b is too old for that of a: it speaks no protocol after 2, and a none "
-            "before 3",
+            "before 3; upgrade b",
         ),
         (
             (5, 1 << 63),
             "the program of a is too old for that of b: it speaks no protocol after 4, and b none "
-            "before 5",
+            "before 5; upgrade a",
         ),
     ],
 )

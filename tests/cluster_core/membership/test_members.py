@@ -115,3 +115,14 @@ def test_there_are_only_so_many(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(members, "MEMBERS_MAX", 3)
     with pytest.raises(InvalidRequest, match="at most 3 members"):
         FOUNDED.admit(profile("d"), heard=())
+
+
+def test_the_cluster_version_never_falls_and_refuses_an_older_release() -> None:
+    version = FOUNDED.cluster_version + 1
+    upgraded = FOUNDED.upgrade(version)
+    assert upgraded.version > FOUNDED.version
+    assert upgraded.upgrade(version - 1) is upgraded
+    with pytest.raises(Refused, match=f"this cluster has version {version}; upgrade d"):
+        upgraded.admit(profile("d"), heard=())
+    joined = upgraded.admit(Profile("d", "disk", "d:1", supported_version=version), heard=())
+    assert (states(joined)["d"], joined.cluster_version) == ("joining", version)

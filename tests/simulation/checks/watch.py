@@ -11,6 +11,7 @@ from cluster_core.types import GroupId
 from tests.simulation.checks.invariants.clock_bounds import ClockBounds
 from tests.simulation.checks.invariants.clock_monotonicity import ClockMonotonicity
 from tests.simulation.checks.invariants.closed_timestamps import ClosedTimestampsHold
+from tests.simulation.checks.invariants.cluster_versions import ClusterVersions
 from tests.simulation.checks.invariants.configuration_chain import ConfigurationChain
 from tests.simulation.checks.invariants.election_safety import ElectionSafety
 from tests.simulation.checks.invariants.index_consistency import IndexConsistency
@@ -62,6 +63,7 @@ class Watch:
             self.chain,
             VotersRemember(self.chain),
             MemberLists(),
+            ClusterVersions(world),
             OwnTables(),
             WarmVertices(),
         ]

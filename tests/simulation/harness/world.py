@@ -26,7 +26,7 @@ from cluster_core.config import (
     StorageConfig,
 )
 from cluster_core.errors import StorageFailed
-from cluster_core.membership.hello import SPOKEN
+from cluster_core.membership.hello import FIRST_CLUSTER_VERSION, SPOKEN
 from cluster_core.node.node import ClusterNode
 from cluster_core.node.observe import readiness_of
 from cluster_core.ports import OtherCluster
@@ -73,6 +73,8 @@ class SimNode:
         self.incarnation = 0
         self.protocols = SPOKEN
         """A test may pretend that another version of the program runs here from the next start."""
+        self.folder_version = FIRST_CLUSTER_VERSION
+        """Stands for the file FORMAT: the cluster version that a program needs to open the disk."""
         self.may_complain = False
         """Whether its errors in the log are to be expected: its disk was broken on purpose."""
         self._process: Process | None = None
@@ -110,14 +112,21 @@ class SimNode:
         world = self.world
         if self not in world.nodes and self not in world.ghosts:
             return
+        if self.protocols.newest < self.folder_version:
+            world.note(f"{self.name} refuses its data folder")
+            return
         self.incarnation += 1
         world.note(f"{self.name} starts ({self.incarnation})")
         self._process = Process(f"{self.name}/{self.incarnation}", world.loop)
         self._transport = SimTransport(world.network, self._process, self.address)
         self._cluster = self._process.call(self._compose)
         self._cluster.life.protocols = self.protocols
+        self._cluster.life.raise_format = self._raise_format
         self._starting = self._process.run(self._cluster.start(self.address))
         self._starting.add_done_callback(self._note_start)
+
+    def _raise_format(self, cluster_version: int) -> None:
+        self.folder_version = max(self.folder_version, cluster_version)
 
     def _compose(self) -> KotobaCluster:
         world = self.world
@@ -207,6 +216,7 @@ class SimNode:
         self.disk = self._new_disk()
 
     def _new_disk(self) -> MemoryDisk:
+        self.folder_version = FIRST_CLUSTER_VERSION
         return MemoryDisk(sync_delay=self.normal_sync_delay, reserve_bytes=RESERVE_BYTES)
 
     async def _end(self, process: Process) -> None:

@@ -23,6 +23,7 @@ from tests.simulation.mutants import (
     of_time,
     of_transactions,
     of_unique_keys,
+    of_upgrades,
     of_warm_vertices,
     of_writing,
 )
@@ -45,6 +46,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_indexes.MUTANTS,
     *of_membership.MUTANTS,
     *of_members.MUTANTS,
+    *of_upgrades.MUTANTS,
     *of_warm_vertices.MUTANTS,
     *of_moves.MUTANTS,
     *of_refounding.MUTANTS,

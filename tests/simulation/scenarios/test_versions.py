@@ -8,6 +8,7 @@ from cluster_core.membership.hello import SPOKEN
 from cluster_core.ports import Protocols
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import World, play
+from tests.simulation.schedules import upgrades
 from tests.simulation.schedules.steps import at_home, at_rest, read, write
 
 pytestmark = pytest.mark.simulation
@@ -47,3 +48,16 @@ def test_who_skips_a_version_is_told_so() -> None:
         assert not node.cluster.node.peers_up
 
     play(1, scenario)
+
+
+@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize(
+    "schedule", [upgrades.roll_back_while_down, upgrades.join_after_the_upgrade]
+)
+def test_the_cluster_version_waits_for_every_member(schedule, seed) -> None:
+    play(seed, schedule)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_a_crash_during_the_upgrade_strands_no_server(seed) -> None:
+    play(seed, upgrades.crash_while_folders_are_raised)

@@ -1,0 +1,39 @@
+"""The cluster version never falls, and no member can run a release that does not support it."""
+
+from __future__ import annotations
+
+from cluster_core.membership.hello import FIRST_CLUSTER_VERSION
+from cluster_core.membership.members import MemberList
+from cluster_core.types import META_GROUP
+from tests.simulation.checks.invariants.view import ReplicaView
+from tests.simulation.harness.world import World
+
+__all__ = ["ClusterVersions"]
+
+
+class ClusterVersions:
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._newest: MemberList | None = None
+
+    def check(self, replicas: list[ReplicaView]) -> None:
+        for view in replicas:
+            if view.group == META_GROUP:
+                self._check_order(view.founded.acquaintances.members)
+        if self._newest is not None and self._newest.cluster_version > FIRST_CLUSTER_VERSION:
+            self._check_folders(self._newest)
+
+    def _check_order(self, members: MemberList) -> None:
+        if self._newest is None or members.version > self._newest.version:
+            before = self._newest or members
+            assert members.cluster_version >= before.cluster_version, "the cluster version fell"
+            self._newest = members
+
+    def _check_folders(self, members: MemberList) -> None:
+        """A server that is joining raises its folder when the answer to its request arrives."""
+        names = {member.name for member in members if member.is_present}
+        for node in self._world.nodes:
+            assert node.name not in names or node.folder_version >= members.cluster_version, (
+                f"the cluster has version {members.cluster_version}, but {node.name} can still "
+                f"run a release of version {node.folder_version}"
+            )

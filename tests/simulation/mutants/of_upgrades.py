@@ -1,0 +1,49 @@
+"""Mutants of the cluster version (``node/meta/cluster_version.py``)."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.membership.members import MemberList
+from cluster_core.node.meta.cluster_version import ClusterVersion
+from cluster_core.types import NodeId
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules.upgrades import roll_back_while_down
+
+__all__ = ["MUTANTS"]
+
+
+def upgrades_without_the_absent(patch: pytest.MonkeyPatch) -> None:
+    """Members that are down do not count for the cluster version."""
+
+    def connected(self: ClusterVersion, members: MemberList) -> list[NodeId]:
+        return [self._acquaintances.own, *self._connected]
+
+    patch.setattr(ClusterVersion, "_servers", connected)
+
+
+def upgrades_before_the_folders(patch: pytest.MonkeyPatch) -> None:
+    """The version is committed although the data folders still have the old format."""
+
+    async def skip(self: ClusterVersion, server: NodeId, version: int) -> None:
+        return
+
+    patch.setattr(ClusterVersion, "_prepare", skip)
+
+
+MUTANTS = [
+    Mutant(
+        broken=upgrades_without_the_absent,
+        area="Members",
+        rule="the cluster version waits for members that are down",
+        scenario=Everywhere(roll_back_while_down),
+        within=1,
+    ),
+    Mutant(
+        broken=upgrades_before_the_folders,
+        area="Members",
+        rule="every data folder is raised before the cluster version",
+        scenario=Everywhere(roll_back_while_down),
+        within=1,
+    ),
+]
