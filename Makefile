@@ -1,4 +1,4 @@
-# Every target sets up what it needs in .venv by itself: Python 3.11+ and make are enough.
+# Every target sets up what it needs in .venv by itself: Python 3.11 to 3.14 and make are enough.
 
 PYTHON ?= python3
 BIN := .venv/bin
@@ -43,8 +43,8 @@ help:
 	@echo "make clean   remove .venv and caches"
 
 $(READY): pyproject.toml constraints.txt
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
-	  { echo "Python 3.11 or newer is needed; say make PYTHON=/path/to/python3.11" >&2; exit 2; }
+	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' || \
+	  { echo "Python 3.11 to 3.14 is needed; say make PYTHON=/path/to/python3.11" >&2; exit 2; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
 	@echo "setting up .venv (once; takes a minute)"
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt "pip>=25.1"

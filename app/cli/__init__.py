@@ -10,6 +10,7 @@ import gc
 import os
 import re
 import sys
+from importlib.util import find_spec
 from typing import Final
 
 import typer
@@ -31,6 +32,9 @@ _RENAMED: Final = CLI_WORDS | {
 
 def server() -> None:
     """The entry point of ``kotoba-cluster``."""
+    if sys.platform == "win32" or find_spec("resource") is None:
+        message = "a server needs Linux or macOS; on Windows, use WSL 2 or a container"
+        raise SystemExit(_complain("kotoba-cluster", message, 1))
     from app.cli.server import server_app
 
     raise SystemExit(run(server_app, "kotoba-cluster", sys.argv[1:]))
