@@ -13,6 +13,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, fields, replace
 from hashlib import sha256
+from ipaddress import ip_network
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, TypeVar
 
@@ -61,6 +62,12 @@ __all__ = [
 ]
 
 _DEFAULTS: Final = ClusterConfig()
+_ROOT_PATH: Final = re.compile(r"(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)+")
+_OWN_PATHS: Final = (
+    *("v1", "internal", "livez", "readyz", "metrics", "dashboard"),
+    *("docs", "docs-static", "redoc", "openapi.json", "asyncapi.json"),
+)
+"""First segments of the server's routes: as a prefix they would be ambiguous."""
 _HOST: Final = re.compile(r"[A-Za-z0-9._-]+|[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*")
 _WILDCARD_HOSTS: Final = ("0.0.0.0", "::")
 SECRET_LENGTH_MIN: Final = 16
@@ -150,6 +157,16 @@ class NodeSettings(BaseSettings):
         description="Other names under which clients reach this node, separated by commas, "
         "without ports: of a proxy, or of the machine around a container. A request for a name "
         "that is not known gets 403 forbidden, for a web page may have sent it.",
+    )
+    root_path: str | None = Field(
+        None,
+        description="Path prefix under which a reverse proxy serves this server, such as /graph. "
+        "The API pages and the dashboard link below it; requests are accepted with or without it.",
+    )
+    trusted_proxies: Annotated[tuple[str, ...], NoDecode] = Field(
+        (),
+        description="IP addresses or networks (10.0.0.0/8) of reverse proxies, separated by "
+        "commas. For their requests, the audit log takes the client from X-Forwarded-For.",
     )
     data_dir: Path | None = Field(
         None, description="Folder of this node's data. Default: ./data/<node id>."
@@ -435,7 +452,14 @@ class NodeSettings(BaseSettings):
             raise ValueError("an accepted secret goes with a cluster secret, and there is none")
         return values
 
-    @field_validator("peers", "allowed_hosts", "backup_targets", "follow_sources", mode="before")
+    @field_validator(
+        "peers",
+        "allowed_hosts",
+        "trusted_proxies",
+        "backup_targets",
+        "follow_sources",
+        mode="before",
+    )
     @classmethod
     def _split(cls, value: object) -> object:
         if isinstance(value, str):
@@ -464,6 +488,23 @@ class NodeSettings(BaseSettings):
             if not re.fullmatch(r"https?://[A-Za-z0-9.:\[\]_-]+(/[A-Za-z0-9._/-]*)?", url):
                 raise ValueError("each must be a URL like https://db1.example.com:8080")
         return tuple(url.rstrip("/") for url in value)
+
+    @field_validator("root_path")
+    @classmethod
+    def _check_root_path(cls, value: str | None) -> str | None:
+        path = (value or "").rstrip("/")
+        if path and not _ROOT_PATH.fullmatch(path):
+            raise ValueError(f"must be a path like /graph, not {value!r}")
+        if path and path.split("/")[1] in _OWN_PATHS:
+            raise ValueError(f"must not begin with /{path.split('/')[1]}, which the server uses")
+        return path or None
+
+    @field_validator("trusted_proxies")
+    @classmethod
+    def _check_proxies(cls, value: tuple[str, ...]) -> tuple[str, ...]:
+        for network in value:
+            ip_network(network)
+        return value
 
     @field_validator("allowed_hosts")
     @classmethod

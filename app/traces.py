@@ -18,7 +18,11 @@ def start_traces(node_id: str) -> Callable[[], None]:
 
     Raises ImportError where the packages for it are not installed."""
     is_wanted = any(os.environ.get(name) for name in _ENDPOINTS)
-    if not is_wanted or os.environ.get("OTEL_SDK_DISABLED", "").lower() == "true":
+    if (
+        not is_wanted
+        or _is_set("OTEL_SDK_DISABLED", "true")
+        or _is_set("OTEL_TRACES_EXPORTER", "none")
+    ):
         return lambda: None
     from opentelemetry import propagate, trace
     from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
@@ -37,3 +41,7 @@ def start_traces(node_id: str) -> Callable[[], None]:
         propagate.set_global_textmap(TraceContextTextMapPropagator())
     logging.getLogger("opentelemetry.trace").setLevel(logging.ERROR)
     return provider.shutdown
+
+
+def _is_set(variable: str, value: str) -> bool:
+    return os.environ.get(variable, "").strip().lower() == value

@@ -63,6 +63,7 @@ _EQUAL_EVERYWHERE: Final = (
     (re.compile(r"bafyrei[a-z2-7]{52}"), "<CID>"),
     (re.compile(r"\b[0-9]{13}\.[0-9]{5}\b"), "<TIMESTAMP>"),
     (re.compile(r"\b[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+Z"), "<TIME>"),
+    (re.compile(r"\bdate: \w{3}, .{20} GMT"), "date: <DATE>"),
     (re.compile(r"cluster [0-9a-f]{12}\b"), "cluster <ID>"),
     (re.compile(r"x-request-id: [0-9a-f]{16}\b"), "x-request-id: <ID>"),
     (re.compile(r'"(cluster_)?id":"[^"]+"'), '"<ID>"'),

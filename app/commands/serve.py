@@ -252,6 +252,8 @@ def _compose(
         cluster,
         forward_default=settings.forward,
         hosts=settings.hosts,
+        root_path=settings.root_path or "",
+        trusted_proxies=settings.trusted_proxies,
         cautions=cautions,
         wants_keys=wants_keys,
         certificate_expires_at=lambda: None if tls is None else tls.expires_at,

@@ -113,7 +113,13 @@ class MemberPages(CORSMiddleware):
         super().__init__(
             app,
             allow_methods=("GET", "POST", "PUT", "PATCH", "DELETE"),
-            allow_headers=("Authorization", "Idempotency-Key", "If-Match", "Kotoba-Session"),
+            allow_headers=(
+                "Authorization",
+                "Idempotency-Key",
+                "If-Match",
+                "If-None-Match",
+                "Kotoba-Session",
+            ),
             expose_headers=("ETag", "Kotoba-Session", "Kotoba-Consistency", "Retry-After"),
         )
         self._browsers = browsers

@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from fastapi import FastAPI, Request
-from fastapi.responses import FileResponse, HTMLResponse, Response
+from fastapi.responses import FileResponse, HTMLResponse, RedirectResponse, Response
 from fastapi.staticfiles import StaticFiles
 from starlette.types import Scope
 
 from app.gateway.browsers import guards
+from app.gateway.proxies import public_prefix
 
 __all__ = ["DASHBOARD", "add_dashboard", "wants_dashboard"]
 
@@ -40,6 +41,9 @@ def add_dashboard(api: FastAPI) -> None:
 
     @api.get(DASHBOARD, include_in_schema=False)
     async def dashboard(request: Request) -> Response:
+        prefix = public_prefix(request.scope)
+        if prefix and request.scope.get("raw_path") == prefix.encode():
+            return RedirectResponse(f"{prefix}/")  # the page links to its files by relative paths
         headers = _headers(request, request.app.state.database.addresses())
         index = PAGE / "index.html"
         if not index.exists():

@@ -14,6 +14,7 @@ from fastapi.staticfiles import StaticFiles
 
 from app.gateway.asyncapi import asyncapi_document
 from app.gateway.browsers import page_headers
+from app.gateway.proxies import public_prefix
 from app.gateway.rendering import as_response, json_answer
 
 __all__ = ["add_docs"]
@@ -35,7 +36,7 @@ def add_docs(api: FastAPI) -> None:
             if api.openapi_schema is None:
                 await asyncio.to_thread(api.openapi)
         document = api.openapi()
-        if root := request.scope.get("root_path"):
+        if root := public_prefix(request.scope):
             document = {**document, "servers": [{"url": root}]}
         return as_response(json_answer(document))
 
@@ -48,7 +49,7 @@ def add_docs(api: FastAPI) -> None:
 
     @api.get("/docs", include_in_schema=False)
     async def swagger_ui(request: Request) -> HTMLResponse:
-        root = request.scope.get("root_path", "")
+        root = public_prefix(request.scope)
         page = get_swagger_ui_html(
             openapi_url=f"{root}{OPENAPI}",
             title=f"{api.title}: API",
@@ -61,7 +62,7 @@ def add_docs(api: FastAPI) -> None:
 
     @api.get("/redoc", include_in_schema=False)
     async def redoc(request: Request) -> HTMLResponse:
-        root = request.scope.get("root_path", "")
+        root = public_prefix(request.scope)
         page = get_redoc_html(
             openapi_url=f"{root}{OPENAPI}",
             title=f"{api.title}: API",

@@ -30,6 +30,7 @@ from app.gateway.batch import (
     refuse_repeated_keys,
 )
 from app.gateway.bodies import JSON_ONLY, Answering, Bodies, model_of, pause_after
+from app.gateway.conditional import unless_cached
 from app.gateway.cypher_answers import cypher_answer
 from app.gateway.metrics import Metrics
 from app.gateway.pace import Pace
@@ -324,15 +325,16 @@ class HotPath:
             raise NotFound("There is none of these blocks")
         return archive_answer(found.blocks, truncated=found.truncated)
 
-    def _node(self, scope: Scope, receive: Receive) -> Coroutine[Any, Any, Answer]:
+    async def _node(self, scope: Scope, receive: Receive) -> Answer:
         query_string = scope["query_string"]
-        return read_entity(
+        answer = await read_entity(
             self._database,
             Vertex,
             scope["path"].rpartition("/")[2],
             parameters_of(query_string, NodeParameters) if query_string else _READ_DEFAULTS,
             session_of(headers_of(scope)),
         )
+        return unless_cached(answer, scope)
 
 
 class _Times(NamedTuple):

@@ -41,6 +41,7 @@ from app.gateway.problems import (
     stopped_answer,
 )
 from app.gateway.promptly import PromptNodes
+from app.gateway.proxies import ReverseProxy, public_prefix
 from app.gateway.rendering import NO_STORE, as_response, json_answer
 from app.gateway.routes import (
     backups,
@@ -104,6 +105,8 @@ def create_app(
     wants_keys: bool = False,
     hosts: Collection[str] = (),
     certificate_expires_at: Callable[[], float | None] = lambda: None,
+    root_path: str = "",
+    trusted_proxies: Collection[str] = (),
     internal: ASGIApp | None = None,
 ) -> Gateway:
     """The application that serves ``database``.
@@ -114,6 +117,8 @@ def create_app(
     ``hosts``: names of this node, beside those of the loopback and the address that a request came
     to; browsers are refused that know it by others.
     ``certificate_expires_at``: for the metrics; None without TLS.
+    ``root_path``: the path prefix under which a reverse proxy serves this server, like ``/graph``.
+    ``trusted_proxies``: addresses and networks whose X-Forwarded-For header is believed.
     ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
     """
     metrics = Metrics(certificate_expires_at)
@@ -124,7 +129,9 @@ def create_app(
     api.state.metrics = metrics
     api.state.cautions = cautions
     api.state.hot_path = hot_path
-    return Gateway(api, access, hot_path, metrics, Browsers(hosts, database.addresses), internal)
+    proxy = ReverseProxy(root_path, trusted_proxies) if root_path or trusted_proxies else None
+    browsers = Browsers(hosts, database.addresses)
+    return Gateway(api, access, hot_path, metrics, browsers, internal, proxy)
 
 
 class _Api(FastAPI):
@@ -218,7 +225,7 @@ async def _root(request: Request) -> Response:
         "name": TITLE,
         "version": package_version(),
         "node_id": request.app.state.database.node_id,
-        "links": links,
+        "links": {name: public_prefix(request.scope) + path for name, path in links.items()},
     }
     return as_response(json_answer(document))
 
@@ -239,6 +246,7 @@ class Gateway:
         metrics: Metrics,
         browsers: Browsers,
         internal: ASGIApp | None = None,
+        proxy: ReverseProxy | None = None,
     ) -> None:
         self.api = api
         self.database: Database = api.state.database
@@ -248,6 +256,7 @@ class Gateway:
         self._node = hot_path.node
         self.metrics = metrics
         self._browsers = browsers
+        self._proxy = proxy
         self._internal = internal
         self._pages = MemberPages(self._admit, browsers)
         nodes = PromptNodes(self.database, (browsers, access), metrics, self._admitted)
@@ -255,12 +264,20 @@ class Gateway:
         """For a server that can do without a task."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        # Before the root path is removed: a proxy that blocks /internal/ would miss it there.
+        if (
+            self._internal is not None
+            and scope["type"] == "http"
+            and scope["path"].startswith("/internal/")
+        ):
+            await self._internal(scope, receive, send)
+            return
+        if self._proxy is not None and scope["type"] != "lifespan":
+            scope = self._proxy.rewritten(scope)
         if scope["type"] == "lifespan":
             await self.api(scope, receive, send)
         elif scope["type"] == "websocket":
             await serve_socket(self.api, self._browsers, self.access, scope, receive, send)
-        elif self._internal is not None and scope["path"].startswith("/internal/"):
-            await self._internal(scope, receive, send)
         elif from_page(scope):
             await self._pages(scope, receive, send)
         else:

@@ -15,6 +15,7 @@ from starlette.types import ASGIApp
 
 from app.gateway.access import READ, Access
 from app.gateway.browsers import Browsers
+from app.gateway.conditional import IF_NONE_MATCH
 from app.gateway.metrics import Metrics
 from app.gateway.paths import NODE_PATH, NODE_PREFIX
 from app.gateway.ports import Database
@@ -75,6 +76,8 @@ class PromptNodes:
         try:
             headers, timeout_ms = headers_of(scope), self._timeout_ms(scope["query_string"])
             if not timeout_ms or b"origin" in headers or REQUEST_ID in headers:
+                return False
+            if IF_NONE_MATCH in headers:
                 return False
             digest, session = parse_cid(scope["path"][len(NODE_PREFIX) :]), session_of(headers)
             self._browsers.check(scope)

@@ -20,7 +20,7 @@ from uvicorn.protocols.http.httptools_impl import (
     RequestResponseCycle,
 )
 
-__all__ = ["PEERS", "Exchange", "Prompt", "WholeRequest", "read_whole"]
+__all__ = ["PEERS", "Exchange", "Prompt", "WholeRequest", "read_whole", "with_headers"]
 
 PEERS: Final = b"/internal/"
 """What begins so is asked by peers, whose connections have bounds of their own."""
@@ -119,7 +119,7 @@ class Exchange(RequestResponseCycle):
         self.flow = protocol.flow
         self.logger = protocol.logger
         self.access_log = False
-        self.default_headers = []
+        self.default_headers = protocol.server_state.default_headers
         self.message_event = asyncio.Event()
         self.on_response = protocol.on_response_complete
         self.disconnected = False
@@ -140,7 +140,7 @@ class Exchange(RequestResponseCycle):
         if self.flow.write_paused or self.disconnected or not self.keep_alive:
             return False
         self.response_started = self.response_complete = True
-        self.transport.write(whole)
+        self.transport.write(with_headers(whole, self.default_headers))
         self.message_event.set()
         self.on_response()
         self._start_task = None
@@ -195,6 +195,13 @@ class Exchange(RequestResponseCycle):
         if head.translate(None, _TEXT) != b"\r\n" * lines:  # else a value could begin a new line
             return None
         return b"".join((head, b"\r\n", body))
+
+
+def with_headers(response: bytes, headers: list[tuple[bytes, bytes]]) -> bytes:
+    """Insert the server's default headers (Date) after the status line, where uvicorn puts them."""
+    for header in reversed(headers):
+        response = response.replace(b"\r\n", b"\r\n%b: %b\r\n" % header, 1)
+    return response
 
 
 def _nothing() -> None:

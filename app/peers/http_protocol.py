@@ -20,12 +20,16 @@ from typing import Any, Final
 
 import httptools
 import orjson
-from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
+from uvicorn.protocols.http.httptools_impl import (
+    STATUS_LINE,
+    HttpToolsProtocol,
+    RequestResponseCycle,
+)
 from uvicorn.protocols.utils import ClientDisconnected
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
 from app.peers.connections import HEAD_S_MAX, Connections, Pace
-from app.peers.exchange import PEERS, Exchange, Prompt, WholeRequest, read_whole
+from app.peers.exchange import PEERS, Exchange, Prompt, WholeRequest, read_whole, with_headers
 from app.tls import name_in
 from cluster_core.errors import HeadersTooLarge, KotobaError, Overloaded, RetryError
 from cluster_core.types import NodeId
@@ -210,7 +214,8 @@ class BoundedHttp(HttpToolsProtocol):
         elif self._refused is None:
             self.send_400_response("Invalid HTTP request received.")
         else:
-            self.transport.write(_answer(self._refused))
+            answer = _answer(self._refused)
+            self.transport.write(with_headers(answer, self.server_state.default_headers))
             self._linger()
 
     def _owes_answer(self) -> bool:
@@ -256,6 +261,8 @@ class BoundedHttp(HttpToolsProtocol):
             raise _Refused
         self._end_head()
         super().on_headers_complete()
+        if self.expect_100_continue and self.cycle is not None:
+            _close_unless_continued(self.cycle)
 
     def on_chunk_header(self) -> None:
         """What follows is a part of the body, or, after the last one, headers again."""
@@ -454,6 +461,22 @@ class Holding:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)
+
+
+def _close_unless_continued(cycle: RequestResponseCycle) -> None:
+    """Close the connection after a response that comes instead of ``100 Continue``.
+
+    The client may or may not send the body then, so the start of its next request could not be
+    found (RFC 9110, section 10.1.1).
+    """
+    send = cycle.send
+
+    async def send_and_close(message: Any) -> None:
+        if cycle.waiting_for_100_continue and cycle.more_body:
+            cycle.keep_alive = False
+        await send(message)
+
+    cycle.send = send_and_close  # type: ignore[method-assign]
 
 
 def _too_large() -> KotobaError:

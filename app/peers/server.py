@@ -71,7 +71,6 @@ class EmbeddedServer:
             log_level="warning",
             access_log=False,
             server_header=False,
-            date_header=False,
             timeout_graceful_shutdown=GRACE_S,
             ssl_context_factory=None if ssl is None else lambda config, default: ssl,
         )

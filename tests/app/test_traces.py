@@ -12,7 +12,9 @@ from app.commands.serve import _start_traces
 from app.traces import start_traces
 
 
-@pytest.mark.parametrize("disabled", [{}, {"OTEL_SDK_DISABLED": "true"}])
+@pytest.mark.parametrize(
+    "disabled", [{}, {"OTEL_SDK_DISABLED": "true"}, {"OTEL_TRACES_EXPORTER": "none"}]
+)
 def test_nothing_is_traced_unless_a_collector_is_named(
     disabled: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

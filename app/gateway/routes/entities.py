@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final
 
-from fastapi import APIRouter, Depends, Query, Response
+from fastapi import APIRouter, Depends, Query, Request, Response
 
+from app.gateway.conditional import unless_cached
 from app.gateway.dependencies import OwnPace, ServedDatabase, Session, given_once
 from app.gateway.hot_path import HotRoute
 from app.gateway.paths import BLOCKS_PATH, NODE_PREFIX
@@ -55,9 +56,11 @@ _ENTITY_HEADERS: Final[dict[str, Any]] = {
         "description": "What was given: strong, read_your_writes, eventual or as_of.",
     },
 }
+_NOT_MODIFIED: Final = {"description": "`If-None-Match` lists the current `ETag`."}
 _ENTITY: Final[dict[int | str, dict[str, Any]]] = {
     **_READ_PROBLEMS,
     200: {"headers": _ENTITY_HEADERS},
+    304: _NOT_MODIFIED,
 }
 
 
@@ -72,6 +75,7 @@ async def get_node(
 
 @router.get("/v1/edges/{cid}", summary="Read an edge", response_model=Edge, responses=_ENTITY)
 async def get_edge(
+    request: Request,
     cid: CidText,
     parameters: Annotated[EdgeParameters, Query()],
     session: Session,
@@ -79,7 +83,7 @@ async def get_edge(
 ) -> Response:
     """The edge as it is at the time of the read. Without `source_cid` every partition is asked."""
     answer = await read_entity(database, entities.Edge, cid, parameters, session)
-    return as_response(answer)
+    return as_response(unless_cached(answer, request.scope))
 
 
 @router.get(
@@ -134,6 +138,7 @@ async def get_node_history(
     response_class=Response,
     responses={
         **problems("invalid_request", "not_found", "unavailable", "timeout", "internal"),
+        304: _NOT_MODIFIED,
         200: {
             "description": "The bytes whose sha2-256 the CID is.",
             "content": {
@@ -143,6 +148,7 @@ async def get_node_history(
     },
 )
 async def get_block(
+    request: Request,
     cid: CidText,
     parameters: Annotated[BlockParameters, Query()],
     session: Session,
@@ -165,7 +171,7 @@ async def get_block(
         (b"cache-control", b"private, max-age=31536000, immutable"),
         (b"etag", b'"%b"' % cid.encode()),
     ]
-    return as_response(Answer(200, headers, block))
+    return as_response(unless_cached(Answer(200, headers, block), request.scope))
 
 
 @hot_router.post(

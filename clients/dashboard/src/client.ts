@@ -9,7 +9,10 @@ export const apiKey = sessionStorage.getItem(KEY) ?? undefined;
 
 const troubleListeners = new Set<() => void>();
 
-export const client = new Client(location.origin, {
+/** The page is at `/` or `/dashboard`, below the path prefix of a reverse proxy if there is one. */
+const root = new URL(".", location.href).href;
+
+export const client = new Client(root, {
   apiKey,
   onRetry: () => troubleListeners.forEach((listener) => listener()),
 });

@@ -169,7 +169,7 @@ export class Connection {
 }
 
 function urlAt({ path, parameters, timeoutIn, isForwarded }: Request, place: Place): string {
-  const url = new URL(path, place.url);
+  const url = new URL(path.replace(/^\//, ""), `${place.url}/`);
   const own = {
     timeout_ms: timeoutIn === "parameters" ? place.answerMs : undefined,
     forward: isForwarded ? place.forward : undefined,

@@ -150,7 +150,8 @@ export class Cluster {
   }
 
   #urlOf(address: string): string {
-    return new URL(address.includes("://") ? address : `${this.#scheme}://${address}`).origin;
+    const url = new URL(address.includes("://") ? address : `${this.#scheme}://${address}`);
+    return url.origin + url.pathname.replace(/\/+$/, ""); // a reverse proxy may add a path prefix
   }
 }
 

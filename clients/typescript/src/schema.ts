@@ -7536,6 +7536,13 @@ export interface operations {
                     "application/json": components["schemas"]["Node"];
                 };
             };
+            /** @description `If-None-Match` lists the current `ETag`. */
+            304: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
             /** @description `unauthorized`: Unauthorized */
             401: {
                 headers: {
@@ -7771,6 +7778,13 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["Edge"];
                 };
+            };
+            /** @description `If-None-Match` lists the current `ETag`. */
+            304: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             /** @description `unauthorized`: Unauthorized */
             401: {
@@ -8125,6 +8139,13 @@ export interface operations {
                 content: {
                     "application/vnd.ipld.dag-cbor": string;
                 };
+            };
+            /** @description `If-None-Match` lists the current `ETag`. */
+            304: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             /** @description `unauthorized`: Unauthorized */
             401: {

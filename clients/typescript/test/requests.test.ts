@@ -243,3 +243,18 @@ test("requests that fail together count as one silence", async (context) => {
   await many();
   assert.ok(asked.slice(-30).some(({ node }) => node === dead));
 });
+
+test("the path prefix of an address comes before every path", async () => {
+  const { fetch } = cluster(DONE);
+  const paths: string[] = [];
+  const client = new Client("http://proxy.example/graph/", {
+    fetch: (input, init) => {
+      const url = new URL(String(input));
+      if (url.host === "proxy.example") paths.push(url.pathname);
+      return fetch(url.href.replace("/graph/", "/"), init);
+    },
+  });
+  await client.createNode("Person");
+  assert.ok(paths.includes("/graph/v1/operations"));
+  assert.ok(paths.every((path) => path.startsWith("/graph/v1/")));
+});

@@ -231,7 +231,7 @@ def test_every_error_answer_is_a_problem(document: dict[str, Any]) -> None:
     for path, methods in document["paths"].items():
         for operation in methods.values():
             for status, response in operation["responses"].items():
-                if int(status) >= 300 and path not in ("/v1/health", "/readyz"):
+                if int(status) >= 300 and status != "304" and path not in ("/v1/health", "/readyz"):
                     assert response["content"] == {"application/problem+json": problem}
 
 

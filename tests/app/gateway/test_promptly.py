@@ -103,9 +103,11 @@ def status_of(answer: bytes) -> int:
 
 
 def comparable(answer: bytes) -> bytes:
-    """Without what is drawn for each failure, and the time of the partition, which may move."""
+    """Without what is drawn for each failure, and the date and the partition's time, which move."""
     return re.sub(
-        rb"(?<=request.id...)[0-9a-f]{15,16}|(?<=request-id: )\w|session: 1\S+", b"", answer
+        rb"(?<=request.id...)[0-9a-f]{15,16}|(?<=request-id: )\w|session: 1\S+|(?<=date: ).+",
+        b"",
+        answer,
     )
 
 
@@ -256,3 +258,19 @@ async def test_a_node_that_stops_waits_for_it(
     answers = [await line.answer() for _ in range(1 + asks_ahead)]
     assert (status_of(answers[0]), b"connection: close" in answers[-1]) == (200, True)
     await draining
+
+
+async def test_if_none_match_gets_304_for_the_current_version(node):
+    ends = [(await node.cluster.execute_operation(CreateNode(("A",), {}))).digest for _ in "ab"]
+    edge = cid_text((await node.cluster.execute_operation(CreateEdge("T", *ends))).digest)
+    line = await node.known()
+    for kind, cid in (("nodes", cid_text(ends[0])), ("edges", edge), ("blocks", edge)):
+        path = f"/v1/{kind}/{cid}"
+        for tags in (f'"{cid}"', f'"other", W/"{cid}"', "*"):
+            line.send(path, f"If-None-Match: {tags}")
+            head = await line.reader.readuntil(b"\r\n\r\n")
+            assert status_of(head) == 304
+            assert f'etag: "{cid}"'.encode() in head
+            assert b"content-" not in head
+        assert status_of(await line.get(path, f'If-None-Match: "{NOBODY}"')) == 200
+    assert status_of(await line.get(f"/v1/nodes/{NOBODY}", "If-None-Match: *")) == 404

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import Any
 
 import httptools
@@ -192,7 +193,7 @@ async def test_both_ways_lead_to_the_same_answer(answer: tuple[dict[str, Any], .
                 writer.write(piece)
                 await asyncio.sleep(0.02)
             writer.write(b"GET /first HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-            answers.append(await reader.read())
+            answers.append(re.sub(rb"(?<=\ndate: ).+", b"", await reader.read()))
         assert app.ways[:2] == [False, len(pieces) == 1]
         seen.append(
             (app.bodies, [{**scope, "client": None, "server": None} for scope in app.scopes])

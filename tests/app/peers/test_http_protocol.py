@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
@@ -127,3 +128,37 @@ async def test_a_server_that_stops_begins_nothing_more_and_waits_for_no_reader()
         running = [one for one in asyncio.all_tasks() if one is not asyncio.current_task()]
     writer.close()
     assert (app.begun, running) == (2, [])
+
+
+async def reading_unless_refused(scope, receive, send):
+    while scope["path"] != "/refused" and (await receive())["more_body"]:
+        pass
+    headers = [(b"content-length", b"0")]
+    await send({"type": "http.response.start", "status": 200, "headers": headers})
+    await send({"type": "http.response.body"})
+
+
+async def test_a_response_instead_of_100_continue_closes_the_connection():
+    head = b"POST %b HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n"
+    async with connected(reading_unless_refused) as (reader, writer):
+        writer.write(head % b"/")
+        assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 100 ")
+        writer.write(b"{}")
+        assert b"connection: close" not in await reader.readuntil(b"\r\n\r\n")
+        writer.write(head % b"/refused")
+        assert b"connection: close" in await reader.read()
+
+
+async def test_every_response_has_one_date():
+    async def app(scope, receive, send):
+        if scope["type"] == "http":
+            await reading_unless_refused(scope, receive, send)
+        else:
+            await send({"type": "websocket.accept"})
+
+    for last in (UPGRADE, f"a: {'b' * 70_000}\r\n"):
+        async with connected(app) as (reader, writer):
+            for headers in ("", "", last):  # the second takes the fast path
+                writer.write(f"GET / HTTP/1.1\r\nHost: x\r\n{headers}\r\n".encode())
+                head = (await reader.readuntil(b"\r\n\r\n")).lower()
+                assert len(re.findall(rb"\ndate: \w{3}, .{20} gmt\r", head)) == 1, head

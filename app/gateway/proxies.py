@@ -1,0 +1,71 @@
+"""Requests that come through a reverse proxy: the path prefix, and the client's address."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from typing import Final
+
+from starlette.types import Scope
+
+__all__ = ["ReverseProxy", "public_prefix"]
+
+_HOPS_MAX: Final = 16
+"""Entries of X-Forwarded-For that are read, from the right."""
+
+
+class ReverseProxy:
+    """Rewrites a request's scope to what it would be without the proxy.
+
+    ``root_path`` is accepted before every path but not required. So the proxy may strip it or not,
+    and health checks and clients that follow a redirect still reach the server directly.
+    ``trusted`` lists the addresses and networks whose X-Forwarded-For is believed.
+    """
+
+    def __init__(self, root_path: str, trusted: Collection[str]) -> None:
+        self._root_path = root_path
+        self._trusted = [ip_network(network) for network in trusted]
+
+    def rewritten(self, scope: Scope) -> Scope:
+        scope = dict(scope)
+        if prefix := self._root_path:
+            scope["public_prefix"] = prefix
+            if f"{scope['path']}/".startswith(f"{prefix}/"):
+                scope["path"] = scope["path"][len(prefix) :] or "/"
+        if self._trusted and scope.get("client"):
+            scope["client"] = self._client(scope)
+        return scope
+
+    def _client(self, scope: Scope) -> tuple[str, int]:
+        """Return the nearest hop that is not a trusted proxy. The client can forge the entries to
+        the left of it. A forwarded address has port 0."""
+        client: tuple[str, int] = scope["client"]
+        values = [value for name, value in scope["headers"] if name == b"x-forwarded-for"]
+        if not values:
+            return client
+        address = _address(client[0])
+        for hop in reversed(b",".join(values).rsplit(b",", _HOPS_MAX)[-_HOPS_MAX:]):
+            if address is None or not any(address in network for network in self._trusted):
+                break
+            if (address := _address(hop.decode("latin-1").strip())) is not None:
+                client = str(address), 0
+        return client
+
+
+def _address(text: str) -> IPv4Address | IPv6Address | None:
+    """Parse an IP address, with or without a port or a zone."""
+    if text.startswith("["):
+        text = text[1:].partition("]")[0]
+    elif text.count(":") == 1:
+        text = text.partition(":")[0]
+    try:
+        address = ip_address(text.partition("%")[0])
+    except ValueError:
+        return None
+    return (address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address
+
+
+def public_prefix(scope: Scope) -> str:
+    """Return the prefix for links: the configured one, or that of a mounting application."""
+    prefix: str = scope.get("public_prefix") or scope.get("root_path", "")
+    return prefix
