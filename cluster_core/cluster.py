@@ -361,14 +361,17 @@ class KotobaCluster:
         idempotency_key: str | None = None,
         principal: str = "",
         timeout_ms: int | None = None,
+        integer_ids: bool = False,
     ) -> CypherResult:
         """Run a statement. One that reads sees one snapshot, chosen as by :meth:`execute_query`.
 
         One that writes is one strictly serializable transaction, and runs again where it loses
         against another: Conflict says that it did so until its time was over.
+
+        With ``integer_ids``, ``id()`` returns an integer, as over Bolt, instead of the CID.
         """
         deadline, statements = self._deadline(timeout_ms), self.node.statements
-        prepared = await statements.prepare(statement, parameters)
+        prepared = await statements.prepare(statement, parameters, integer_ids=integer_ids)
         freshness = Freshness(consistency or "strong", session, max_staleness_ms)
         return await statements.run(
             prepared, freshness, as_of, idempotency_key, principal, deadline
@@ -382,12 +385,14 @@ class KotobaCluster:
         session: Timestamp | None = None,
         timeout_ms: int | None = None,
         eager_constraints: bool = False,
+        integer_ids: bool = False,
     ) -> CypherTransaction:
         """A transaction of several statements; ``consistency`` counts where it is ``read_only``.
 
         ``timeout_ms`` is for all of it. Without that it may last as long as a request at most, and
         each statement as long as a request does by default. With ``eager_constraints`` a statement
-        that leaves a duplicate unique key fails, instead of the commit.
+        that leaves a duplicate unique key fails, instead of the commit. ``integer_ids`` is as for
+        :meth:`execute_cypher`.
         """
         self._deadline(timeout_ms)  # raises for one that is too long
         freshness = Freshness(consistency, session)
@@ -396,6 +401,7 @@ class KotobaCluster:
             read_only=read_only,
             timeout_ms=timeout_ms,
             eager_constraints=eager_constraints,
+            integer_ids=integer_ids,
         )
 
     # Indexes.

@@ -218,6 +218,7 @@ class Conversation:
             session=session_in(options.bookmarks or ()),
             timeout_ms=self._timeout_of(options),
             eager_constraints=True,
+            integer_ids=True,
         )
 
     async def _run(self, run: messages.Run) -> dict[str, Any]:
@@ -255,6 +256,7 @@ class Conversation:
                     run.parameters,
                     session=session,
                     timeout_ms=self._timeout_of(run.options),
+                    integer_ids=True,
                 )
 
     async def _commit(self) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """Values of Cypher as the structures of Bolt, and back. Pure.
 
-An element id is the CID. The integer that drivers still want beside it is made of the first bytes
-of that; two relationships may share one. Bolt has no links: one goes as the text of its CID.
+An element id is the CID. The integer id beside it is defined in :mod:`cluster_core.cypher.ids`.
+Bolt has no links: one goes as the text of its CID.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from typing import Any, Final
 from app.bolt.framing import Violation
 from app.bolt.packstream import Structure
 from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.ids import integer_id, integer_id_of
 from cluster_core.cypher.values import Datum, Node, Path, Relationship
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.temporal import (
@@ -25,7 +26,6 @@ from cluster_core.graph.temporal import (
 )
 from cluster_core.graph.temporal.types import DAY_NS, SECOND_NS
 from cluster_core.graph.values import Link
-from cluster_core.types import Digest, id_of
 
 __all__ = ["revive", "structure_of"]
 
@@ -39,29 +39,28 @@ def _structure(tag: str, *fields: object) -> Structure:
     return Structure(ord(tag), fields)
 
 
-def _number(digest: Digest) -> int:
-    return int.from_bytes(id_of(digest)) >> 1
-
-
 def _node(node: Node) -> Structure:
     vertex = node.record
     assert vertex is not None
     digest = vertex.digest
-    return _structure("N", _number(digest), vertex.labels, vertex.properties, cid_text(digest))
+    return _structure(
+        "N", integer_id_of(vertex), vertex.labels, vertex.properties, cid_text(digest)
+    )
 
 
 def _relationship(relationship: Relationship) -> Structure:
     edge = relationship.record
     assert edge is not None
     names = (edge.digest, edge.source, edge.target)
-    return _structure("R", *map(_number, names), edge.label, edge.properties, *map(cid_text, names))
+    ids = map(integer_id, names, (edge.source, edge.source, edge.target))
+    return _structure("R", *ids, edge.label, edge.properties, *map(cid_text, names))
 
 
 def _without_ends(relationship: Relationship) -> Structure:
     edge = relationship.record
     assert edge is not None
     digest = edge.digest
-    return _structure("r", _number(digest), edge.label, edge.properties, cid_text(digest))
+    return _structure("r", integer_id_of(edge), edge.label, edge.properties, cid_text(digest))
 
 
 def _path(path: Path) -> Structure:

@@ -155,6 +155,7 @@ class Database(Protocol):
         idempotency_key: str | None = None,
         principal: str = "",
         timeout_ms: int | None = None,
+        integer_ids: bool = False,
     ) -> CypherResult: ...
 
     def begin_cypher(
@@ -164,6 +165,7 @@ class Database(Protocol):
         session: Timestamp | None = None,
         timeout_ms: int | None = None,
         eager_constraints: bool = False,
+        integer_ids: bool = False,
     ) -> CypherTransaction: ...
 
     async def declare_index(

@@ -132,6 +132,10 @@ class Store(Protocol):
         """Those that have these CIDs."""
         ...
 
+    async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
+        """For each integer id (:mod:`cluster_core.cypher.ids`), the elements that have it."""
+        ...
+
     # Following relationships.
 
     def expand(

@@ -18,11 +18,11 @@ from cluster_core.query.plan import Count, FindEdges, FindNodes
 from cluster_core.query.planner import choose_access
 from cluster_core.query.predicates import encode_where
 from cluster_core.query.results import Answer, CountRow
-from cluster_core.query.tasks import Access, CountResult, CountTask, ScanResult, ScanTask
+from cluster_core.query.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
 from cluster_core.query.work import PAUSE_AFTER
-from cluster_core.types import ID_BYTES
+from cluster_core.types import ID_BYTES, EntityId
 
-__all__ = ["count", "find"]
+__all__ = ["count", "find", "id_range"]
 
 
 class _Found(NamedTuple):
@@ -151,6 +151,24 @@ def _access(query: FindNodes | FindEdges | Count, gather: Gather) -> Access:
 
 def _note_index(gather: Gather, access: Access, refused: bool) -> None:
     gather.index = access.label if refused else access.name
+
+
+async def id_range(
+    gather: Gather, kind: int, partition: int, after: EntityId, last: EntityId
+) -> list[Stored]:
+    """The entities of one partition with ``after < id <= last``. Meant for very short ranges.
+
+    A scan task has no upper bound, so each gets the smallest budget, and ends after one batch.
+    """
+    found: list[Stored] = []
+    while after < last:
+        task = ScanTask([partition], kind, [], b"", (), 2, scan_position(partition, after))
+        result = await gather.ask(gather.node_of(partition), task, ScanResult, scanned_max=1)
+        found += [row for row in result.rows if row.id <= last]
+        if not result.more and result.bound is None:
+            break
+        after = result.rows[-1].id if result.more else result.stopped[-ID_BYTES:]
+    return found
 
 
 async def count(query: Count, gather: Gather) -> Answer:

@@ -100,6 +100,18 @@ class Nested(Expression):
 
 
 @dataclass(slots=True)
+class IdComparison(Expression):
+    """``id(subject) <operator> value``; with ``is_alias``, the subject is a variable that holds
+    the result of ``id()``."""
+
+    PARTS = ("subject", "value")
+    operator: str
+    subject: Expression
+    value: Expression
+    is_alias: bool = False
+
+
+@dataclass(slots=True)
 class Match(Clause):
     graph: Graph
     optional: bool = False

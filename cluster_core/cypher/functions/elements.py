@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.cypher.functions.signatures import Function, World
-from cluster_core.cypher.values import Datum, Element, Kind
+from cluster_core.cypher.ids import integer_id
+from cluster_core.cypher.values import Datum, Element, Kind, Relationship
 from cluster_core.graph.cid import cid_text
+from cluster_core.types import ID_BYTES, Name
 
 __all__ = ["TABLE"]
 
@@ -19,14 +21,31 @@ def _cid(world: World, element: Element) -> str:
     return cid_text(world.digest_of(element))
 
 
+def _id(world: World, element: Element) -> str | int:
+    if not world.integer_ids:
+        return _cid(world, element)
+    home = element.source if isinstance(element, Relationship) else element
+    return integer_id(_name(world, element), _name(world, home))
+
+
+def _name(world: World, element: Element) -> Name:
+    """A stored element needs no read; a new one has only a temporary id until it gets its CID."""
+    return element.id if len(element.id) == ID_BYTES else world.digest_of(element)
+
+
 _KEYED: Final = Kind.ELEMENT | Kind.MAP
 
 TABLE: Final = (
-    *(
-        Function(
-            name, (Kind.ELEMENT,), Kind.STRING, body=_cid, needs_world=True, reads_records=True
-        )
-        for name in ("elementId", "id")
+    Function(
+        "elementId", (Kind.ELEMENT,), Kind.STRING, body=_cid, needs_world=True, reads_records=True
+    ),
+    Function(
+        "id",
+        (Kind.ELEMENT,),
+        Kind.STRING | Kind.INTEGER,
+        body=_id,
+        needs_world=True,
+        reads_records=True,
     ),
     Function(
         "labels",

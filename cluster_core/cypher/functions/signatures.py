@@ -25,6 +25,8 @@ class World:
     random: Random
     digest_of: Callable[[Element], Digest]
     """Only the store can tell that of a new one."""
+    integer_ids: bool = False
+    """``id()`` returns an integer instead of the CID. Plans are shared by both modes."""
 
 
 @dataclass(frozen=True)

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from cluster_core.cypher.checking.checked import Graph, Link
+from cluster_core.cypher.checking.checked import Graph, IdComparison, Link
 from cluster_core.cypher.checking.expressions import is_random, slots_of
+from cluster_core.cypher.planning.ids import id_comparison, is_id
 from cluster_core.cypher.syntax import expressions as tree
 from cluster_core.cypher.syntax.expressions import Call, Expression, Property, Slot
 from cluster_core.query.plan import Operator
@@ -75,6 +76,8 @@ class Identified(NamedTuple):
     several: bool
     needs: set[int]
     condition: Condition
+    by_id: bool = False
+    """The function is ``id()``, so the values may be integer ids."""
 
 
 @dataclass(slots=True)
@@ -121,9 +124,23 @@ class Pattern:
                     self.facts[slot].labels.setdefault(label, condition)
             case tree.Unary("IS NOT NULL", Property(Slot(slot), key)):
                 self.facts[slot].compared.append(Compared(key, "exists", None, set(), condition))
+            case tree.Binary() as comparison if of_id := id_comparison(comparison):
+                self._learn_id_comparison(of_id, condition)
             case tree.Binary() as comparison:
                 for operator, subject, value in _readings(comparison):
                     self._learn_comparison(operator, subject, value, condition)
+
+    def _learn_id_comparison(self, comparison: IdComparison, condition: Condition) -> None:
+        subject, value, several = comparison.subject, comparison.value, comparison.operator == "IN"
+        if not several and comparison.operator != "=":
+            return
+        needs = slots_of(value)
+        if isinstance(subject, Slot) and subject.index not in needs:
+            identified = Identified(value, several, needs, condition, by_id=True)
+            self.facts[subject.index].identified.append(identified)
+        if not several and isinstance(value, Property):  # it may hold the integer id or the CID
+            forms = tree.ListOf([Call(name, [subject]) for name in ("id", "elementid")])
+            self._learn_comparison("IN", value, forms, condition)
 
     def _learn_comparison(
         self, operator: str, subject: Expression, value: Expression, condition: Condition
@@ -133,9 +150,10 @@ class Pattern:
             case Property(Slot(slot), key) if slot not in needs and operator in _OPERATORS:
                 compared = Compared(key, _OPERATORS[operator], value, needs, condition)
                 self.facts[slot].compared.append(compared)
-            case Call("elementid" | "id", [Slot(slot)]) if slot not in needs:
-                if operator in ("=", "IN"):
-                    identified = Identified(value, operator == "IN", needs, condition)
+            case Call("elementid" | "id" as name, [Slot(slot)]) if slot not in needs:
+                # id() equals another id() exactly; a property map is left to the filter.
+                if operator in ("=", "IN") and (name == "elementid" or is_id(value)):
+                    identified = Identified(value, operator == "IN", needs, condition, name == "id")
                     self.facts[slot].identified.append(identified)
 
     def _moved_into_link(self, expression: Expression) -> bool:

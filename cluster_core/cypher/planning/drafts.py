@@ -28,6 +28,8 @@ class Statement:
     width: int
     """Of a row."""
     nested: Callable[[Nested, Draft], Formula]
+    id_aliases: set[int] = field(default_factory=set)
+    """The slots that hold a result of ``id()``."""
 
     def slot(self) -> int:
         self.width += 1

@@ -7,6 +7,7 @@ from typing import Final
 
 from cluster_core.cypher.checking.checked import Nested
 from cluster_core.cypher.planning.drafts import Draft
+from cluster_core.cypher.planning.ids import id_comparison, is_id
 from cluster_core.cypher.running import formulas
 from cluster_core.cypher.running.closures import Closure, closure_of, reader_of
 from cluster_core.cypher.running.formulas import Formula, Plain
@@ -27,6 +28,8 @@ def formula_of(expression: Expression, draft: Draft) -> Formula:
             return _loop(expression, draft)
         case tree.Case(subject) if subject is not None:
             return _case_of(subject, expression, draft)
+        case tree.Binary():
+            expression = id_comparison(expression, draft.statement.id_aliases) or expression
     parts = {id(part): formula_of(part, draft) for part in expression.parts()}
     if not all(isinstance(part, Plain) for part in parts.values()):
         if isinstance(expression, tree.Case):
@@ -68,7 +71,11 @@ def _terms(labels: tree.Labels | str) -> int:
 
 def _case_of(subject: Expression, case: tree.Case, draft: Draft) -> Formula:
     slot = Slot(draft.statement.slot())
-    conditions: list[Expression] = [tree.Binary("=", slot, value) for value in case.conditions]
+    conditions: list[Expression] = [
+        tree.Binary("=", slot, value, start=value.start, end=value.end) for value in case.conditions
+    ]
+    if is_id(subject, draft.statement.id_aliases):
+        draft.statement.id_aliases.add(slot.index)
     rest = formula_of(replace(case, subject=None, conditions=conditions), draft)
     return formulas.Prepared([(slot.index, formula_of(subject, draft))], rest)
 

@@ -197,7 +197,7 @@ class _GraphPlanner:
         if find.identified is not None:
             it = find.identified
             cids = formula_of(it.value, draft)
-            stage = partial(finding.ByCid, slot, _of(find), cids, it.several)
+            stage = partial(finding.ByCid, slot, _of(find), cids, it.several, it.by_id)
             draft.add(f"{noun}ByCid", self.wording.of(it.condition.expression), stage, binds=[slot])
             self._drop([it.condition])
         elif (order := self._order_of(find)) is not None:

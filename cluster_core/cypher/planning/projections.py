@@ -12,6 +12,7 @@ from cluster_core.cypher.functions import AGGREGATES
 from cluster_core.cypher.planning.drafts import Demand, Draft
 from cluster_core.cypher.planning.estimates import SHARE_UNKNOWN
 from cluster_core.cypher.planning.expressions import formula_of
+from cluster_core.cypher.planning.ids import is_id
 from cluster_core.cypher.planning.matching import Supply
 from cluster_core.cypher.running import grouping, rows
 from cluster_core.cypher.syntax.expressions import Call, Constant, Expression, Property, Slot
@@ -76,6 +77,10 @@ def _guess(amount: Expression) -> int:
 
 def plan_projection(projection: Projection, draft: Draft, supply: Supply) -> None:
     wording = draft.statement.wording
+    aliases = draft.statement.id_aliases
+    for slot, value in (*projection.values, *projection.results):
+        if is_id(value, aliases):
+            aliases.add(slot)
     if projection.aggregates:
         _group(projection, draft, supply)
         _project(projection.results, draft)

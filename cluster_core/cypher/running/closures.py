@@ -6,8 +6,10 @@ from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
 from cluster_core.cypher import comparing, operators, regular
+from cluster_core.cypher.checking.checked import IdComparison
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.functions import FUNCTIONS
+from cluster_core.cypher.ids import refuse_numbers
 from cluster_core.cypher.running.run import BULKY, Row, Run
 from cluster_core.cypher.syntax import expressions as tree
 from cluster_core.cypher.syntax.expressions import Expression, Labels
@@ -184,6 +186,38 @@ def _binary(expression: tree.Binary, part: Parts) -> Closure:
     return operated
 
 
+def _id_comparison(expression: IdComparison, part: Parts) -> Closure:
+    """Where ``id()`` is an integer, a string is compared with the CID, so stored CIDs still match.
+    Where it is the CID, a number is an error."""
+    subject, other, start = part(expression.subject), part(expression.value), expression.start
+    several = expression.operator == "IN"
+
+    def on_pair(function: str | None) -> Closure:
+        """The comparison, for a row of subject and value."""
+        left = tree.Call(function, [tree.Slot(0)], start=start) if function else tree.Slot(0)
+        return _nested(tree.Binary(expression.operator, left, tree.Slot(1), start=start))
+
+    by_id, by_cid = on_pair(None if expression.is_alias else "id"), on_pair("elementid")
+
+    def compared(row: Row, run: Run) -> Datum:
+        value = other(row, run)
+        pair = [subject(row, run), value]
+        if not run.world.integer_ids:
+            try:
+                refuse_numbers(value if several and type(value) is list else (value,))
+            except CypherError as error:
+                raise error.at(start) from None
+        elif not expression.is_alias and (several or type(value) is str):
+            return (several and by_id(pair, run)) or by_cid(pair, run)
+        return by_id(pair, run)
+
+    return compared
+
+
+def _nested(expression: Expression) -> Closure:
+    return closure_of(expression, _nested)
+
+
 def _matching(left: Closure, right: Closure, start: int) -> Closure:
     def matches(row: Row, run: Run) -> Datum:
         text, pattern = left(row, run), right(row, run)
@@ -335,6 +369,7 @@ _MAKERS: Final[dict[type, Callable[[Any, Parts], Closure]]] = {
     tree.HasLabels: _has_labels,
     tree.Unary: lambda it, part: _applied(_UNARY[it.operator], [part(it.operand)], it.start),
     tree.Binary: _binary,
+    IdComparison: _id_comparison,
     tree.Connective: _connective,
     tree.Call: _call,
     tree.Case: _case,

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.ids import as_integer_id, refuse_numbers
 from cluster_core.cypher.running.formulas import Formula
 from cluster_core.cypher.running.pipeline import Batches, Stage
 from cluster_core.cypher.running.run import BATCH, READ_WORK, Row, Rows, Run
@@ -222,28 +223,45 @@ class Seek(Stage):
 
 @dataclass
 class ByCid(Stage):
+    """Looks elements up by their CIDs; with ``by_id``, also by their integer ids."""
+
     slot: int
     of: Of
     cids: Formula
     several: bool
+    by_id: bool
 
     async def feed(self, rows: Rows) -> Batches:
-        wanted = [await self._digests(it) for it in await self.cids.column(self.run, rows)]
-        digests = list(dict.fromkeys(digest for each in wanted for digest in each))
-        elements = await self.run.store.by_digest(self.of, digests) if digests else []
-        found: dict[Digest, Element | None] = dict(zip(digests, elements, strict=True))
-        pairs = zip(rows, (filter(None, map(found.get, each)) for each in wanted), strict=True)
-        for batch in paired(self.slot, pairs):
+        store = self.run.store
+        wanted = [await self._keys(it) for it in await self.cids.column(self.run, rows)]
+        keys = dict.fromkeys(key for each in wanted for key in each)
+        found: dict[Digest | int, list[Element]] = {}
+        if digests := [key for key in keys if isinstance(key, bytes)]:
+            elements = zip(digests, await store.by_digest(self.of, digests), strict=True)
+            found.update((digest, [it]) for digest, it in elements if it is not None)
+        if ids := [key for key in keys if isinstance(key, int)]:
+            found.update(zip(ids, await store.by_integer_id(self.of, ids), strict=True))
+        # A list may name one element by both its CID and its integer id.
+        matches = (
+            dict.fromkeys(it for key in each for it in found.get(key, ())) for each in wanted
+        )
+        for batch in paired(self.slot, zip(rows, matches, strict=True)):
             yield batch
 
-    async def _digests(self, value: Datum) -> dict[Digest, None]:
+    async def _keys(self, value: Datum) -> dict[Digest | int, None]:
         if self.several and value is not None and type(value) is not list:
             raise type_error(f"IN looks into a list, not into {kind_of(value)}")
-        digests: dict[Digest, None] = {}
-        for text in (value or ()) if self.several else (value,):
-            if type(text) is str:
+        values = (value or ()) if self.several else (value,)
+        takes_integers = self.by_id and self.run.world.integer_ids
+        if self.by_id and not takes_integers:
+            refuse_numbers(values)
+        keys: dict[Digest | int, None] = {}
+        for one in values:
+            if type(one) is str:
                 with suppress(InvalidRequest):
-                    digests[parse_cid(text)] = None
+                    keys[parse_cid(one)] = None
+            elif takes_integers and (number := as_integer_id(one)) is not None:
+                keys[number] = None
             await self.run.spend(10)
-        self.run.take(passing=100 * len(digests))
-        return digests
+        self.run.take(passing=100 * len(keys))
+        return keys

@@ -16,6 +16,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from cluster_core.config import LimitConfig
+from cluster_core.cypher.ids import integer_id_of
 from cluster_core.cypher.values import Element, Node, Relationship, Unread
 from cluster_core.errors import TooLarge
 from cluster_core.graph.blocks import NONCE_BYTES, digest_of, link_of, next_block
@@ -71,6 +72,8 @@ class Naming:
     ) -> None:
         self.named: Final[dict[Digest, Element]] = {}
         """The new elements that have a CID."""
+        self.by_integer_id: Final[dict[int, list[Element]]] = {}
+        """The same elements by their integer ids."""
         self._changes = changes
         self._origin = origin
         self._limits = limits
@@ -116,6 +119,7 @@ class Naming:
         check_size(made.block, self._limits)
         self._first[element.id] = (first, PlacedOperation(0, made.partition, operation, made.nonce))
         self.named[made.digest] = element
+        self.by_integer_id.setdefault(integer_id_of(first), []).append(element)
 
     def _places(self, operation: CreateNode, origin: Origin) -> list[int]:
         """All partitions, the best first."""

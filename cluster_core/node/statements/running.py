@@ -65,6 +65,7 @@ class Statement(NamedTuple):
     program: Program
     parameters: Mapping[str, Datum]
     now_ms: int
+    integer_ids: bool
 
 
 @asynccontextmanager
@@ -81,20 +82,22 @@ def lost() -> Conflict:
     return Conflict("others changed what was read before it could be committed; try again")
 
 
-async def prepared_of(rooms: Rooms, text: str, parameters: Mapping[str, Datum] | None) -> Statement:
+async def prepared_of(
+    rooms: Rooms, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool
+) -> Statement:
     """Raises what is wrong with ``text``."""
     try:
         program = await prepare(text, rooms.limits)
     except CypherError as error:
         raise error.locate(text) from None
     now_ms = wall_of(rooms.clock.beyond(margin=0, lead=0))
-    return Statement(text, program, parameters or {}, now_ms)
+    return Statement(text, program, parameters or {}, now_ms, integer_ids)
 
 
 async def run_once(rooms: Rooms, statement: Statement, store: SnapshotStore) -> CypherResult:
     """Its answer, should it be committed; with the time of its snapshot."""
     begin_s = rooms.reads.steady_s()
-    world = World(statement.now_ms, rooms.random, store.digest_of)
+    world = World(statement.now_ms, rooms.random, store.digest_of, statement.integer_ids)
     try:
         table = await statement.program.run(store, statement.parameters, world, rooms.commons)
         effects = await store.finish()

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Final, TypeVar, cast
 
 from cluster_core.config import LimitConfig
+from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
 from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.store import Links, Search
 from cluster_core.errors import TooLarge
@@ -31,7 +32,9 @@ from cluster_core.query.gather import (
     Expansion,
     Gather,
     Hop,
+    decode_rows,
     in_chunks,
+    together,
 )
 from cluster_core.query.host import ReadAgain
 from cluster_core.query.plan import Count, FindEdges, FindNodes, OrderBy
@@ -52,6 +55,8 @@ KINDS: Final = {"nodes": VERTEX, "edges": EDGE}
 
 PAGE_MAX: Final = 2_000
 """Entities of a scan at a time: they are sorted in one turn."""
+RANGES_AT_ONCE: Final = 32
+"""Concurrent range scans of a lookup by integer ids."""
 LOADED_ANSWERS: Final = 8
 """Records that are asked for together may take as much as so many answers."""
 _MEASURED_BYTES_MIN: Final = 512
@@ -249,6 +254,37 @@ class Sight:
                 places = [located.partition] if located and is_it else everywhere
                 self.notes.entities(EDGE, ((digest, place) for place in places))
         return await _decoded(records)
+
+    async def by_integer_id(self, kind: int, ids: Sequence[int]) -> dict[int, list[Entity]]:
+        """The entities with each of these integer ids."""
+        found: dict[int, list[Entity]] = {number: [] for number in ids}
+        if not found:
+            return found
+        gather, count = await self._reading(), self._reads.partition_count
+        ranges = (
+            (number, home) for number in found for home in candidate_partitions(number, count)
+        )
+        most, size = LOADED_ANSWERS * self._limits.query_bytes_max, 0
+        for some in in_chunks(ranges, RANGES_AT_ONCE):
+            scanned = await together(
+                [
+                    scans.id_range(gather, kind, home, *entity_id_range(number))
+                    for number, home in some
+                ]
+            )
+            self._require_whole(gather)
+            size += sum(len(one.record) for records in scanned for one in records)
+            if size > most:
+                detail = f"a statement may read {most} bytes of records at a time"
+                raise TooLarge.beyond("query_bytes_max", most, detail)
+            for (number, home), records in zip(some, scanned, strict=True):
+                entities = [it for it in await decode_rows(records) if integer_id_of(it) == number]
+                found[number] += entities
+                if self.notes is not None:
+                    self.notes.entities(kind, ((one.digest, home) for one in entities))
+        if self.notes is not None and not all(found.values()):
+            self.notes.search(kind, (), None)  # a read set cannot hold a range of ids
+        return found
 
     # Edges.
 

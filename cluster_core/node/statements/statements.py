@@ -56,8 +56,10 @@ class Statements:
         self._rooms = rooms
         self._admission = Admission(rooms.limits)
 
-    async def prepare(self, text: str, parameters: Mapping[str, Datum] | None) -> Statement:
-        return await prepared_of(self._rooms, text, parameters)
+    async def prepare(
+        self, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool = False
+    ) -> Statement:
+        return await prepared_of(self._rooms, text, parameters, integer_ids=integer_ids)
 
     def begin(
         self,
@@ -66,6 +68,7 @@ class Statements:
         read_only: bool,
         timeout_ms: int | None,
         eager_constraints: bool,
+        integer_ids: bool,
     ) -> OpenTransaction:
         return OpenTransaction(
             self._rooms,
@@ -74,6 +77,7 @@ class Statements:
             read_only=read_only,
             timeout_ms=timeout_ms,
             eager_constraints=eager_constraints,
+            integer_ids=integer_ids,
         )
 
     async def run(

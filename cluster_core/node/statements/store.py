@@ -21,7 +21,7 @@ from cluster_core.node.statements.finding import Finding
 from cluster_core.node.statements.naming import Naming, Origin
 from cluster_core.node.statements.rooms import Rooms
 from cluster_core.node.statements.schema import Schema
-from cluster_core.node.statements.sight import PAGE_MAX, Sight
+from cluster_core.node.statements.sight import KINDS, PAGE_MAX, Sight
 from cluster_core.node.statements.uniqueness import UniquenessCheck
 from cluster_core.node.writing.assembly import CREATIONS_PER_TURN
 from cluster_core.query.gather import in_chunks
@@ -109,6 +109,20 @@ class SnapshotStore:
         kind = Node if of == "nodes" else Relationship
         found = map(known.get, digests)
         return [one if isinstance(one, kind) and not one.deleted else None for one in found]
+
+    async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
+        kind = Node if of == "nodes" else Relationship
+        own = [
+            [one for one in self.naming.by_integer_id.get(number, ()) if type(one) is kind]
+            for number in ids
+        ]
+        unknown = [number for number, new in zip(ids, own, strict=True) if not new]
+        stored = await self.sight.by_integer_id(KINDS[of], unknown)
+        found = (
+            new or map(self._elements.of, stored[number])
+            for number, new in zip(ids, own, strict=True)
+        )
+        return [[one for one in some if not one.deleted] for some in found]
 
     def expand(
         self,

@@ -61,6 +61,7 @@ class OpenTransaction:
         read_only: bool,
         timeout_ms: int | None,
         eager_constraints: bool,
+        integer_ids: bool,
     ) -> None:
         """Without ``timeout_ms`` it has the most that a request may ask for, and each step as much
         as a request has. Raises Overloaded."""
@@ -68,6 +69,7 @@ class OpenTransaction:
         self._rooms = rooms
         self._admission = admission
         self._is_read_only = read_only
+        self._integer_ids = integer_ids
         self._session = freshness.session or 0
         self._origin = cache(rooms.origin)
         sight = rooms.sight(
@@ -91,7 +93,9 @@ class OpenTransaction:
     ) -> CypherResult:
         store = self._require_open()
         try:
-            prepared = await prepared_of(self._rooms, statement, parameters)
+            prepared = await prepared_of(
+                self._rooms, statement, parameters, integer_ids=self._integer_ids
+            )
             self._require_allowed(prepared)
             store.sight.begin(self._step())
             with self._admission.statement():

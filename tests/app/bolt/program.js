@@ -32,3 +32,15 @@ await assert.rejects(session.run("RETURN m"), { code: "Neo.ClientError.Statement
 assert.ok((await session.run("PROFILE MATCH (p:Poet) RETURN p")).summary.profile.operatorType);
 await session.close();
 await driver.close();
+
+const native = neo4j.driver(url, neo4j.auth.basic("neo4j", password), {
+  disableLosslessIntegers: true,
+});
+assert.ok(await native.verifyAuthentication());
+const poet = (await native.executeQuery("MATCH (p:Poet) RETURN p")).records[0].get("p");
+assert.ok(Number.isSafeInteger(poet.identity));
+const found = await native.executeQuery("MATCH (n) WHERE id(n) = $id RETURN id(n)", {
+  id: poet.identity,
+});
+assert.equal(found.records[0].get(0), poet.identity);
+await native.close();

@@ -202,3 +202,15 @@ async def test_the_gql_status_describes_a_result_that_was_discarded(driver, stat
         summary = await (await session.run(statement)).consume()
     assert [one.gql_status for one in summary.gql_status_objects] == [status]
     assert summary.metadata["statuses"][0]["gql_status"] == status
+
+
+@pytest.mark.filterwarnings("ignore:`id` is deprecated")
+async def test_id_equals_the_integer_id_of_the_driver(driver):
+    create = "CREATE p = (a)-[r:NUMBERED]->(b) RETURN p, r, [id(a), id(r), id(b)]"
+    ((path, relationship, ids),) = (await driver.execute_query(create)).records
+    for one in (relationship, path.relationships[0]):
+        assert [one.start_node.id, one.id, one.end_node.id] == ids
+    async with driver.session() as session:
+        found = await session.run("MATCH ()-[r]->() WHERE id(r) = $id RETURN r", id=ids[1])
+        (alone,) = await found.value()
+    assert [alone.start_node.id, alone.id, alone.end_node.id] == ids

@@ -1,0 +1,136 @@
+"""``id()`` as the CID and as an integer, and lookups by it."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+import pytest_asyncio
+
+from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id, integer_id_of
+from cluster_core.errors import Conflict
+from cluster_core.types import partition_of
+from tests.fuzz.runs import serving
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+COUNT = 600
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def cluster():
+    async with serving(keys=False) as (running, _):
+        await rows(running, f"UNWIND range(1, {COUNT}) AS i CREATE (:A {{i: i}})-[:T {{i: i}}]->()")
+        yield running
+
+
+async def rows(cluster, statement, *, integer_ids=True, **parameters):
+    result = await cluster.execute_cypher(
+        statement, parameters, integer_ids=integer_ids, timeout_ms=60_000
+    )
+    return result.rows
+
+
+@pytest.mark.parametrize("partition_count", [1, 7, 48, 64, 256])
+async def test_an_integer_id_has_53_bits_and_locates_its_entity(partition_count):
+    generator = random.Random(0)
+    for name in (bytes(8), b"\xff" * 8, *(generator.randbytes(8) for _ in range(200))):
+        for home in (name, generator.randbytes(8)):
+            number = integer_id(name, home)
+            after, last = entity_id_range(number)
+            assert 0 <= number < 1 << 53
+            assert after < name <= last
+            candidates = candidate_partitions(number, partition_count)
+            assert partition_of(home, partition_count) in candidates
+            assert len(candidates) == 1 or 64 % partition_count
+
+
+@pytest.mark.parametrize("pattern", ["(x:A)", "()-[x:T]->()"])
+async def test_every_element_is_found_by_its_id_or_its_cid(cluster, pattern):
+    known = await rows(cluster, f"MATCH {pattern} RETURN id(x), elementId(x), x ORDER BY x.i")
+    assert all(number == integer_id_of(element.record) for number, _, element in known)
+    ids, cids = ([row[column] for row in known] for column in (0, 1))
+    everything = [[i] for i in range(1, COUNT + 1)]
+    for match in (f"MATCH {pattern}", f"MATCH {pattern} WITH x SKIP 0"):  # a lookup, a filter
+        among = f"{match} WHERE id(x) IN $ids RETURN x.i ORDER BY x.i"
+        assert await rows(cluster, among, ids=ids) == everything
+        mixed = [ids[0], cids[0], cids[1], float(ids[2]), ids[3] ^ 1, ids[3] ^ 64, -1, 0, 0.5, None]
+        assert await rows(cluster, among, ids=mixed) == [[1], [2], [3]]
+        for value in (ids[0], float(ids[0]), cids[0]):
+            for condition in ("id(x) = $id", "$id = id(x)", "NOT id(x) <> $id"):
+                statement = f"{match} WHERE {condition} RETURN x.i"
+                assert await rows(cluster, statement, id=value) == [[1]]
+        assert await rows(cluster, f"{match} WHERE id(x) >= 0 RETURN count(x)") == [[COUNT]]
+
+
+async def test_a_lookup_does_not_scan_the_graph(cluster):
+    ((number,),) = await rows(cluster, "MATCH (a:A {i: 1}) RETURN id(a)")
+    for pattern, count in (("(x)", 1), ("()-[x]->()", 0)):
+        statement = f"MATCH {pattern} WHERE id(x) = $id RETURN x"
+        result = await cluster.execute_cypher(statement, {"id": number}, integer_ids=True)
+        assert len(result.rows) == count
+        assert result.scanned < COUNT / 4
+
+
+async def test_one_cached_plan_serves_both_modes(cluster):
+    statement = "MATCH (a:A {i: 1}) MATCH (b) WHERE id(b) = id(a) RETURN id(b)"
+    for integer_ids, kind in ((True, int), (False, str)) * 2:
+        ((value,),) = await rows(cluster, statement, integer_ids=integer_ids)
+        assert type(value) is kind
+
+
+async def test_a_property_may_hold_either_form(cluster):
+    await rows(cluster, "MATCH (a:A {i: 1}) CREATE (:Ref {to: id(a)}), (:Ref {to: elementId(a)})")
+    for match in ("MATCH (a:A {i: 1}) WITH a MATCH (r:Ref)", "MATCH (r:Ref) WITH r MATCH (a)"):
+        assert await rows(cluster, f"{match} WHERE r.to = id(a) RETURN a.i") == [[1], [1]]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "MATCH (n) WHERE id(n) = 1 RETURN n",
+        "MATCH (n) WHERE id(n) >= 0 RETURN n",
+        "MATCH (n) WHERE 1.5 < id(n) RETURN n",
+        "MATCH (n) WHERE id(n) IN [1, 2] RETURN n",
+        "MATCH ()-[r]->() RETURN NOT id(r) IN [1]",
+        "MATCH (n) WITH id(n) AS a WITH a AS b WHERE b <> 0 RETURN b",
+        "MATCH (n) RETURN CASE id(n) WHEN 1 THEN 1 END",
+    ],
+)
+async def test_comparing_the_cid_with_a_number_is_an_error(cluster, statement):
+    with pytest.raises(CypherError, match="cannot be compared with a number"):
+        await rows(cluster, statement, integer_ids=False)
+
+
+async def test_a_transaction_finds_what_it_created_and_not_what_it_deleted(cluster):
+    transaction = cluster.begin_cypher(integer_ids=True)
+    create = "MATCH (a:A {i: 1}) CREATE (n:New)-[r:N]->(a) RETURN id(n), id(r)"
+    ((node, relationship),) = (await transaction.run(create)).rows
+    ids = {"n": node, "r": relationship}
+    find = "MATCH (n) WHERE id(n) = $n WITH n MATCH ()-[r]->() WHERE id(r) = $r RETURN type(r)"
+    assert (await transaction.run(find, ids)).rows == [["N"]]
+    await transaction.commit()
+    assert await rows(cluster, find, **ids) == [["N"]]
+    transaction = cluster.begin_cypher(integer_ids=True)
+    await transaction.run("MATCH (n) WHERE id(n) = $n DETACH DELETE n", ids)
+    assert (await transaction.run("MATCH (n) WHERE id(n) = $n RETURN n", ids)).rows == []
+    await transaction.commit()
+    assert await rows(cluster, "MATCH ()-[r]->() WHERE id(r) = $r RETURN r", **ids) == []
+
+
+@pytest.mark.parametrize("exists", [False, True], ids=["absent", "present"])
+async def test_a_lookup_is_validated_at_commit(cluster, exists):
+    other = cluster.begin_cypher(integer_ids=True)
+    ((number,),) = (await other.run("CREATE (n:Late) RETURN id(n)")).rows
+    if exists:
+        await other.commit()
+        other = cluster.begin_cypher()
+        await other.run("MATCH (n:Late) DELETE n")
+    reader = cluster.begin_cypher(integer_ids=True)
+    count = await reader.run("MATCH (n) WHERE id(n) = $id RETURN count(n)", {"id": number})
+    assert count.rows == [[int(exists)]]
+    await reader.run("CREATE (:Decision)")
+    await other.commit()
+    with pytest.raises(Conflict):
+        await reader.commit()
