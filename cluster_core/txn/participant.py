@@ -42,6 +42,7 @@ from cluster_core.replication.intents import Intent
 from cluster_core.replication.locks import Priority
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
 from cluster_core.supervision import spawn
 from cluster_core.txn.premises import (
@@ -261,6 +262,19 @@ class Participant:
         """Propose the intents of ``items``. The answers say what was proposed; the awaitables are
         done when it is applied, and fail when that is uncertain or did not happen."""
         round_ = _Round(answers=[None] * len(items))
+        try:
+            await self._prepare_all(items, round_, deadline)
+        except asyncio.CancelledError:
+            for abandoned in round_.applied:
+                unheeded(asyncio.ensure_future(abandoned))
+            raise
+        answers = [answer for answer in round_.answers if answer is not None]
+        assert len(answers) == len(items)
+        return answers, round_.applied
+
+    async def _prepare_all(
+        self, items: Sequence[PrepareItem], round_: _Round, deadline: float
+    ) -> None:
         todo = list(range(len(items)))
         while todo:
             by_group: dict[GroupId, list[int]] = {}
@@ -274,9 +288,6 @@ class Participant:
                 unpaused += sum(_work_of(items[position].parts) for position in positions)
                 await self._prepare_group(group, positions, items, round_, deadline)
             todo = await self._locks_released(round_, deadline)
-        answers = [answer for answer in round_.answers if answer is not None]
-        assert len(answers) == len(items)
-        return answers, round_.applied
 
     async def _prepare_group(
         self,

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import math
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.config import ClusterConfig, LimitConfig
-from cluster_core.cypher.errors import CypherError
+from cluster_core.cypher.errors import CypherError, StatementTimedOut
 from cluster_core.cypher.statements import Effects
 from cluster_core.errors import (
     AlreadyExists,
@@ -18,13 +21,15 @@ from cluster_core.errors import (
     IdempotencyKeyReused,
     InvalidRequest,
     KotobaError,
+    OutcomeUnknown,
     Overloaded,
     TooLarge,
 )
 from cluster_core.graph.cid import parse_cid
-from cluster_core.node.statements import notes, transactions
+from cluster_core.node.statements import batches, notes, transactions
 from cluster_core.query.plan import Get, History
 from cluster_core.txn import premises
+from cluster_core.txn.participant import Participant
 from tests.cluster_core.single_node import single_node
 
 LIMITS = LimitConfig(
@@ -272,6 +277,44 @@ async def test_an_error_says_how_many_transactions_stay(cluster: KotobaCluster) 
     with pytest.raises(CypherError, match="2 of its transactions are committed"):
         await rows(cluster, failing)
     assert await count(cluster) == 2
+
+
+@pytest.mark.interpreted
+async def test_a_timeout_during_the_commit_of_a_batch_is_in_doubt_and_logs_nothing(
+    cluster, monkeypatch, caplog
+):
+    await rows(
+        cluster, "UNWIND range(1, 30) AS i CALL (i) { CREATE (:A) } IN TRANSACTIONS OF 1 ROW"
+    )
+    timeouts = []
+
+    def in_time(_deadline):
+        timeouts.append(asyncio.timeout(None))
+        return as_outcome_unknown(timeouts[-1])
+
+    @asynccontextmanager
+    async def as_outcome_unknown(timeout):
+        try:
+            async with timeout:
+                yield
+        except TimeoutError:
+            raise OutcomeUnknown("timed out") from None
+
+    async def time_out_while_preparing(*_arguments):
+        for replica in cluster.node.host.replicas.values():
+            replica.expire(math.inf)
+        timeouts[-1].reschedule(0)
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(batches, "in_time", in_time)
+    monkeypatch.setattr(Participant, "_locks_released", time_out_while_preparing)
+    with pytest.raises(OutcomeUnknown) as raised:
+        await rows(cluster, "MATCH (a:A) CALL (a) { SET a.n = 1 } IN TRANSACTIONS")
+    assert not isinstance(raised.value, StatementTimedOut)
+    del raised
+    await asyncio.sleep(0)
+    gc.collect()
+    assert "never retrieved" not in caplog.text
 
 
 async def test_relationships_that_go_with_their_nodes_are_bounded(cluster: KotobaCluster) -> None:
