@@ -23,9 +23,7 @@ async def test_links_have_the_root_path_and_lead_somewhere(database, kept):
         links = list((await client.get(f"{kept}/")).json()["links"].values())
         for page in ("docs", "redoc"):
             html = (await client.get(f"{kept}/{page}")).text
-            links += re.findall(
-                r"""["'](/[\w./-]+)["']""", (await client.get(f"{kept}/{page}")).text
-            )
+            links += re.findall(r"""["'](/[\w./-]+)["']""", html)
         assert "/graph/docs-static/swagger-ui.css" in links
         for link in set(links) - {"/graph/v1/status"}:
             assert link.startswith("/graph/")
