@@ -158,6 +158,7 @@ AWAITED_BY_THEIR_CREATOR = {
     "cluster_core/query/gather.py": 1,
     "cluster_core/supervision.py": 2,
     "cluster_core/txn/executor.py": 3,
+    "cluster_core/txn/participant.py": 1,  # wraps proposals that a cancelled caller abandons
     "cluster_core/txn/transactions.py": 1,
 }
 
