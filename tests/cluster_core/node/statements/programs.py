@@ -43,7 +43,9 @@ async def perform(
     timeout_ms: int = 30_000,
 ) -> CypherResult:
     """Its one row has what ``work`` returns."""
-    statement = Statement(work.__name__, _Function(work, access, in_transactions), {}, 0)
+    statement = Statement(
+        work.__name__, _Function(work, access, in_transactions), {}, 0, integer_ids=False
+    )
     return await cluster.node.statements.run(
         statement, Freshness(), None, key, "", in_ms(timeout_ms)
     )
