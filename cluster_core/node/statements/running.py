@@ -65,7 +65,7 @@ class Statement(NamedTuple):
     program: Program
     parameters: Mapping[str, Datum]
     now_ms: int
-    integer_ids: bool
+    integer_ids: bool = False
 
 
 @asynccontextmanager
