@@ -19,6 +19,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -27,7 +28,7 @@ from typing import Final, Literal
 from app.private_files import close_to_others
 from app.settings import child_environment, option_of
 from cluster_core.data_format import check_folder
-from cluster_core.errors import StorageFailed
+from cluster_core.errors import StorageDamaged, StorageFailed
 from kotoba_client import Client, Request, Unreachable
 
 __all__ = [
@@ -404,7 +405,8 @@ def _check_folders(folders: Iterable[Path]) -> None:
     try:
         for folder in folders:
             if not needs_migration(folder):
-                check_folder(folder)
+                with suppress(StorageDamaged):  # the server repairs or reports it
+                    check_folder(folder)
     except StorageFailed as error:
         raise ClusterFailed(str(error)) from None
 

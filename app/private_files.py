@@ -34,7 +34,9 @@ def give_to_owner(folder: Path) -> None:
     owner = folder.stat()
     if os.geteuid() != 0 or owner.st_uid == 0:
         return
-    for path in folder.iterdir():
-        found = path.lstat()
-        if found.st_uid == 0 and stat.S_ISREG(found.st_mode) and found.st_nlink == 1:
-            os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+    for _, subfolders, files, parent in os.fwalk(folder.resolve()):
+        for name in (*subfolders, *files):
+            found = os.stat(name, dir_fd=parent, follow_symlinks=False)
+            is_plain = stat.S_ISREG(found.st_mode) and found.st_nlink == 1
+            if found.st_uid == 0 and (is_plain or stat.S_ISDIR(found.st_mode)):
+                os.chown(name, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)

@@ -394,6 +394,12 @@ class NodeSettings(BaseSettings):
         description="Memory for the records and lists of edges that were read last: a record "
         "takes 400 bytes more than it has, a list 660 and 16 for each edge. 0 keeps none.",
     )
+    scrub_bytes_per_s: int = Field(
+        _DEFAULTS.storage.scrub_bytes_per_s,
+        ge=0,
+        description="Rate at which the background scrub reads the store's files to find damage. "
+        "It pauses for full_sync_interval_ms between passes. 0 turns it off.",
+    )
     disk_reserve_bytes: int = Field(
         _DEFAULTS.storage.reserve_bytes,
         ge=0,
@@ -642,6 +648,7 @@ class NodeSettings(BaseSettings):
             storage=replace(
                 _DEFAULTS.storage,
                 reserve_bytes=self.disk_reserve_bytes,
+                scrub_bytes_per_s=self.scrub_bytes_per_s,
                 warm_bytes_max=self.warm_bytes_max,
             ),
             replication=replace(

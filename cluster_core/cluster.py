@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
@@ -62,7 +62,7 @@ from cluster_core.node.reading.closed_reads import Freshness
 from cluster_core.node.reading.promptly import Tell
 from cluster_core.placement.distribution import DistributionStats
 from cluster_core.placement.zones import is_within
-from cluster_core.ports import Clock, Engine, OtherCluster, Random, Target, Transport
+from cluster_core.ports import Clock, Engine, OtherCluster, Random, Target, Transport, Volume
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.query.plan import FindEdges, FindNodes, Query
 from cluster_core.query.planner import Explanation
@@ -119,6 +119,7 @@ class KotobaCluster:
     called at the start, and again after a write that found no space, once there is room
     (then all Raft state is rebuilt from the disk). After any other failure of the disk the node
     stays without replicas until the process starts again: it passes on what clients ask.
+    ``volume`` replaces ``data_dir``; only with one of the two is a damaged store repaired.
     """
 
     def __init__(
@@ -134,6 +135,7 @@ class KotobaCluster:
         transport: Transport | None = None,
         clock: Clock | None = None,
         open_engine: Callable[[], Engine] | None = None,
+        volume: Volume | None = None,
         random: Random | None = None,
         open_target: Callable[[str], Target] | None = None,
         other_cluster: OtherCluster | None = None,
@@ -155,6 +157,7 @@ class KotobaCluster:
             transport=transport,
             clock=clock,
             open_engine=open_engine,
+            volume=volume,
             random=random,
             open_target=open_target,
             other_cluster=other_cluster,
@@ -320,13 +323,17 @@ class KotobaCluster:
         is given, and is no older than ``max_staleness_ms``. Both are served here when this node has
         what they ask for, else as a strong read: the statistics of the answer say which was given.
         """
-        return await self.node.queries.run(
-            query,
-            consistency=consistency,
-            as_of=as_of,
-            deadline=self._deadline(timeout_ms),
-            session=session,
-            max_staleness_ms=max_staleness_ms,
+        deadline = self._deadline(timeout_ms)
+        return await self.life.retry_read(
+            deadline,
+            lambda node: node.queries.run(
+                query,
+                consistency=consistency,
+                as_of=as_of,
+                deadline=deadline,
+                session=session,
+                max_staleness_ms=max_staleness_ms,
+            ),
         )
 
     def read_promptly(self, digest: Digest, timeout_ms: int, tell: Tell) -> bool:
@@ -347,7 +354,10 @@ class KotobaCluster:
 
     async def cypher_access(self, statement: str) -> Access:
         """What ``statement`` may do, before anything runs. Raises what is wrong with its text."""
-        return (await self.node.statements.prepare(statement, None)).program.access
+        prepared = await self.life.retry_read(
+            self._deadline(None), lambda node: node.statements.prepare(statement, None)
+        )
+        return prepared.program.access
 
     async def execute_cypher(
         self,
@@ -370,12 +380,20 @@ class KotobaCluster:
 
         With ``integer_ids``, ``id()`` returns an integer, as over Bolt, instead of the CID.
         """
-        deadline, statements = self._deadline(timeout_ms), self.node.statements
-        prepared = await statements.prepare(statement, parameters, integer_ids=integer_ids)
-        freshness = Freshness(consistency or "strong", session, max_staleness_ms)
-        return await statements.run(
-            prepared, freshness, as_of, idempotency_key, principal, deadline
+        deadline = self._deadline(timeout_ms)
+        prepared = await self.life.retry_read(
+            deadline,
+            lambda node: node.statements.prepare(statement, parameters, integer_ids=integer_ids),
         )
+        freshness = Freshness(consistency or "strong", session, max_staleness_ms)
+
+        def run(node: ClusterNode) -> Awaitable[CypherResult]:
+            return node.statements.run(
+                prepared, freshness, as_of, idempotency_key, principal, deadline
+            )
+
+        is_read = prepared.program.access == "read"
+        return await (self.life.retry_read(deadline, run) if is_read else run(self.node))
 
     def begin_cypher(
         self,

@@ -110,6 +110,9 @@ class StorageConfig:
     lists of ten edges. 0: none are kept."""
     reopen_after_ms: int = 500
     """Between two tries to open the store again after its disk was full; grows to ten times."""
+    scrub_bytes_per_s: int = 8 << 20
+    """Rate at which the background scrub verifies the store's files, about 1 % of a core; 0 turns
+    it off. It pauses for ``full_sync_interval_ms`` between passes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.errors import StorageFailed, StorageFull
+from cluster_core.errors import StorageDamaged, StorageFailed, StorageFull
 from cluster_core.status import VERSION
 from cluster_core.wire import UNREADABLE
 
@@ -74,10 +74,8 @@ def check_folder(folder: str | os.PathLike[str]) -> None:
     path = Path(folder)
     if not has_data(path):
         if any(_CONTENTS.fullmatch(found.name) for found in path.glob("*.*")):
-            raise StorageFailed(
-                f"the data folder has data, but lacks the file {_STORE_FILE}: copy all of it again "
-                "from where it was",
-                private=str(path),
+            raise StorageDamaged(
+                f"the data folder has data, but lacks the file {_STORE_FILE}", private=str(path)
             )
         return
     found = _read(path / _FILE)

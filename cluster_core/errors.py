@@ -35,6 +35,7 @@
     ├── BackupDamaged             422  what a target has is not what was written
     ├── CannotListen                   the address is taken, or not of this machine (at the start)
     ├── StorageFailed             500  this node's disk failed; final for the process
+    │   └── StorageDamaged        504  synced data is lost or altered; also an OutcomeUnknown
     └── InternalError             500  a bug of ours, with an id that is in the log
 
 An error holds fields; its message is composed from them. ``fields()`` is what goes into the
@@ -76,6 +77,7 @@ __all__ = [
     "RefusedBefore",
     "RequestError",
     "RetryError",
+    "StorageDamaged",
     "StorageFailed",
     "StorageFull",
     "TargetFailed",
@@ -332,6 +334,16 @@ class CannotListen(KotobaError):
 
 class StorageFailed(KotobaError):
     title = "Storage failed"
+
+
+class StorageDamaged(StorageFailed, OutcomeUnknown):
+    """The store has lost or altered synced data. Its server must not vote or acknowledge again.
+
+    A request that meets the damage may stop at any step, as if its server had crashed. So its
+    outcome is unknown, and a retry is served by another replica.
+    """
+
+    title = "Storage damaged"
 
 
 class InternalError(KotobaError):

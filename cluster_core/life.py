@@ -1,5 +1,5 @@
-"""The life of a node: it opens its store, finds its cluster or founds one, loses its disk and gets
-it back, and ends; or it is removed, and stays as one that serves nothing.
+"""Server lifecycle: opens the store, founds or joins a cluster, reopens the store after a full
+disk, replaces a damaged one (``node/repair.py``), and stops. A removed server serves nothing.
 
 What works on the store is a composition (``node/node.py``). There is one at a time, or none: before
 there is a cluster, while the disk is full, and after the node was removed.
@@ -10,10 +10,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import random as random_module
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from hmac import compare_digest
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from cluster_core.archive.targets import Targets, open_store
 from cluster_core.config import ClusterConfig
@@ -21,7 +21,10 @@ from cluster_core.data_format import format_of, raise_format
 from cluster_core.errors import (
     InvalidRequest,
     KotobaError,
+    OutcomeUnknown,
     Refused,
+    RetryError,
+    StorageDamaged,
     StorageFailed,
     StorageFull,
     Unavailable,
@@ -48,9 +51,13 @@ from cluster_core.node.local import NoOtherCluster, NoTransport, SystemClock
 from cluster_core.node.meta.api_keys import ANYBODY, ApiKey, ApiKeys, founding_keys
 from cluster_core.node.node import ClusterNode
 from cluster_core.node.observe import Observed
-from cluster_core.ports import Clock, Engine, Hello, OtherCluster, Random, Target, Transport
+from cluster_core.node.repair import REPLACE, StoreRepair
+from cluster_core.ports import Clock, Engine, Hello, OtherCluster, Random, Target, Transport, Volume
+from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.replication.snapshots import SNAPSHOT
-from cluster_core.storage import MemoryDisk, MemoryEngine, RocksEngine
+from cluster_core.storage import MemoryDisk, MemoryEngine
+from cluster_core.storage.scrub import Scrub
+from cluster_core.storage.volume import FolderVolume
 from cluster_core.supervision import Supervisor, spawn
 from cluster_core.types import Digest, NodeId, NodeName, Timestamp, name_of
 from cluster_core.wire import UNREADABLE
@@ -58,6 +65,8 @@ from cluster_core.wire import UNREADABLE
 __all__ = ["Life"]
 
 log = logging.getLogger("kotoba.cluster")
+
+T = TypeVar("T")
 
 REMOVED: Final = (
     "this node was removed from its cluster, and serves nothing more; to let it join anew, start "
@@ -83,6 +92,7 @@ class Life:
         transport: Transport | None,
         clock: Clock | None,
         open_engine: Callable[[], Engine] | None,
+        volume: Volume | None,
         random: Random | None,
         open_target: Callable[[str], Target] | None,
         other_cluster: OtherCluster | None,
@@ -103,8 +113,12 @@ class Life:
         self.supervisor: Supervisor = getattr(transport, "supervisor", None) or Supervisor()
         """Shared with a transport that has tasks of its own, to report their failures too."""
         self._wall: Clock = clock or SystemClock()
-        self._data_dir = data_dir
-        self._open_engine = open_engine or self._store_of(data_dir)
+        if volume is None and open_engine is None and data_dir is not None:
+            volume = _folder_volume(data_dir, config)
+        self._volume = volume
+        self._open_engine = open_engine or (_in_memory() if volume is None else volume.open)
+        self._repair = StoreRepair(node_id, volume, self._transport, self._peers)
+        self._repairing: asyncio.Task[None] | None = None
         self._engine: Engine | None = None
         self._random: Random = random or random_module.Random()
         self._targets = Targets(config.backup.targets, open_target or open_store)
@@ -126,6 +140,9 @@ class Life:
         self._examination: Examination | None = None
         self._api_keys: ApiKeys | None = None
         """Of the newest composition; what it knows is known while there is none."""
+        self._keys_before_repair: ApiKeys | None = None
+        """Set while a running server rejoins with a new store. Reads wait for it meanwhile, so they
+        must be authenticated by the keys that it knew: the new store knows none yet."""
         self._first_number = 0
         self._latest: Timestamp = 0
 
@@ -133,28 +150,29 @@ class Life:
         """See :meth:`~cluster_core.cluster.KotobaCluster.start`."""
         assert not self.address, "a cluster object is started once"
         self.address = self._advertise or address
-        if self._data_dir is not None:
-            migrate(Path(self._data_dir))
+        if self._folder is not None:
+            migrate(Path(self._folder))
+        damage = None
         try:
             await self._open()
         except StorageFull as error:
             self._note_trouble(error)
+        except StorageDamaged as error:
+            damage = error
         try:
             await self._transport.listen(address, self)
         except BaseException:
-            self._close_engine()
+            self._close_store()
             raise
-        if self._engine is None:
+        if damage is not None:
+            self._on_damage(damage)
+        elif self._engine is None:
             self._reopen_when_there_is_room()
         else:
             self._join()
-
-    def _store_of(self, data_dir: Path | None) -> Callable[[], Engine]:
-        if data_dir is None:
-            disk = MemoryDisk()
-            return lambda: MemoryEngine(disk)
-        reserve_bytes = self.config.storage.reserve_bytes
-        return lambda: RocksEngine(data_dir, reserve_bytes=reserve_bytes)
+        if (refusal := self._repair.refusal) is not None:
+            await self.stop()
+            raise StorageDamaged(refusal)
 
     def _raise_format(self, cluster_version: int) -> None:
         if self._folder is not None:
@@ -174,9 +192,16 @@ class Life:
         if engine is not None:
             engine.close()
 
+    def _close_store(self) -> None:
+        self._close_engine()
+        if self._volume is not None:
+            self._volume.close()
+
     def _join(self) -> None:
         if self._own.founding is None:
             self._forming = self.supervisor.start_once("cluster formation", self._form())
+        elif self._own.own is not None and self._own.own.damage is not None:
+            self._on_identity_change()
         elif self._was_removed:
             self._note_trouble(REMOVED)
         else:
@@ -184,7 +209,7 @@ class Life:
 
     async def stop(self) -> None:
         """Hand leaderships over, finish what is in flight, close the store."""
-        for task in (self._reopening, self._forming, self._leaving):
+        for task in (self._repairing, self._reopening, self._forming, self._leaving):
             if task is not None:
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
@@ -197,7 +222,70 @@ class Life:
         if self._node is not None:
             await self._node.stop()
         await self._transport.close()
+        self._close_store()
+
+    def _on_storage_error(self, error: KotobaError) -> None:
+        if isinstance(error, StorageFull):
+            self._reopen_when_there_is_room()
+        elif isinstance(error, StorageDamaged):
+            self._on_damage(error)
+
+    # A damaged store.
+
+    def _on_identity_change(self) -> None:
+        self._repair.track(self._own)
+        own = self._own.own
+        if own is not None and own.damage is not None:  # an earlier process asked for the repair
+            self._on_damage(StorageDamaged(own.damage.cause))
+
+    def _on_damage(self, error: StorageDamaged) -> None:
+        if self._repair.is_pending:
+            return
+        if self._repairing is not None:
+            self._repairing.cancel()  # it only waits for the store that is damaged now
+        if self._repair.begin(error.detail, self._identity):
+            self._repairing = self.supervisor.start_once("store repair", self._replace_store())
+
+    async def _replace_store(self) -> None:
+        """Until the cluster agrees, a composition without replicas keeps forwarding requests."""
+        if self._node is not None and self._node.host.storage_error is None:
+            await self._end_composition()
+        await self._repair.approval()
+        self._keys_before_repair = self._keys_before_repair or self._api_keys
+        await self._end_composition()
         self._close_engine()
+        self._identity = self._formation = self._trouble = None
+        try:
+            self._repair.quarantine()
+            await self._open()
+        except (StorageFailed, StorageFull) as error:
+            self._note_trouble(error, "the store cannot be replaced: %s")
+            if isinstance(error, StorageFull):
+                self._reopen_when_there_is_room()
+        else:
+            self._join()
+        while not self._is_serving:  # noqa: ASYNC110 (joining has no event to wait for)
+            await asyncio.sleep(RETRY_DELAY_S)
+        self._keys_before_repair = None
+        self._repair.finish()
+
+    async def retry_read(self, deadline: float, read: Callable[[ClusterNode], Awaitable[T]]) -> T:
+        """Run ``read``, and again if it meets damage or the store is being replaced: other replicas
+        serve it then."""
+        while True:
+            node = self._node
+            try:
+                return await read(self.node)
+            except StorageDamaged:
+                assert node is not None
+                node.host.check_storage()
+                if node.host.storage_error is None or _is_over(deadline):
+                    raise
+            except (RetryError, OutcomeUnknown):
+                is_same = self._is_serving and self._node is node
+                if self._keys_before_repair is None or is_same or _is_over(deadline):
+                    raise
+            await asyncio.sleep(RETRY_DELAY_S)
 
     # A full disk.
 
@@ -226,6 +314,9 @@ class Life:
             except StorageFull as error:
                 self._note_trouble(error)
                 continue
+            except StorageDamaged as error:
+                self._on_damage(error)
+                return
             except StorageFailed as error:
                 self._note_trouble(error)
                 log.error("the store cannot be opened again: %s", error)
@@ -265,7 +356,8 @@ class Life:
             peer_address=self._peer_address,
             virtual_nodes=self.config.virtual_nodes,
         )
-        self._formation = Forming(own, self._peers, self.config, identity.proposed, self.protocols)
+        own, peers = self._repair.rejoin_as(own)
+        self._formation = Forming(own, peers, self.config, identity.proposed, self.protocols)
         if isinstance(self._transport, NoTransport):
             self._formation.on_silence()
         try:
@@ -290,6 +382,14 @@ class Life:
         self._begin(founding)
 
     def _begin(self, founding: Founding) -> None:
+        self._repair.track(self._own)
+        self._own.on_change = self._on_identity_change
+        try:
+            self._compose(founding)
+        except StorageDamaged as error:
+            self._on_damage(error)
+
+    def _compose(self, founding: Founding) -> None:
         assert self._engine is not None
         wall = BelievedWall(self._wall)
         clock = self._own.clock(wall, self.config.replication.clock_ceiling_ahead_ms)
@@ -312,20 +412,22 @@ class Life:
             other_cluster=self._other_cluster,
             bus=self._bus,
             supervisor=self.supervisor,
-            on_storage_full=self._reopen_when_there_is_room,
+            on_storage_error=self._on_storage_error,
             storage_was_full=self._was_full,
             first_number=first_number,
             on_removed=self._leave,
         )
         self._api_keys = self._node.api_keys
-        self._examination = Examination(self._node, self._wall, self._surroundings)
+        self._examination = Examination(
+            self._node, self._wall, self._surroundings, lambda: self._repair.status
+        )
         self._node.start()
         self._note_admin_key(founding)
 
     def _leave(self) -> None:
         """This node was removed from its cluster: it serves nothing more, and keeps its folder. Who
         listens here has to go on elsewhere."""
-        if self._leaving is None:
+        if self._leaving is None and not self._repair.is_pending:
             self._note_trouble(REMOVED)
             self._bus.close()
             self._leaving = spawn(self._end_composition())
@@ -356,8 +458,10 @@ class Life:
     def on_hello(self, hello: Hello, *, certified: NodeName | None = None) -> int:
         if self._node is None:
             # Others may look here for a member of theirs that was at this address before.
-            if self._formation is not None and name_of(hello.seeks) == self.node_id:
-                self._formation.on_search(hello.peer_address or hello.address)
+            if name_of(hello.seeks) == self.node_id:
+                self._repair.on_search(hello.peer_address or hello.address)
+                if self._formation is not None:
+                    self._formation.on_search(hello.peer_address or hello.address)
             raise Unavailable(self._trouble or "this node is not (yet) a member of a cluster")
         return self._node.acquaintances.on_hello(hello, certified)
 
@@ -397,6 +501,8 @@ class Life:
             raise Unavailable(self._trouble or "this node is not (yet) a member of a cluster")
         if method == SNAPSHOT:
             return await self._node.incoming.serve(body, certified=certified)
+        if method == REPLACE:
+            return await self._node.replacements.serve(body, certified)
         if method == ACQUAINT:
             return self._node.acquaintances.serve(body)
         raise InvalidRequest(f"no such call: {method}", errors=[])
@@ -405,6 +511,8 @@ class Life:
 
     def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
         """See :meth:`~cluster_core.cluster.KotobaCluster.identify`."""
+        if self._keys_before_repair is not None and not self._is_serving:
+            return self._keys_before_repair.identify(digest, may_be_old=may_be_old)
         if self._api_keys is not None:
             return self._api_keys.identify(digest, may_be_old=may_be_old)
         (key,) = founding_keys(self.config.keys.admin) or (ANYBODY,)
@@ -423,6 +531,9 @@ class Life:
     @property
     def node(self) -> ClusterNode:
         """See :attr:`~cluster_core.cluster.KotobaCluster.node`, and so on."""
+        damage = self._repair.status
+        if damage is not None and (self._node is None or damage.state == "unrepairable"):
+            raise Unavailable(damage.describe())
         if self._node is None:
             if self.observed.waits_for_room:
                 raise StorageFull(self._trouble or "the disk of this node is full")
@@ -430,6 +541,10 @@ class Life:
         if (trouble := self._node.arrival.trouble) is not None:
             raise Unavailable(trouble)
         return self._node
+
+    @property
+    def _is_serving(self) -> bool:
+        return self._node is not None and self._node.arrival.trouble is None
 
     @property
     def founded(self) -> ClusterNode | None:
@@ -445,25 +560,32 @@ class Life:
         node, trouble = self._node, self._trouble
         if node is not None and (joins := node.arrival.trouble):
             node, trouble = None, joins
-        failing = self.supervisor.failing()
+        failing, damage = self.supervisor.failing(), self._repair.status
+        if node is None and damage is not None:
+            trouble = "; ".join(filter(None, (damage.describe(), trouble)))
         if node is None:
             trouble = next(
                 (task.describe(self.node_id) for task in failing if task.is_fatal), trouble
             )
-        return Observed(self.node_id, self.config, self._engine, node, trouble, waits, failing)
+        scrubbed = 0 if self._volume is None else self._volume.scrubbed_bytes
+        return Observed(
+            self.node_id, self.config, self._engine, node, trouble, waits, failing, damage, scrubbed
+        )
 
     async def examine(self) -> Facts:
         """What is known of the cluster, here and at the nodes in reach."""
         seen = self.observed
         if seen.founded is None or self._examination is None:
             return Facts(
-                own=self.node_id, trouble=seen.trouble or "it has not joined a cluster yet"
+                own=self.node_id,
+                trouble=seen.trouble or "it has not joined a cluster yet",
+                damage=seen.damage,
             )
         return await self._examination.facts()
 
     @property
     def _was_removed(self) -> bool:
-        if self._identity is None or self._identity.known is None:
+        if self._identity is None or self._identity.known is None or self._repair.is_pending:
             return False
         own = self._identity.own
         return own is None or own.state == "removed"
@@ -501,6 +623,20 @@ class Life:
             admin_key=founding.admin_key,
             protocols=self.protocols if self._node is None else self._node.acquaintances.protocols,
         )
+
+
+def _folder_volume(data_dir: Path, config: ClusterConfig) -> Volume:
+    scrub = Scrub(config.storage.scrub_bytes_per_s, config.replication.full_sync_interval_ms / 1000)
+    return FolderVolume(data_dir, reserve_bytes=config.storage.reserve_bytes, scrub=scrub)
+
+
+def _in_memory() -> Callable[[], Engine]:
+    disk = MemoryDisk()
+    return lambda: MemoryEngine(disk)
+
+
+def _is_over(deadline: float) -> bool:
+    return asyncio.get_running_loop().time() + RETRY_DELAY_S >= deadline
 
 
 def _has_room_to_open(engine: Engine) -> bool:

@@ -7,7 +7,7 @@ networks, and the same seed gives the same run.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Final, Literal, NamedTuple, Protocol
 
@@ -102,6 +102,8 @@ class Engine(Protocol):
     same error. That is :class:`~cluster_core.errors.StorageFull` for a write that found no space,
     and the store may be opened anew once there is room; else it is StorageFailed. After a failed
     sync it may not be opened again: what the system still shows of it need not be on the disk.
+    Reads never return damaged data: they raise :class:`~cluster_core.errors.StorageDamaged`, which
+    is as final as a failed write.
 
     The *reserve* is room on the disk that only the database's own bookkeeping may use. The engine
     keeps it occupied, gives it up in slices when the disk has nothing else left, and occupies it
@@ -170,6 +172,43 @@ class Engine(Protocol):
 
     def disk_free_bytes(self) -> int:
         """Bytes that the disk has left."""
+        ...
+
+    def close(self) -> None: ...
+
+
+class Volume(Protocol):
+    """The place where a server's store lives. It outlasts a store that is replaced after damage."""
+
+    location: str
+    """The data folder, for messages to the operator."""
+
+    def open(self) -> Engine:
+        """Open the store, or create one. Raises StorageDamaged, StorageFull or StorageFailed."""
+        ...
+
+    def save_identity(self, records: Mapping[bytes, bytes]) -> None:
+        """Keep a copy of the identity records outside the store. Best effort; never raises."""
+        ...
+
+    def load_identity(self) -> Mapping[bytes, bytes]:
+        """That copy; empty if there is none."""
+        ...
+
+    def quarantine(self) -> None:
+        """Set the closed store aside, so that :meth:`open` creates an empty one. Crash-safe."""
+        ...
+
+    @property
+    def has_quarantine(self) -> bool:
+        """True from :meth:`quarantine` until :meth:`drop_quarantine`, also across restarts."""
+        ...
+
+    def drop_quarantine(self) -> None: ...
+
+    @property
+    def scrubbed_bytes(self) -> int:
+        """Bytes that the background scrub has verified since the process started."""
         ...
 
     def close(self) -> None: ...

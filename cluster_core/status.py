@@ -17,6 +17,8 @@ __all__ = [
     "BackupJobStatus",
     "BackupStatus",
     "ClusterStatus",
+    "DamageState",
+    "DamageStatus",
     "FollowState",
     "FollowStatus",
     "HealthStatus",
@@ -115,11 +117,36 @@ class ReplicationStatus(msgspec.Struct, kw_only=True):
     operations_failed: int
 
 
+DamageState = Literal["unrepairable", "waiting", "repairing", "repaired"]
+
+
+class DamageStatus(msgspec.Struct, frozen=True):
+    """A damaged store, and the state of its repair (``node/repair.py``)."""
+
+    node_id: str
+    cause: str
+    state: DamageState
+    obstacle: str | None = None
+    """Why a repair is waiting, if that is known."""
+
+    def describe(self) -> str:
+        tense, outcome = {
+            "unrepairable": ("is", "the other servers cannot replace it"),
+            "waiting": ("is", f"its repair is waiting: {self.obstacle or 'it has just begun'}"),
+            "repairing": ("was", "its replicas are being rebuilt from the other servers"),
+            "repaired": ("was", "its replicas have been rebuilt from the other servers"),
+        }[self.state]
+        return f"the store of {self.node_id} {tense} damaged ({self.cause}); {outcome}"
+
+
 class StorageStatus(msgspec.Struct, kw_only=True):
     state: str
     """ok, full or failed."""
     disk_bytes: int
     disk_free_bytes: int
+    scrubbed_bytes: int = 0
+    damage: list[DamageStatus] = []
+    """Of this server and of all others."""
 
 
 class TaskStatus(msgspec.Struct, array_like=True, frozen=True):

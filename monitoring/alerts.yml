@@ -131,6 +131,12 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} failed: it has no replicas any more"
 
+      - alert: KotobaStoreDamaged
+        expr: max(kotoba_damaged_stores) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "A disk has lost or altered data; kotoba issues says which, and how far its repair is"
+
       - alert: KotobaDiskFillsUp
         expr: >-
           predict_linear(kotoba_storage_free_bytes[6h], 86400) < 0

@@ -79,6 +79,7 @@ CLAIMS: Final = (
     Claim("docs/containers.md", _CONTAINERS, count=17),
     Claim("docs/cypher.md", "test_cypher_document.py", "In a terminal", "console"),
     Claim("docs/cypher.md", "test_cypher_document.py", "Writing", "console"),
+    Claim("docs/damage.md", "process/test_damaged_files.py", count=1),
     Claim("docs/disaster.md", "test_disaster.py", language="console"),
     Claim("docs/disaster.md", "test_disaster.py", count=3),
     Claim("docs/following.md", "test_following.py", language="console"),

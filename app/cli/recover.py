@@ -29,7 +29,7 @@ def _recover(
     yes: Annotated[bool, typer.Option("--yes", help=YES)] = False,
     as_json: Annotated[bool, typer.Option("--json", help=_REPORT_AS_JSON)] = False,
 ) -> None:
-    """Go on with what is left when a majority of the nodes is lost for good.
+    """Go on with what is left when a majority of the nodes is lost for good, or the only copy is damaged.
 
     \b
     One node is left. Stop it, recover it, and start it as ever:

@@ -21,13 +21,15 @@ from rich.text import Text
 from app.client import CommandFailed
 from app.client.node import listens_at
 from app.commands.client import console, print_json
+from app.commands.salvage import recoverable_store
 from app.private_files import give_to_owner, write_privately
 from cluster_core.data_format import has_data
 from cluster_core.errors import KotobaError, StorageFailed
 from cluster_core.hlc import first_of_ms, rfc3339
 from cluster_core.migration import needs_migration
+from cluster_core.ports import Engine
 from cluster_core.refounding import FORMAT, Fate, Refounding, Remains, inspect, plan, rewrite
-from cluster_core.storage import RocksEngine
+from cluster_core.storage.sidecar import IDENTITY_COPY
 from cluster_core.types import Timestamp
 from cluster_core.wire import UNREADABLE
 
@@ -102,9 +104,9 @@ def _run(work: Coroutine[Any, Any, T]) -> T:
 
 
 @asynccontextmanager
-async def _store(data_dir: Path) -> AsyncIterator[RocksEngine]:
+async def _store(data_dir: Path) -> AsyncIterator[Engine]:
     """Raises CommandFailed where there is none, or a node runs on it."""
-    if not has_data(data_dir):
+    if not has_data(data_dir) and not (data_dir / IDENTITY_COPY).exists():
         raise CommandFailed(f"--data-dir: there is no data of a node in {data_dir}", exit_code=2)
     write_privately()
     try:
@@ -113,16 +115,13 @@ async def _store(data_dir: Path) -> AsyncIterator[RocksEngine]:
                 f"the data folder {data_dir} has format 1: start the server on it once, which "
                 "migrates it even without its peers, stop it, and run this command again"
             )
-        engine = RocksEngine(data_dir)
+        async with recoverable_store(data_dir) as engine:
+            yield engine
     except StorageFailed as error:
-        give_to_owner(data_dir)  # an opening that fails makes files too
         runs = "another process" in error.detail
         raise CommandFailed(f"{error}{'; stop the node first' if runs else ''}") from None
-    try:
-        yield engine
     finally:
-        engine.close()
-        give_to_owner(data_dir)
+        give_to_owner(data_dir)  # an opening that fails makes files too
 
 
 def _now() -> Timestamp:
@@ -190,13 +189,16 @@ def _show(refounding: Refounding, *, as_json: bool) -> None:
         return
     out = console()
     names = ", ".join(member.node_id for member in refounding.founding.members)
-    out.print(f"{names} will be a new cluster, and these nodes are given up for good:\n")
-    for one in refounding.gone:
-        out.print(f"  {one.name}  {one.address}")
-    out.print(
-        "\nThey must never run again on the disks that they had: together they would go on as the "
-        "old cluster.\n"
-    )
+    if refounding.gone:
+        out.print(f"{names} will be a new cluster, and these nodes are given up for good:\n")
+        for one in refounding.gone:
+            out.print(f"  {one.name}  {one.address}")
+        out.print(
+            "\nThey must never run again on the disks that they had: together they would go on as "
+            "the old cluster.\n"
+        )
+    else:
+        out.print(f"{names} will continue as a new cluster.\n")
     out.print(_table(refounding.partitions))
     for line in _warnings(refounding):
         out.print(f"\n{line}")
@@ -207,6 +209,8 @@ def _warnings(refounding: Refounding) -> Iterator[str]:
         yield (
             "Of a transaction or an edge a part may be lost; writes that were refused may be there."
         )
+    if refounding.decisions in ("damaged parts", "everything"):
+        yield "API keys and index definitions may be lost. A cluster without keys is open to all."
     if refounding.decisions != "nothing":
         yield (
             "API keys that were revoked lately may let people in again: look at `kotoba keys list`."
@@ -234,7 +238,9 @@ def _loss(alike: Sequence[Fate]) -> Text:
         said = Text("everything: nothing is left, and they begin empty", "red")
     else:
         since = min(fate.written_at for fate in alike)
-        said = Text(f"what was written after {rfc3339(since)}", "yellow")
+        said = Text(f"what was written after {rfc3339(since)}" if since else "any write", "yellow")
+        if first.loss == "damaged parts":
+            said = Text("records in unreadable blocks, and ", "red") + said
     return said if not first.differs else said + Text("; this copy differed from others", "red")
 
 

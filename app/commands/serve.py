@@ -10,6 +10,7 @@ import random
 import signal
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -25,7 +26,7 @@ from app.tls import BadCertificate, NodeTls, TlsFiles
 from app.traces import start_traces
 from cluster_core.data_format import check_folder
 from cluster_core.descriptors import raise_limit
-from cluster_core.errors import CannotListen, KotobaError, StorageFailed
+from cluster_core.errors import CannotListen, KotobaError, StorageDamaged, StorageFailed
 from cluster_core.migration import migrate, needs_migration
 from cluster_core.supervision import Supervisor, spawn
 
@@ -351,7 +352,8 @@ def _migrate(path: Path) -> None:
 def _check_data_path(path: Path) -> None:
     try:
         if not needs_migration(path):
-            check_folder(path)
+            with suppress(StorageDamaged):  # the server repairs or reports it
+                check_folder(path)
     except StorageFailed as error:
         raise CommandFailed(f"cannot start: {error}") from None
     probe = path / ".writable"

@@ -12,7 +12,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, get_args
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import (
@@ -28,6 +28,7 @@ from cluster_core.measures import BUCKETS_S, Durations, Measures
 from cluster_core.status import (
     BackupJobStatus,
     ClusterStatus,
+    DamageState,
     FollowStatus,
     HealthStatus,
     TaskStatus,
@@ -199,6 +200,19 @@ def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
     yield _gauge("kotoba_storage_bytes", "Bytes that the store takes.", storage.disk_bytes)
     yield _gauge(
         "kotoba_storage_free_bytes", "Bytes that the disk has left.", storage.disk_free_bytes
+    )
+    yield _gauges(
+        "kotoba_damaged_stores",
+        "Damaged stores that this server knows of, by the state of their repair. A finished repair "
+        "is counted for an hour.",
+        "state",
+        {
+            state: sum(one.state == state for one in storage.damage)
+            for state in get_args(DamageState)
+        },
+    )
+    yield _counter(
+        "kotoba_scrubbed_bytes", "Bytes verified by the background scrub.", storage.scrubbed_bytes
     )
     follow = status.follow
     yield _gauge(

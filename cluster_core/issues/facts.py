@@ -10,6 +10,7 @@ import msgspec
 
 from cluster_core.status import (
     BackupJobStatus,
+    DamageStatus,
     FollowStatus,
     IndexStatus,
     ListedMember,
@@ -40,6 +41,8 @@ Code = Literal[
     "disk_failed",
     "disk_full",
     "task_failed",
+    "store_damaged",
+    "store_repaired",
     "certificate_expired",
     "member_silent",
     "member_mute",
@@ -130,6 +133,7 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     """Of those who follow what it leads."""
     surroundings: Surroundings
     failing_tasks: list[TaskStatus] = []
+    damage: DamageStatus | None = None
 
 
 class PartitionFacts(NamedTuple):
@@ -159,6 +163,7 @@ class Facts:
     """Partitions that have fewer voters than the replication factor and the members allow."""
     disks: Mapping[NodeId, str] = field(default_factory=dict)
     """ok, full or failed."""
+    damage: Sequence[DamageStatus] = ()
     differing: Mapping[NodeId, Collection[int]] = field(default_factory=dict)
     """Groups whose replica there differs from the others."""
     reports: Mapping[NodeId, Report] = field(default_factory=dict)
@@ -180,6 +185,11 @@ class Facts:
     def serving(self) -> list[ListedMember]:
         """The members that are to be there."""
         return [one for one in self.members if one.state in ("active", "draining")]
+
+    def is_damaged(self, node: NodeId) -> bool:
+        """True if the server gave up its replicas because its store is damaged."""
+        report = self.reports.get(node)
+        return report is not None and report.damage is not None
 
     def has_crashed(self, node: NodeId) -> bool:
         """True if the server gave up its replicas because of a bug, not because of its disk."""

@@ -67,7 +67,7 @@ def timestamps_ahead(facts: Facts) -> Iterator[Issue]:
 
 def disk_failed(facts: Facts) -> Iterator[Issue]:
     for node, state in sorted(facts.disks.items()):
-        if state == "failed" and not facts.has_crashed(node):
+        if state == "failed" and not facts.has_crashed(node) and not facts.is_damaged(node):
             name = name_of(node)
             yield Issue(
                 code="disk_failed",

@@ -5,7 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, get_args
 
-from cluster_core.issues import backups, copies, following, machines, members, surroundings, tasks
+from cluster_core.issues import (
+    backups,
+    copies,
+    damage,
+    following,
+    machines,
+    members,
+    surroundings,
+    tasks,
+)
 from cluster_core.issues.facts import Facts, Issue, Severity
 from cluster_core.types import NodeId, name_of
 
@@ -13,6 +22,7 @@ __all__ = ["issues_in"]
 
 _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
     tasks.task_failed,
+    damage.store_damaged,
     members.no_cluster_leader,
     members.partition_without_leader,
     machines.disk_failed,
@@ -48,7 +58,7 @@ _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
 def issues_in(facts: Facts) -> list[Issue]:
     """All that is wrong, the worst first."""
     if facts.trouble is not None:
-        return [_not_joined(facts.own, facts.trouble)]
+        return [*damage.store_damaged(facts)] or [_not_joined(facts.own, facts.trouble)]
     found = [issue for rule in _RULES for issue in rule(facts)]
     return sorted(found, key=lambda issue: get_args(Severity).index(issue.severity))
 

@@ -30,7 +30,7 @@ from cluster_core.membership.hello import FIRST_CLUSTER_VERSION
 from cluster_core.placement.table import GroupTable
 from cluster_core.types import NodeId, ReplicaId
 
-__all__ = ["Member", "MemberList", "State", "founding_members"]
+__all__ = ["Damage", "Member", "MemberList", "State", "founding_members"]
 
 State = Literal["joining", "active", "draining", "lost", "removed"]
 
@@ -45,6 +45,13 @@ REMOVED_MAX: Final = 1_000
 is missing in a later list than its own was removed as well."""
 
 
+class Damage(msgspec.Struct, array_like=True, frozen=True):
+    """A member's report that its store is damaged (``node/repair.py``)."""
+
+    cause: str
+    reported_ms: int
+
+
 class Member(msgspec.Struct, array_like=True, frozen=True):
     """One member. Its addresses are those that it joined with (``node/acquaintances.py``)."""
 
@@ -55,6 +62,8 @@ class Member(msgspec.Struct, array_like=True, frozen=True):
     given_up: bool = False
     """An operator said that it is dead: others replace what it has, until it is heard again. It
     stays a member."""
+    damage: Damage | None = None
+    """Set if it was marked as lost because its store is damaged. That cannot be taken back."""
 
     @property
     def name(self) -> str:
@@ -217,11 +226,29 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
             )
         return after
 
+    def lose_to_damage(self, name: str, store_id: str, damage: Damage) -> MemberList:
+        """Mark the member with this store as lost, so that an empty store can join as ``name``.
+
+        Idempotent, and never affects a later member of that name. Raises Refused for a server
+        that an operator is removing or has removed: it must not return by itself.
+        """
+        member = self.of_store(store_id)
+        if member is not None and member.damage is not None:
+            return self
+        if member is None or member.name != name or member.state == "removed":
+            raise Refused(f"{name} is no longer a member; to join, it needs an empty data folder")
+        if member.state == "draining":
+            raise Refused(f"{name} is being removed; run `kotoba members remove {name} --force`")
+        marked = self._with({member.node_id: msgspec.structs.replace(member, damage=damage)})
+        return marked.lose(member.node_id)
+
     def keep(self, node_id: NodeId) -> MemberList:
         """Take a :meth:`drain` or :meth:`lose` back. Raises AlreadyExists where somebody has its
         name by now."""
         member = self.find(node_id)
         assert member is not None
+        if member.damage is not None:
+            raise InvalidRequest(f"the store of {member.name} is damaged", errors=[])
         if any(other.name == member.name and other != member for other in self):
             raise AlreadyExists(f"another node has joined as {member.name} meanwhile")
         return self._with_states("active", [node_id], of=("draining", "lost"))

@@ -20,8 +20,9 @@ from cluster_core.issues import Facts, PartitionFacts, Report, Surroundings
 from cluster_core.node.node import ClusterNode
 from cluster_core.node.observe import leaders_of, members_status, replication_lag_ms
 from cluster_core.node.redundancy import redundancy_of
+from cluster_core.node.repair import damage_in
 from cluster_core.ports import Clock
-from cluster_core.status import VERSION, IndexStatus
+from cluster_core.status import VERSION, DamageStatus, IndexStatus
 from cluster_core.types import META_GROUP, NodeId, group_of
 from cluster_core.wire import UNREADABLE
 
@@ -42,11 +43,16 @@ class Examination:
     """See the module. ``wall`` is the clock of the machine, whether it is believed or not."""
 
     def __init__(
-        self, node: ClusterNode, wall: Clock, surroundings: Callable[[], Surroundings]
+        self,
+        node: ClusterNode,
+        wall: Clock,
+        surroundings: Callable[[], Surroundings],
+        own_damage: Callable[[], DamageStatus | None],
     ) -> None:
         self._node = node
         self._wall = wall
         self._surroundings = surroundings
+        self._own_damage = own_damage
         node.mesh.handle(_REPORT, self._serve, timeless=True)
 
     async def facts(self) -> Facts:
@@ -59,6 +65,8 @@ class Examination:
         )
         leaders, redundancy = leaders_of(node), redundancy_of(node)
         leader = node.router.leader(META_GROUP)
+        reports = {node.node_id: self._report(), **{peer: one for peer, (one, _) in told.items()}}
+        recorded = damage_in(node.acquaintances.members, self._wall.wall_ms())
         return Facts(
             own=node.node_id,
             entrance=node.acquaintances.place_of(node.node_id).for_peers,
@@ -75,10 +83,8 @@ class Examination:
             too_few_voters={group - 1 for group in redundancy.too_few_voters},
             disks=node.storage.states(),
             differing=node.comparison.distrusted(),
-            reports={
-                node.node_id: self._report(),
-                **{peer: one for peer, (one, _) in told.items()},
-            },
+            reports=reports,
+            damage=[one.damage for one in reports.values() if one.damage is not None] + recorded,
             clocks={node.node_id: (0, 0), **{peer: ahead for peer, (_, ahead) in told.items()}},
             timekeepers=node.acquaintances.members.timekeepers,
             rebalancing=rebalancing,
@@ -116,7 +122,7 @@ class Examination:
 
     def _report(self) -> Report:
         node = self._node
-        members = node.acquaintances.members.present
+        members, damage = node.acquaintances.members.present, self._own_damage()
         return Report(
             version=VERSION,
             wall_ms=self._wall.wall_ms(),
@@ -129,6 +135,7 @@ class Examination:
             lag_ms=replication_lag_ms(node),
             surroundings=self._surroundings(),
             failing_tasks=node.supervisor.failing(),
+            damage=damage if damage is not None and damage.state != "repairing" else None,
         )
 
 

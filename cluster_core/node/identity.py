@@ -7,7 +7,7 @@ of it. So a disk that was wiped is another store, and cannot pass for one that r
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -18,7 +18,7 @@ from cluster_core.membership.members import Member, founding_members
 from cluster_core.node.acquaintances import Known
 from cluster_core.ports import RAFT, Batch, Clock, Engine, Random
 from cluster_core.replication.host import CEILING_KEY
-from cluster_core.storage import keys
+from cluster_core.storage import MemoryEngine, keys
 from cluster_core.types import NodeName
 
 __all__ = ["Identity", "founded_records"]
@@ -59,6 +59,8 @@ class Identity:
         self.proposed = self._read(_PROPOSED)
         self.founding = self._read(_FOUNDED)
         self.known = self._read_known()
+        self.on_change: Callable[[], None] = lambda: None
+        """Called when ``known`` has changed."""
 
     @property
     def own(self) -> Member | None:
@@ -74,6 +76,23 @@ class Identity:
         stored = _decode_stored(value)
         start = int.from_bytes(engine.get(RAFT, _STARTS) or b"", "big")
         return stored.name, cls(engine, stored.store_id, start)
+
+    def records(self, name: NodeName) -> dict[bytes, bytes]:
+        """The records from which :meth:`from_records` restores the identity of a member."""
+        assert self.founding is not None
+        assert self.known is not None
+        stored = msgspec.msgpack.encode(_Stored(name, self.store_id))
+        return {_IDENTITY: stored, **dict(founded_records(self.founding, self.known))}
+
+    @classmethod
+    def from_records(cls, records: Mapping[bytes, bytes], name: NodeName) -> Identity | None:
+        """A read-only identity from a copy of its records; None unless they belong to ``name``."""
+        engine = MemoryEngine()
+        batch = engine.batch()
+        batch.put_all(RAFT, list(records), list(records.values()))
+        engine.write(batch)
+        owner, identity = cls.find(engine) or (None, None)
+        return identity if owner == name else None
 
     @classmethod
     async def load(cls, engine: Engine, name: NodeName, random: Random) -> Identity:
@@ -112,6 +131,7 @@ class Identity:
     def remember(self, known: Known) -> Batch:
         """What is to be written when something else is known of the members."""
         self.known = known
+        self.on_change()
         batch = self._engine.batch()
         batch.put(RAFT, _KNOWN, msgspec.msgpack.encode(known))
         return batch

@@ -15,7 +15,6 @@ from cluster_core.deadlines import Looks
 from cluster_core.errors import (
     ClockCeiling,
     KotobaError,
-    StorageFull,
 )
 from cluster_core.events import ClusterEvent, EventType
 from cluster_core.hlc import HybridClock, rfc3339
@@ -51,6 +50,7 @@ from cluster_core.node.reading.ages import Ages
 from cluster_core.node.reading.closed_reads import ClosedReads
 from cluster_core.node.reading.queries import Queries
 from cluster_core.node.reading.reads import Reads
+from cluster_core.node.repair import Replacements
 from cluster_core.node.restoring.job import Job
 from cluster_core.node.restoring.restores import Restores
 from cluster_core.node.writing.delivery import Delivery
@@ -128,7 +128,7 @@ class ClusterNode:
         other_cluster: OtherCluster,
         bus: EventBus,
         supervisor: Supervisor,
-        on_storage_full: Callable[[], None],
+        on_storage_error: Callable[[KotobaError], None],
         on_removed: Callable[[], None],
         storage_was_full: bool = False,
         first_number: int = 0,
@@ -294,6 +294,9 @@ class ClusterNode:
             wall.steady_s,
             self.closed,
         )
+        self.replacements = Replacements(
+            meta, self.members, self.placements, self.reads, clock, founding.cluster_id
+        )
         self.queries = Queries(
             self.reads,
             self.closed_reads,
@@ -337,7 +340,7 @@ class ClusterNode:
         self.arrival = Arrival(self.members, self.clocks, wall)
         self.leaderships = Leaderships(self.router, self.peers_up)
         self._mover = Mover(self.host, self.placements, self.peers_up)
-        self._on_storage_full = on_storage_full
+        self._on_storage_error = on_storage_error
         self._on_removed = on_removed
         self.storage = StorageWatch(
             engine, self.host, self.mesh, self._publish_detail, was_full=storage_was_full
@@ -672,8 +675,7 @@ class ClusterNode:
     def _report_storage(self, error: KotobaError) -> None:
         """Tell the others at once, so that they elect other leaders."""
         self.storage.look()
-        if isinstance(error, StorageFull):
-            self._on_storage_full()
+        self._on_storage_error(error)
 
     def _publish_detail(self, type_: EventType, node: NodeId, detail: str) -> None:
         self._publish(type_, node, detail=detail)

@@ -9,9 +9,11 @@ from typing import NamedTuple
 
 from cluster_core.config import ClusterConfig
 from cluster_core.errors import NotFound
+from cluster_core.hlc import wall_of
 from cluster_core.membership.members import Member
 from cluster_core.node.node import ClusterNode
 from cluster_core.node.redundancy import meta_voters, redundancy_of
+from cluster_core.node.repair import damage_in
 from cluster_core.placement.distribution import DistributionStats, distribution
 from cluster_core.placement.layout import Layout
 from cluster_core.placement.table import GroupTable
@@ -19,6 +21,7 @@ from cluster_core.ports import Engine, StorageState
 from cluster_core.status import (
     VERSION,
     ClusterStatus,
+    DamageStatus,
     HealthStatus,
     ListedMember,
     MembershipStatus,
@@ -69,6 +72,17 @@ class Observed(NamedTuple):
     trouble: str | None
     waits_for_room: bool = False
     failing_tasks: Sequence[TaskStatus] = ()
+    own_damage: DamageStatus | None = None
+    scrubbed_bytes: int = 0
+
+    @property
+    def damage(self) -> list[DamageStatus]:
+        """This server's damage until the cluster has recorded it, and all that the cluster has."""
+        own = [] if self.own_damage is None else [self.own_damage]
+        if self.founded is None:
+            return own
+        members, now_ms = self.founded.acquaintances.members, wall_of(self.founded.clock.latest)
+        return [one for one in own if one.state != "repairing"] + damage_in(members, now_ms)
 
     @property
     def fatal_failures(self) -> list[str]:
@@ -285,12 +299,12 @@ def replication_lag_ms(node: ClusterNode) -> dict[NodeName, float]:
 
 def _storage(cluster: Observed) -> StorageStatus:
     engine = cluster.engine
-    if engine is None:
-        return StorageStatus(state=cluster.storage_state, disk_bytes=0, disk_free_bytes=0)
     return StorageStatus(
         state=cluster.storage_state,
-        disk_bytes=engine.disk_bytes(),
-        disk_free_bytes=engine.disk_free_bytes(),
+        disk_bytes=0 if engine is None else engine.disk_bytes(),
+        disk_free_bytes=0 if engine is None else engine.disk_free_bytes(),
+        scrubbed_bytes=cluster.scrubbed_bytes,
+        damage=cluster.damage,
     )
 
 
@@ -304,6 +318,7 @@ def health_of(cluster: Observed) -> HealthStatus:
             is_healthy=False, failed_nodes_count=0, reasons=[reason], can_serve=False
         )
     reasons = [task.describe(cluster.node_id) for task in cluster.failing_tasks]
+    reasons += [one.describe() for one in status.storage.damage if one.state != "repaired"]
     reasons += [
         f"{member.node_id} is {member.state}"
         for member in status.membership.nodes

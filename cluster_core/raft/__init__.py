@@ -15,7 +15,7 @@ from cluster_core.raft.membership import Change, decode_configuration, encode_co
 from cluster_core.raft.quorum import UNKNOWN, Configuration, VoteResult
 from cluster_core.raft.read_only import ReadState
 from cluster_core.raft.ready import Ready, SnapshotNeeded
-from cluster_core.raft.refusals import NotLeading, ProposalRefused, Refusal
+from cluster_core.raft.refusals import LostEntries, NotLeading, ProposalRefused, Refusal
 from cluster_core.raft.roles import NOBODY, Role
 
 __all__ = [
@@ -24,6 +24,7 @@ __all__ = [
     "Change",
     "Configuration",
     "LogReader",
+    "LostEntries",
     "NotLeading",
     "ProposalRefused",
     "Raft",

@@ -20,6 +20,7 @@ from collections.abc import Iterator
 from itertools import accumulate
 from typing import Final, Protocol
 
+from cluster_core.raft.refusals import LostEntries
 from cluster_core.wire.messages import CHECKPOINT, Entry
 
 __all__ = ["LogReader", "RaftLog", "entry_bytes"]
@@ -274,7 +275,8 @@ class RaftLog:
 
     def commit_to(self, index: int) -> None:
         """Entries up to ``index`` are committed; older news than ours change nothing."""
-        assert index <= self.last_index, "commit beyond the log: entries were lost"
+        if index > self.last_index:
+            raise LostEntries("commit beyond the log: entries were lost")
         self.committed = max(self.committed, index)
 
     @property

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import Enum
 
-__all__ = ["NotLeading", "ProposalRefused", "Refusal"]
+__all__ = ["LostEntries", "NotLeading", "ProposalRefused", "Refusal"]
 
 
 class Refusal(Enum):
@@ -32,3 +32,7 @@ class ProposalRefused(Exception):
 
 class NotLeading(Exception):
     """Only a leader can start a read, or offer a snapshot."""
+
+
+class LostEntries(AssertionError):
+    """The leader counts on entries that this replica acknowledged and no longer has."""

@@ -12,9 +12,9 @@ from cluster_core.types import NodeName, ReplicaId, Timestamp
 
 __all__ = ["Group", "Loss"]
 
-Loss = Literal["nothing", "last writes", "everything"]
+Loss = Literal["nothing", "last writes", "damaged parts", "everything"]
 """A majority of the replicas is there; none is, and what was acknowledged last may have been
-elsewhere; nothing of the group is there."""
+elsewhere; the only replica left has gaps as well; nothing of the group is there."""
 
 
 class Group:
@@ -41,8 +41,10 @@ class Group:
 
         Each has all that any survivor has applied, which surely was acknowledged. Of these one wins
         that has not differed from the others, and then by its log, as in an election (§5.4.1).
+        A salvaged replica with gaps is the last resort.
         """
         left = {name: one for name, one in self.replicas.items() if one.last}
+        left = {name: one for name, one in left.items() if one.salvaged != "gaps"} or left
         if not left:
             return []
         furthest = max(left.values(), key=lambda one: one.applied)
@@ -59,7 +61,9 @@ class Group:
         """What may be lost where ``heir`` goes on, or nobody can."""
         if heir is None:
             return "everything"
-        present = {one.id: True for one in self.replicas.values()}
+        if self.replicas[heir].salvaged == "gaps":
+            return "damaged parts"
+        present = {one.id: True for one in self.replicas.values() if one.salvaged == "no"}
         vote = self.replicas[heir].configuration.vote_result(present)
         return "nothing" if vote is VoteResult.WON else "last writes"
 

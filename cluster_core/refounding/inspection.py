@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator
 from hashlib import sha256
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -20,6 +20,7 @@ from cluster_core.placement.table import GroupTable
 from cluster_core.ports import DATA, RAFT, Engine
 from cluster_core.raft import UNKNOWN, Configuration, decode_configuration
 from cluster_core.raft.membership import ConfigurationLog
+from cluster_core.refounding.salvage import read_salvaged
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.host import CEILING_KEY
 from cluster_core.replication.log_store import LogStore
@@ -56,6 +57,8 @@ class ReplicaRemains(msgspec.Struct, frozen=True, kw_only=True):
     """The latest in the log, which counts."""
     differs: bool
     """Its state was seen to be another than that of the others."""
+    salvaged: Literal["no", "prefix", "gaps"] = "no"
+    """From a damaged store: an earlier state of the replica, or one with parts missing."""
 
     def term_at(self, index: int) -> int:
         """Of the entry at ``index``; of what is before the log, the lowest that is known."""
@@ -173,6 +176,7 @@ def _replica(engine: Engine, group: GroupId, id: ReplicaId, began: Configuration
             configurations.append((entry,))
         elif not entry.kind and entry.data:
             written_at = max(written_at, decode_command(entry.data).timestamp)
+    with_gaps = read_salvaged(engine)
     return ReplicaRemains(
         id=id,
         term=log.hard_state().term,
@@ -182,6 +186,7 @@ def _replica(engine: Engine, group: GroupId, id: ReplicaId, began: Configuration
         written_at=written_at,
         configuration=configurations.latest,
         differs=engine.get(RAFT, keys.distrusted(group)) is not None,
+        salvaged="no" if with_gaps is None else "gaps" if group in with_gaps else "prefix",
     )
 
 

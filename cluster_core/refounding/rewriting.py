@@ -13,6 +13,7 @@ from cluster_core.ports import DATA, FAMILIES, RAFT, Batch, Engine
 from cluster_core.raft import Configuration, encode_configuration
 from cluster_core.refounding.inspection import FORMAT, inspect
 from cluster_core.refounding.planning import Refounding
+from cluster_core.refounding.salvage import SALVAGED_KEY, read_salvaged
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.host import CEILING_KEY
 from cluster_core.replication.log_store import LogStore, first_entry
@@ -43,6 +44,7 @@ async def rewrite(engine: Engine, refounding: Refounding) -> bool:
         raise _refused(f"{name} has run since it was inspected: inspect it and plan anew")
     batch = engine.batch()
     _put_node(batch, refounding)
+    with_gaps = read_salvaged(engine) or ()
     for group, table in partition_table(refounding.founding).items():
         here = table.replica_at(name)
         if here is not None:
@@ -52,6 +54,8 @@ async def rewrite(engine: Engine, refounding: Refounding) -> bool:
                 _begin_meta_group(batch, refounding)
             elif here in table.voters:
                 _go_on(engine, batch, group, table, refounding.terms[group])
+            elif group in with_gaps:  # as a learner it would keep them
+                _clear(batch, group)
             batch.put(RAFT, *resident_record(group, resident))
     engine.write(batch)
     await engine.sync()
@@ -62,13 +66,18 @@ def _put_node(batch: Batch, refounding: Refounding) -> None:
     for key, value in founded_records(refounding.founding, refounding.known):
         batch.put(RAFT, key, value)
     batch.put(RAFT, CEILING_KEY, refounding.ceiling.to_bytes(8, "big"))
+    batch.delete(RAFT, SALVAGED_KEY)
+
+
+def _clear(batch: Batch, group: GroupId) -> None:
+    prefix = keys.group_prefix(group)
+    for family in FAMILIES:
+        batch.delete_range(family, prefix, keys.after(prefix))
 
 
 def _begin_meta_group(batch: Batch, refounding: Refounding) -> None:
     """All founders have the same, so that it is committed and applied from the beginning."""
-    prefix = keys.group_prefix(META_GROUP)
-    for family in FAMILIES:
-        batch.delete_range(family, prefix, keys.after(prefix))
+    _clear(batch, META_GROUP)
     command = Command(refounding.ceiling, puts=[*chain.from_iterable(refounding.decided)])
     term = refounding.terms[META_GROUP]
     for key, value in first_entry(META_GROUP, encode_command(command), term):

@@ -29,11 +29,18 @@ from typing import Final
 
 from cluster_core.config import ClusterConfig
 from cluster_core.deadlines import Looks
-from cluster_core.errors import KotobaError, NoLeader, StorageFailed, StorageFull, Unavailable
+from cluster_core.errors import (
+    KotobaError,
+    NoLeader,
+    StorageDamaged,
+    StorageFailed,
+    StorageFull,
+    Unavailable,
+)
 from cluster_core.hlc import HybridClock
 from cluster_core.measures import Durations
 from cluster_core.ports import RAFT, Batch, Engine, Random
-from cluster_core.raft import Configuration, Ready, SnapshotNeeded
+from cluster_core.raft import Configuration, LostEntries, Ready, SnapshotNeeded
 from cluster_core.replication.failover import Failover
 from cluster_core.replication.holds import Holds
 from cluster_core.replication.replica import Replica, Room
@@ -691,20 +698,28 @@ class ReplicationHost:
 
     # Failure.
 
+    def check_storage(self) -> None:
+        """Give up all replicas if a read or the scrub has found the store damaged."""
+        if self.storage_error is None and self._engine.state == "failed":
+            with self._fatal("a write"):
+                self._engine.write(self._engine.batch())  # raises the engine's own error
+
     def _fail_storage(self, error: KotobaError) -> None:
         """Final for this host: from here on it has no replicas, so this node leads nothing and
         vouches for nothing. What clients ask of it is asked of others."""
         if self.storage_error is not None:
             return
         level = logging.WARNING if isinstance(error, StorageFull) else logging.ERROR
-        log.log(level, "the disk of this node takes nothing: %s", error)
+        log.log(level, "this server stops using its store: %s", error)
         self.storage_error = error
         self._sync_waiters.fail(error)
         self._unsynced = _Unsynced()
+        # After damage, reads that are under way are repeated at another replica.
+        kind = NoLeader if isinstance(error, StorageDamaged) else Unavailable
         for replica in self._all():
             if replica.is_leader:
                 replica.raft.step_down()
-            self._close(replica, Unavailable(f"the disk of {self.node_id} failed: {error.detail}"))
+            self._close(replica, kind(f"the disk of {self.node_id} failed: {error.detail}"))
         self.replicas.clear()
         self.joining.clear()
         self._withdrawn.clear()
@@ -717,6 +732,8 @@ class ReplicationHost:
     def _fail_in(self, what: str, error: BaseException) -> None:
         if isinstance(error, StorageFailed | StorageFull):
             self._fail_storage(error)
+        elif isinstance(error, LostEntries):
+            self._fail_storage(StorageDamaged("its Raft log lacks entries that it acknowledged"))
         else:
             log.error("%s failed", what, exc_info=error)
             self.on_crash(error)

@@ -15,6 +15,7 @@ import msgspec
 from cluster_core.graph.parts import LockKind
 from cluster_core.graph.premises import Premises
 from cluster_core.replication.waiters import Waiters
+from cluster_core.storage import keys
 from cluster_core.types import EntityId, GroupId, Name, Timestamp, id_of
 
 __all__ = ["Intent", "IntentIndex", "decode_intent", "encode_intent"]
@@ -45,6 +46,14 @@ class Intent(msgspec.Struct, array_like=True, gc=False):
     def only_holds(self) -> bool:
         """It stands for edges of ``detach``, and for nothing else that is to be written."""
         return bool(self.detach) and not self.writes
+
+    def committed(self, group: GroupId, commit: Timestamp) -> tuple[list[bytes], list[bytes]]:
+        """The keys and values that a commit at ``commit`` writes, those of ``writes`` first."""
+        version, changes = keys.versioned(b"", commit), keys.change(group, commit, b"")
+        written = [user_key + version for user_key, _ in self.writes]
+        written += [key for key, _ in self.pointers]
+        written += [changes + entity for entity, _ in self.changes]
+        return written, [value for _, value in (*self.writes, *self.pointers, *self.changes)]
 
 
 encode_intent = msgspec.msgpack.Encoder().encode

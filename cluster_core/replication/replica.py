@@ -551,13 +551,9 @@ class Replica:
             self.differs = True
             batch.put(RAFT, keys.distrusted(self.group), self.applied.to_bytes(8, "big"))
             return
-        version, changes = keys.versioned(b"", commit), keys.change(self.group, commit, b"")
-        written = [user_key + version for user_key, _ in intent.writes]
-        self._warm.forget(self.group, written)
-        written += [key for key, _ in intent.pointers]
-        written += [changes + entity for entity, _ in intent.changes]
-        pairs = (*intent.writes, *intent.pointers, *intent.changes)
-        batch.put_all(DATA, written, [value for _, value in pairs])
+        written, values = intent.committed(self.group, commit)
+        self._warm.forget(self.group, written[: len(intent.writes)])
+        batch.put_all(DATA, written, values)
 
     def _index_intents(self, command: Command) -> None:
         now = asyncio.get_running_loop().time()

@@ -26,40 +26,33 @@ from time import monotonic
 from typing import Final
 from weakref import WeakSet
 
-from rocksdict import (
-    BlockBasedIndexType,
-    BlockBasedOptions,
-    Cache,
-    ColumnFamily,
-    DBCompressionType,
-    Options,
-    Rdict,
-    RdictIter,
-    ReadOptions,
-    SliceTransform,
-    SstFileWriter,
-    WriteBatch,
-)
+from rocksdict import Cache, ColumnFamily, Rdict, RdictIter, ReadOptions, SstFileWriter, WriteBatch
 
-from cluster_core import descriptors
 from cluster_core.data_format import begin_folder
-from cluster_core.errors import KotobaError, StorageFailed, StorageFull
+from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed, StorageFull
 from cluster_core.ports import DATA, GATHERED, RAFT, Batch, StorageState
+from cluster_core.storage.folder_lock import FolderLock
+from cluster_core.storage.inventory import Inventory
 from cluster_core.storage.leading import leading
 from cluster_core.storage.reserve import Reserve
+from cluster_core.storage.rocks_errors import damage_of, is_out_of_space
+from cluster_core.storage.rocks_open import mark_damaged, open_verified
+from cluster_core.storage.rocks_options import (
+    FAMILY_NAMES,
+    FAMILY_OPTIONS,
+    PREFIX_BYTES,
+    WRITE_BUFFER_BYTES_MAX,
+    table_options,
+)
+from cluster_core.storage.scrub import Scrub, Scrubber
 from cluster_core.storage.syncing import SyncThread
 from cluster_core.storage.tables import RocksTable, TableFiles
 from cluster_core.storage.tidying import LOOK_EVERY_S, Tidying
-from cluster_core.types import ID_BYTES
+from cluster_core.storage.watermark import WRITES_KEY, Watermark, read_write_count
 
 __all__ = ["RocksBatch", "RocksEngine"]
 
 _Pair = tuple[bytes, bytes]
-
-_NAMES: Final = {RAFT: "raft", DATA: "data", GATHERED: "gathered"}
-_PREFIX: Final = 3 + ID_BYTES
-"""Group, table and id: what all versions of an entity, and all edges of a vertex, share. DATA
-has Bloom filters on it, so a look-up opens only the files that know the entity."""
 
 _HEAD_MAX: Final = 16
 """Pairs that a scan reads from the cursor before it needs an iterator of its own: most adjacency
@@ -73,26 +66,15 @@ _RESERVE: Final = "RESERVE"
 """The file that holds the reserve, beside RocksDB's own."""
 _RESERVE_SHARE: Final = 16
 """On a small disk the reserve is no more than this part of it."""
-_WRITE_BUFFER_BYTES_MAX: Final = 64 << 20
 _WRITE_BUFFER_SHARE: Final = 64
 """On a small disk a memtable is no more than this part of it: a reserve has room for the tables
 that two of them become."""
-_DATA_BLOCK_BYTES: Final = 4 << 10
-"""Larger ones would spare 4 % of the disk, and hold less of what is read in the same cache."""
-_RAFT_BLOCK_BYTES: Final = 16 << 10
-"""Log entries have a kilobyte or two, resemble each other, and are read in order."""
-_GATHERED_BLOCK_BYTES: Final = 64 << 10
-_GATHERED_FILES_MAX: Final = 64
 _SOME_BYTES: Final = 256 << 10
 """For a file without keys, and a few lines about it."""
 _CROWDED_FILES: Final = 12
 """That are not sorted in yet. From 20 on RocksDB slows down who writes."""
-_DELETED_SHARE: Final = 0.5
-"""A table file in which more of the entries than this delete others is merged with what lies below
-it although nobody writes: collected history leaves the disk. Each write deletes a few keys too."""
 _MEASURE_INTERVAL_S: Final = 1.0
 """The size of the folder and the room on the disk are looked up at most this often."""
-_NO_SPACE: Final = ("No space left", "Disk quota exceeded", "Max allowed space")
 
 
 class RocksBatch:
@@ -153,7 +135,9 @@ class RocksEngine:
     fails for the same reason; reads go on. An engine that is opened after it knows again: opening
     reads the log, writes what is in it to table files, and syncs those.
 
-    Raises StorageFull where there is no room to open.
+    Raises StorageFull where there is no room to open, and StorageDamaged if the folder has lost or
+    altered synced data (``rocks_open.py``). Damage that a read or the scrubber finds later is as
+    final as a failed write, and is recorded in the folder.
     """
 
     def __init__(
@@ -163,31 +147,52 @@ class RocksEngine:
         block_cache_bytes: int = 128 << 20,
         write_buffer_bytes: int | None = None,
         reserve_bytes: int = 0,
+        scrub: Scrub | None = None,
     ) -> None:
         self._path = os.fspath(path)
         _make_folder(self._path)
-        begin_folder(self._path)
-        self._reserve = _ReserveFile(self._path, reserve_bytes)
-        if write_buffer_bytes is None:
-            part = _disk_bytes(self._path) // _WRITE_BUFFER_SHARE
-            write_buffer_bytes = min(max(part, 1 << 20), _WRITE_BUFFER_BYTES_MAX)
-        self._db: Rdict | None = _open(self._path, block_cache_bytes, write_buffer_bytes)
-        self._reserve.look()
+        self._db: Rdict | None = None
         self._families: list[Rdict] = []
         self._handles: list[ColumnFamily] = []
-        for name in _NAMES.values():
-            self._families.append(self._db.get_column_family(name))
-            self._handles.append(self._db.get_column_family_handle(name))
         self._cursor: RdictIter | None = None
         self._total_order, self._within_prefix = _read_options()
         self._scans: WeakSet[_Scan] = WeakSet()
-        self._thread = SyncThread()
-        self._tidying = Tidying(self._families)
-        self._tables = TableFiles(self._path, _table_options())
         self._looked_at = -LOOK_EVERY_S
         self._state: StorageState = "ok"
+        self._damage: str | None = None
         self._measured_at = -_MEASURE_INTERVAL_S
         self._measured = (0, 0)
+        if write_buffer_bytes is None:
+            part = _disk_bytes(self._path) // _WRITE_BUFFER_SHARE
+            write_buffer_bytes = min(max(part, 1 << 20), WRITE_BUFFER_BYTES_MAX)
+        self._lock = FolderLock(self._path)
+        try:
+            begin_folder(self._path)
+            self._reserve = _ReserveFile(self._path, reserve_bytes)
+            inventory, self._watermark = Inventory(self._path), Watermark(self._path)
+            self._db = open_verified(
+                self._path, inventory, self._watermark.synced, block_cache_bytes, write_buffer_bytes
+            )
+        except BaseException:
+            self._lock.release()
+            raise
+        self._reserve.look()
+        for name in FAMILY_NAMES.values():
+            self._families.append(self._db.get_column_family(name))
+            self._handles.append(self._db.get_column_family_handle(name))
+        self._thread = SyncThread()
+        self._tidying = Tidying(self._families)
+        self._tables = TableFiles(self._path, table_options())
+        self._scrubber = Scrubber(self._path, self._families, inventory, scrub or Scrub())
+        try:
+            self._writes = read_write_count(self._families[RAFT])
+            self._watermark.start(self._writes)  # opening has made all that it replayed durable
+            self._scrubber.start()
+        except BaseException as error:
+            if isinstance(error, StorageDamaged):
+                self._note_damage(error.detail)
+            self.close()
+            raise
 
     @property
     def state(self) -> StorageState:
@@ -216,6 +221,8 @@ class RocksEngine:
                 db.write(before)
                 self._sync_at_once(db)  # a table is in no log, and would overtake what is
                 self._tables.ingest(self._families[DATA], table)
+            self._writes += 1
+            batch.put(RAFT, WRITES_KEY, self._writes.to_bytes(8, "big"))
             db.write(batch._batch)
         except StorageFailed:
             raise
@@ -230,12 +237,13 @@ class RocksEngine:
 
     async def sync(self) -> None:
         """See the port. The loop goes on meanwhile: 0.2 ms on a fast disk, half of it threads."""
-        db = self._writable()
+        db, writes = self._writable(), self._writes
         try:
             await self._thread.run(partial(db.flush_wal, True))
         except Exception as error:
             raise self._sync_failure(error) from error
         self._writable()  # another sync may have failed first, and then ours proves nothing
+        self._watermark.advance(writes)
 
     def table(self) -> AbstractContextManager[RocksTable]:
         return self._tables.draft()
@@ -258,7 +266,7 @@ class RocksEngine:
         Measured with 120,000 keys in five files and a memtable, all cached: 3.0 us, absent 1.8 us
         (with an iterator for each call 2 us more, without prefix filters another 4).
         """
-        if family != DATA or begin[:_PREFIX] != end[:_PREFIX]:
+        if family != DATA or begin[:PREFIX_BYTES] != end[:PREFIX_BYTES]:
             return next(self.scan(family, begin, end), None)
         try:
             cursor = self._cursor or self._open_cursor()
@@ -308,6 +316,11 @@ class RocksEngine:
         if self._state != "ok" or self._db is None:
             return
         now, tidying = monotonic(), self._tidying
+        try:
+            self._scrubber.step(now)
+        except StorageDamaged as error:
+            self._note_damage(error.detail)
+            return
         if tidying.are_tables_coming and self.state == "ok":
             tidying.make_way(self._room_to_merge())
         if now - self._looked_at >= LOOK_EVERY_S:
@@ -332,7 +345,7 @@ class RocksEngine:
 
     def table_writer(self, family: int, path: str) -> SstFileWriter:
         """Of a table file outside of the store, compressed as old data is."""
-        writer = SstFileWriter(_FAMILY_OPTIONS[family](Cache(1 << 20), 1 << 20))
+        writer = SstFileWriter(FAMILY_OPTIONS[family](Cache(1 << 20), 1 << 20))
         writer.open(path)
         return writer
 
@@ -345,6 +358,7 @@ class RocksEngine:
         if self._tidying.is_at_work:  # it may go on for long; what is in memory is in the log
             db.cancel_all_background(True)
         self._tidying.close()
+        self._scrubber.close(flush=self._state == "ok")
         for scan in list(self._scans):
             scan.cut()
         self._cursor = None
@@ -355,6 +369,8 @@ class RocksEngine:
             # synced is in the log all the same, and the folder is let go with the last reference.
             with suppress(Exception):
                 part.close()
+        self._watermark.close()
+        self._lock.release()
 
     def _scan(self, family: int, begin: bytes, end: bytes) -> _Scan:
         if family != DATA or not _in_one_prefix(begin, end):
@@ -402,6 +418,8 @@ class RocksEngine:
         return self._cursor
 
     def _writable(self) -> Rdict:
+        if self._damage is not None:
+            raise StorageDamaged(self._damage, private=self._path)
         if self._state == "full":
             raise StorageFull("no space was left on the disk of this node", private=self._path)
         if self._state == "failed":
@@ -417,7 +435,9 @@ class RocksEngine:
     def _failure(self, error: Exception) -> KotobaError:
         """The error to raise for a failed write or sync; there will be no other one after it."""
         text = str(error)
-        if any(sign in text for sign in _NO_SPACE):
+        if (damage := damage_of(text, self._path, reading=False)) is not None:
+            return self._note_damage(damage)
+        if is_out_of_space(text):
             self._state = "full"
             return StorageFull("no space is left on the disk of this node", private=self._path)
         self._state = "failed"
@@ -430,7 +450,16 @@ class RocksEngine:
     def _read_failure(self, error: Exception) -> StorageFailed:
         if self._db is None:
             return StorageFailed("the store is closed", private=self._path)
+        if (damage := damage_of(str(error), self._path, reading=True)) is not None:
+            return self._note_damage(f"a read failed: {damage}")
         return StorageFailed("a read failed", private=f"{self._path}: {error}")
+
+    def _note_damage(self, damage: str) -> StorageDamaged:
+        """Refuse all further writes, also after a restart. Returns the error to raise."""
+        if self._damage is None:
+            self._state, self._damage = "failed", damage
+            mark_damaged(self._path, damage)
+        return StorageDamaged(damage, private=self._path)
 
     def _measure(self) -> tuple[int, int]:
         now = monotonic()
@@ -628,11 +657,11 @@ def _in_one_prefix(begin: bytes, end: bytes) -> bool:
 
     For one prefix in 256, whose last byte is 255, it says no, and the read is right and slower.
     """
-    prefix = begin[:_PREFIX]
-    if len(prefix) < _PREFIX:
+    prefix = begin[:PREFIX_BYTES]
+    if len(prefix) < PREFIX_BYTES:
         return False
     return end.startswith(prefix) or (
-        len(end) == _PREFIX and end[:-1] == prefix[:-1] and end[-1] == prefix[-1] + 1
+        len(end) == PREFIX_BYTES and end[:-1] == prefix[:-1] and end[-1] == prefix[-1] + 1
     )
 
 
@@ -653,114 +682,6 @@ def _make_folder(path: str) -> None:
         raise StorageFailed("the store cannot be opened", private=why) from error
 
 
-def _open(path: str, block_cache_bytes: int, write_buffer_bytes: int) -> Rdict:
-    cache = Cache(block_cache_bytes)
-    families = {
-        _NAMES[family]: options(cache, write_buffer_bytes)
-        for family, options in _FAMILY_OPTIONS.items()
-    }
-    try:
-        return Rdict(path, _database_options(write_buffer_bytes), families)
-    except Exception as error:
-        text = str(error)
-        if "lock" in text.lower() and "LOCK" in text:
-            raise StorageFailed("another process uses the data folder", private=path) from error
-        if any(sign in text for sign in _NO_SPACE):
-            raise StorageFull(
-                "no space is left on the disk of this node to open the store", private=path
-            ) from error
-        raise StorageFailed("the store cannot be opened", private=f"{path}: {text}") from error
-
-
-def _database_options(write_buffer_bytes: int) -> Options:
-    options = Options(raw_mode=True)
-    options.create_if_missing(True)
-    options.create_missing_column_families(True)
-    options.set_max_background_jobs(2)  # one thread that flushes, one that compacts
-    options.set_max_file_opening_threads(2)
-    options.set_max_open_files(descriptors.for_tables())
-    options.set_max_total_wal_size(4 * write_buffer_bytes)
-    options.set_bytes_per_sync(1 << 20)  # no burst of dirty pages in front of our own syncs
-    options.set_keep_log_file_num(4)
-    options.set_max_log_file_size(4 << 20)
-    options.set_stats_dump_period_sec(0)
-    options.set_stats_persist_period_sec(0)
-    return options
-
-
-def _family_options(cache: Cache, write_buffer_bytes: int, block_bytes: int) -> Options:
-    blocks = BlockBasedOptions()
-    blocks.set_block_size(block_bytes)
-    blocks.set_block_cache(cache)
-    blocks.set_bloom_filter(10, False)
-    blocks.set_format_version(5)
-    # In pieces of 4 KiB: the filter of a whole file takes a megabyte, a shard of the cache has two.
-    # With 300,000 edges most reads loaded a filter anew, which took 100 us instead of 5.
-    blocks.set_index_type(BlockBasedIndexType.two_level_index_search())
-    blocks.set_partition_filters(True)
-    blocks.set_pin_top_level_index_and_filter(True)
-    blocks.set_cache_index_and_filter_blocks(True)
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(True)
-    options = Options(raw_mode=True)
-    options.set_block_based_table_factory(blocks)
-    options.set_write_buffer_size(write_buffer_bytes)
-    options.set_max_write_buffer_number(4)  # writes go on while a full one is flushed
-    options.set_level_compaction_dynamic_level_bytes(True)
-    options.set_compression_type(DBCompressionType.lz4())
-    # Compacting 500,000 edges as a whole takes 4 s of a core with zstd and 2.8 with lz4, for 9 % of
-    # the disk, and for 24 % with logs; reads cost the same.
-    options.set_bottommost_compression_type(DBCompressionType.zstd())
-    options.add_compact_on_deletion_collector_factory(0, 0, _DELETED_SHARE)
-    return options
-
-
-def _raft_options(cache: Cache, write_buffer_bytes: int) -> Options:
-    options = _family_options(cache, write_buffer_bytes, _RAFT_BLOCK_BYTES)
-    _compress_in_haste(options)  # logs are merged again and again, and then dropped
-    return options
-
-
-def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
-    options = _family_options(cache, write_buffer_bytes, _DATA_BLOCK_BYTES)
-    options.set_prefix_extractor(SliceTransform.create_fixed_prefix(_PREFIX))
-    options.set_memtable_prefix_bloom_ratio(0.05)
-    options.set_memtable_whole_key_filtering(True)
-    # Merged files then begin at the top, and leave the last levels to tables that are ingested. A
-    # small store would else have one file at the very bottom that reaches across all partitions.
-    options.set_level_compaction_dynamic_level_bytes(False)
-    return options
-
-
-def _table_options() -> Options:
-    options = _data_options(Cache(0), _WRITE_BUFFER_BYTES_MAX)
-    _compress_in_haste(options)
-    return options
-
-
-def _compress_in_haste(options: Options) -> None:
-    """By the first level of zstd. Higher ones lose much time on digests, and on the entries of a
-    restore, which are compressed already; with the level below it text takes a quarter more."""
-    options.set_bottommost_compression_options(-14, 1, 0, 0, True)
-
-
-def _gathered_options(cache: Cache, write_buffer_bytes: int) -> Options:
-    blocks = BlockBasedOptions()
-    blocks.set_block_size(_GATHERED_BLOCK_BYTES)
-    blocks.disable_cache()
-    options = Options(raw_mode=True)
-    options.set_block_based_table_factory(blocks)
-    options.set_write_buffer_size(write_buffer_bytes // 2)
-    options.set_max_write_buffer_number(4)
-    options.set_compression_type(DBCompressionType.none())
-    # Merged only where a scan, which opens all that are not, would take too many open files.
-    files = min(_GATHERED_FILES_MAX, descriptors.for_tables() // 4)
-    options.set_level_zero_file_num_compaction_trigger(files)
-    options.set_level_zero_slowdown_writes_trigger(3 * files)
-    options.set_level_zero_stop_writes_trigger(4 * files)
-    options.set_max_bytes_for_level_base(_GATHERED_FILES_MAX * write_buffer_bytes // 2)
-    return options
-
-
 def _folder_bytes(path: str) -> int:
     """Blocks that the files of the folder take; a file that goes away meanwhile takes none."""
     total = 0
@@ -771,9 +692,6 @@ def _folder_bytes(path: str) -> int:
             except FileNotFoundError:
                 continue
     return total
-
-
-_FAMILY_OPTIONS: Final = {RAFT: _raft_options, DATA: _data_options, GATHERED: _gathered_options}
 
 
 def _log_bytes(path: str) -> int:

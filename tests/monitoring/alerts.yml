@@ -102,6 +102,7 @@ tests:
       - {series: 'kotoba_storage_free_bytes{instance="a"}', values: 9000-10x200}
       - {series: 'kotoba_storage_state{instance="a", state="full"}', values: 0x180 1x20}
       - {series: 'kotoba_storage_state{instance="b", state="failed"}', values: 0x180 1x20}
+      - {series: 'kotoba_damaged_stores{instance="b", state="waiting"}', values: 0x180 1x20}
       - {series: 'kotoba_storage_free_bytes{instance="c"}', values: 200x200}
       - {series: 'kotoba_storage_bytes{instance="c"}', values: 1000x200}
       - {series: 'kotoba_sync_duration_seconds_bucket{instance="c", le="0.1"}', values: 0+90x200}
@@ -119,6 +120,7 @@ tests:
           - {labels: '{alertname="KotobaDiskFillsUp"}', value: 2}
           - {labels: '{alertname="KotobaDiskFull"}', value: 1}
           - {labels: '{alertname="KotobaDiskFailed"}', value: 1}
+          - {labels: '{alertname="KotobaStoreDamaged"}', value: 1}
           - {labels: '{alertname="KotobaDiskSlow"}', value: 1}
 
   - name: nodes that need a hand

@@ -82,10 +82,24 @@ class Replication(AnswerModel):
     operations_failed: int
 
 
+class StoreDamage(AnswerModel):
+    """A server whose store has lost or altered data, and the state of its repair."""
+
+    node_id: str
+    cause: str
+    state: Literal["unrepairable", "waiting", "repairing", "repaired"]
+    obstacle: Annotated[str | None, Field(description="Why the repair is waiting, if known.")]
+
+
 class Storage(AnswerModel):
     state: Literal["ok", "full", "failed"]
     disk_bytes: int
     disk_free_bytes: int
+    scrubbed_bytes: Annotated[int, Field(description="Verified since the process started.")] = 0
+    damage: list[StoreDamage] = Field(
+        default_factory=list,
+        description="Of all servers. A finished repair is listed for an hour.",
+    )
 
 
 class Pin(AnswerModel):

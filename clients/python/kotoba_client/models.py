@@ -55,6 +55,8 @@ __all__ = [
     "StatisticsConsistency",
     "Storage",
     "StorageState",
+    "StoreDamage",
+    "StoreDamageState",
     "TraversedEdge",
     "TraversedNode",
     "Upgrade",
@@ -153,6 +155,7 @@ if TYPE_CHECKING:
         "strong", "read_your_writes", "eventual", "as_of", "follower"
     ]
     StorageState: TypeAlias = Literal["ok", "full", "failed"]
+    StoreDamageState: TypeAlias = Literal["unrepairable", "waiting", "repairing", "repaired"]
 else:  # a newer database may say more
     BackupState = str
     ChangeOp = str
@@ -167,6 +170,7 @@ else:  # a newer database may say more
     RestoreState = str
     StatisticsConsistency = str
     StorageState = str
+    StoreDamageState = str
 
 
 class Backup(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -581,6 +585,20 @@ class Storage(Struct, frozen=True, kw_only=True, omit_defaults=True):
     state: StorageState
     disk_bytes: int
     disk_free_bytes: int
+    scrubbed_bytes: int | None = None
+    """Verified since the process started."""
+    damage: list[StoreDamage] | None = None
+    """Of all servers. A finished repair is listed for an hour."""
+
+
+class StoreDamage(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A server whose store has lost or altered data, and the state of its repair."""
+
+    node_id: str
+    cause: str
+    state: StoreDamageState
+    obstacle: str | None
+    """Why the repair is waiting, if known."""
 
 
 class TraversedEdge(Struct, frozen=True, kw_only=True, omit_defaults=True):

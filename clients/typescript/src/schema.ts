@@ -2428,7 +2428,7 @@ export interface components {
             indexes: string[];
         };
         /** @enum {string} */
-        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "restore_waits" | "restoring" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
+        IssueCode: "not_joined" | "no_cluster_leader" | "partition_without_leader" | "disk_failed" | "disk_full" | "task_failed" | "store_damaged" | "store_repaired" | "certificate_expired" | "member_silent" | "member_mute" | "connection_missing" | "copy_missing" | "under_replicated" | "copy_differs" | "copy_behind" | "nothing_may_fail" | "clock_wrong" | "timestamps_ahead" | "disk_nearly_full" | "disk_slow" | "removal_waits" | "rebalancing_paused" | "index_conflicted" | "restore_waits" | "restoring" | "backup_failed" | "backup_late" | "backups_differ" | "pin_old" | "two_clusters_write" | "fenced" | "follow_waits" | "follower_behind" | "follower_stopped" | "follower_silent" | "insecure" | "keys_bypassed" | "certificate_expires" | "certificate_refused" | "versions_differ";
         /** @enum {string} */
         IssueSeverity: "critical" | "warning" | "notice";
         /** IssuesAnswer */
@@ -3746,6 +3746,38 @@ export interface components {
              * Format: int64
              */
             disk_free_bytes: number;
+            /**
+             * Scrubbed Bytes
+             * Format: int64
+             * @description Verified since the process started.
+             * @default 0
+             */
+            scrubbed_bytes?: number;
+            /**
+             * Damage
+             * @description Of all servers. A finished repair is listed for an hour.
+             */
+            damage?: components["schemas"]["StoreDamage"][];
+        };
+        /**
+         * StoreDamage
+         * @description A server whose store has lost or altered data, and the state of its repair.
+         */
+        StoreDamage: {
+            /** Node Id */
+            node_id: string;
+            /** Cause */
+            cause: string;
+            /**
+             * State
+             * @enum {string}
+             */
+            state: "unrepairable" | "waiting" | "repairing" | "repaired";
+            /**
+             * Obstacle
+             * @description Why the repair is waiting, if known.
+             */
+            obstacle: string | null;
         };
         /**
          * Temporal
@@ -4247,6 +4279,7 @@ export type ScrapeTargets = components['schemas']['ScrapeTargets'];
 export type ShortestPath = components['schemas']['ShortestPath'];
 export type Statistics = components['schemas']['Statistics'];
 export type Storage = components['schemas']['Storage'];
+export type StoreDamage = components['schemas']['StoreDamage'];
 export type Temporal = components['schemas']['Temporal'];
 export type TemporalText = components['schemas']['TemporalText'];
 export type TransactionAnswer = components['schemas']['TransactionAnswer'];

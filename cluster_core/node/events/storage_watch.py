@@ -97,6 +97,7 @@ class StorageWatch:
 
     def look(self) -> None:
         """Look at this node's disk, and tell the others."""
+        self._host.check_storage()
         if self._host.storage_error is None:
             self._engine.has_room()
         self._looks += 1

@@ -280,7 +280,7 @@ class Rebalancer:
 
     def _standing(self, member: Member) -> Standing:
         node = member.node_id
-        is_heard = node == self._own or node in self._heard
+        is_heard = (node == self._own or node in self._heard) and member.damage is None
         is_silent = self._silent_s(node) >= self._replace_after_s
         if member.state in ("draining", "lost"):  # who is back votes for its successor
             return "draining" if is_heard and not is_silent else "lost"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import groupby
 
 import pytest
+from msgspec.structs import replace
 
 from cluster_core.raft import Configuration
 from cluster_core.refounding.heirs import Group, Loss
@@ -99,3 +100,16 @@ def test_ids_and_terms_go_on_above_all_that_was_seen() -> None:
         }
     )
     assert (found.next_id, found.next_term) == (8, 4)
+
+
+def test_a_salvaged_replica_does_not_count_towards_a_majority():
+    intact, salvaged = replica(1, "11"), replace(replica(2, "111"), salvaged="prefix")
+    assert group(a=intact, b=salvaged).heirs() == ["b"]
+    assert group(a=intact, b=salvaged).loss("b") == "last writes"
+
+
+def test_a_replica_with_gaps_is_the_last_resort():
+    intact, with_gaps = replica(1, "1"), replace(replica(2, "111", applied=3), salvaged="gaps")
+    assert group(a=intact, b=with_gaps).heirs() == ["a"]
+    assert group(b=with_gaps).heirs() == ["b"]
+    assert group(b=with_gaps).loss("b") == "damaged parts"

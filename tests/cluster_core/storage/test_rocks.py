@@ -134,8 +134,8 @@ async def test_a_torn_last_record_is_no_record(
         batch = engine.batch()
         batch.put(RAFT, b"%d" % number, b"log" * 100)
         batch.put(DATA, b"%d" % number, b"data" * 100)
+        await engine.sync()  # of the batches before this one
         engine.write(batch)
-        await engine.sync()
     shutil.copytree(tmp_path / "store", tmp_path / "torn", ignore=shutil.ignore_patterns("LOCK"))
     engine.close()
     log = max((tmp_path / "torn").glob("*.log"), key=lambda path: path.stat().st_size)

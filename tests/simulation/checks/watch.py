@@ -21,6 +21,7 @@ from tests.simulation.checks.invariants.log_matching import LogMatching
 from tests.simulation.checks.invariants.member_lists import MemberLists
 from tests.simulation.checks.invariants.no_lost_write import NoLostWrite
 from tests.simulation.checks.invariants.own_tables import OwnTables
+from tests.simulation.checks.invariants.redundant_quarantine import watch_quarantines
 from tests.simulation.checks.invariants.remembered_requests import RememberedRequests
 from tests.simulation.checks.invariants.replica_equality import ReplicaEquality
 from tests.simulation.checks.invariants.settled_placement import SettledPlacement
@@ -48,6 +49,7 @@ class Watch:
         """``beside``: the watch of another cluster goes on."""
         self._world = world
         self._views = Views(world)
+        watch_quarantines(world)
         self._elections = ElectionSafety()
         self.closed = ClosedTimestampsHold()
         safety = StateMachineSafety()

@@ -17,8 +17,11 @@ from typing import Any, Final, TypeVar
 from cluster_core.cluster import KotobaCluster
 from cluster_core.deadlines import within
 from cluster_core.errors import KotobaError, Unavailable
+from cluster_core.ports import DATA, RAFT
+from cluster_core.storage import keys
 from cluster_core.types import NodeId, NodeName, name_of
 from tests.simulation.harness.loop import ProcessDied
+from tests.simulation.harness.volume import BadBlock
 from tests.simulation.harness.world import SimNode, World
 
 __all__ = ["Turnover"]
@@ -43,6 +46,7 @@ class Turnover:
             self._join_node,
             self._drain_node,
             self._lose_disk,
+            self._corrupt_disk,
             self._move_node,
             self._move_all,
         ]
@@ -88,6 +92,39 @@ class Turnover:
         node.peers = [other.address for other in self.world.nodes if other is not node]
         if not node.alive:
             node.start()
+        await self._until_whole()
+        self._busy = False
+
+    async def _corrupt_disk(self) -> None:
+        """A disk loses the end of its log, or a block. The server has itself replaced."""
+        if self._busy:
+            return
+        self._busy = True
+        await self._until_whole()
+        node = self.random.choice(self.world.nodes)
+        await self.world.until(lambda: node.founded is not None, MOVED_WITHIN_S, "a member runs")
+        volume, before = node.volume, node.volume.checkpoint()
+        await asyncio.sleep(self.random.uniform(0, 2))
+        if self.random.random() < 0.5:
+            self.world.note(f"{node.name}: the disk loses the end of its log")
+            if node.alive:
+                await node.crash()
+            if node.alive:  # another fault has started it meanwhile
+                self._busy = False
+                return
+            volume.roll_back(before)
+            node.start()
+        else:
+            family, table = self.random.choice(
+                [(RAFT, keys.LOG), (DATA, keys.ENTITY), (DATA, keys.OUT), (DATA, keys.STATE)]
+            )
+            prefix = keys.table_prefix(self.random.choice(self.world.groups), table)
+            self.world.note(f"{node.name}: the block with {prefix!r} goes bad")
+            scrubbed_at = self.world.loop.time() + self.random.uniform(0, 4)
+            volume.damage(BadBlock(family, prefix, keys.after(prefix), scrubbed_at))
+        await self.world.until(
+            lambda: not volume.is_damaged and not volume.has_quarantine, 120, "a repair"
+        )
         await self._until_whole()
         self._busy = False
 

@@ -34,6 +34,7 @@ from cluster_core.storage.memory import MemoryDisk, MemoryEngine
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.loop import Process, ProcessDied, SimLoop
 from tests.simulation.harness.network import NetworkFaults, SimNetwork, SimTransport
+from tests.simulation.harness.volume import SimVolume
 
 __all__ = ["RESERVE_BYTES", "SIM_CONFIG", "SimNode", "World", "play", "simulate"]
 
@@ -68,6 +69,7 @@ class SimNode:
         self.target: MemoryTarget | None = None
         """For backups, where it does not see that of the world."""
         self.disk = self._new_disk()
+        self.volume = SimVolume(self.disk)
         self.usual_offset_ms = world.random.uniform(-100, 100)
         self.clock = SimClock(world.loop, offset_ms=self.usual_offset_ms)
         self.incarnation = 0
@@ -79,7 +81,6 @@ class SimNode:
         """Whether its errors in the log are to be expected: its disk was broken on purpose."""
         self._process: Process | None = None
         self._cluster: KotobaCluster | None = None
-        self._engine: MemoryEngine | None = None
         self._transport: SimTransport | None = None
         self._starting: asyncio.Future[None] | None = None
 
@@ -103,8 +104,8 @@ class SimNode:
 
     @property
     def engine(self) -> MemoryEngine:
-        assert self._engine is not None, f"{self.name} does not run"
-        return self._engine
+        assert self.volume.engine is not None, f"{self.name} does not run"
+        return self.volume.engine
 
     def start(self) -> None:
         """Power on: the node begins to form, join or recover. One that has left stays off."""
@@ -136,20 +137,15 @@ class SimNode:
             peers=self.peers,
             transport=self._transport,
             clock=self.clock,
-            open_engine=self._open_engine,
+            volume=self.volume,
             open_target=lambda url: self.target or world.target,
             other_cluster=world.other_cluster,
             random=random.Random(f"{world.seed}/{self.name}/{self.incarnation}"),
         )
 
-    def _open_engine(self) -> MemoryEngine:
-        """At the start, and again after the disk was full."""
-        self._engine = MemoryEngine(self.disk)
-        return self._engine
-
     def _note_start(self, starting: asyncio.Future[None]) -> None:
         error = None if starting.cancelled() else starting.exception()
-        if isinstance(error, StorageFailed) and self.may_complain:
+        if isinstance(error, StorageFailed) and (self.may_complain or self.volume.is_damaged):
             return
         if error is not None and not isinstance(error, ProcessDied):
             self.world.failures.append(f"{self.name} did not start: {error!r}")
@@ -214,13 +210,14 @@ class SimNode:
         assert not self.alive
         self.world.note(f"{self.name} gets a new disk")
         self.disk = self._new_disk()
+        self.volume = SimVolume(self.disk)
 
     def _new_disk(self) -> MemoryDisk:
         self.folder_version = FIRST_CLUSTER_VERSION
         return MemoryDisk(sync_delay=self.normal_sync_delay, reserve_bytes=RESERVE_BYTES)
 
     async def _end(self, process: Process) -> None:
-        self._cluster = self._engine = self._transport = None
+        self._cluster = self.volume.engine = self._transport = None
         await process.kill()
 
     async def ask(self, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
@@ -361,7 +358,7 @@ class _Complaints(logging.Handler):
         if process is None or not process.alive:
             return
         node = next(one for one in self._world.machines if process.name.startswith(f"{one.name}/"))
-        if not node.may_complain:
+        if not node.may_complain and not node.volume.is_damaged:
             trace = logging.Formatter().format(record)
             self._world.failures.append(f"{process.name} logs: {trace}")
 

@@ -7,6 +7,7 @@ from typing import Final
 from tests.simulation.mutants import (
     of_backups,
     of_bundles,
+    of_damage,
     of_feed,
     of_following,
     of_indexes,
@@ -50,6 +51,7 @@ CATALOGUE: Final[tuple[Mutant, ...]] = (
     *of_warm_vertices.MUTANTS,
     *of_moves.MUTANTS,
     *of_refounding.MUTANTS,
+    *of_damage.MUTANTS,
     *of_restoring.MUTANTS,
     *of_following.MUTANTS,
     *of_backups.MUTANTS,

@@ -1,0 +1,151 @@
+"""A server with a damaged store is replaced from its peers, and says so."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from cluster_core.errors import StorageDamaged, Unavailable
+from cluster_core.node.observe import health_of, readiness_of, status_of
+from tests.simulation.checks.watch import Watch
+from tests.simulation.harness.world import play
+from tests.simulation.runs import run
+from tests.simulation.schedules import damage
+from tests.simulation.schedules.damage import bad_records, until_repaired
+from tests.simulation.schedules.steps import at_home, read, update
+
+pytestmark = pytest.mark.simulation
+
+
+async def issues_at(node):
+    return await node.ask(lambda cluster: cluster.issues())
+
+
+@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize(
+    ("schedule", "nodes"),
+    [
+        (damage.lose_the_log_of_a_majority_member, 3),
+        (damage.damage_the_last_two_copies, 5),
+        (damage.start_the_damaged_store_again, 3),
+        (damage.damage_the_server_that_began_alone, 3),
+    ],
+)
+def test_schedule(schedule, nodes, seed):
+    play(seed, schedule, nodes=nodes)
+
+
+@pytest.mark.parametrize(("seed", "nodes"), [(0, 3), (1, 3), (2, 5)])
+def test_every_read_at_a_damaged_server_is_answered_until_it_is_repaired(seed, nodes):
+    async def scenario(world):
+        watch, vertices = Watch(world), await at_home(world)
+        node, other = world.nodes[:2]
+        group = max(node.cluster.node.host.replicas)
+        node.volume.damage(bad_records(group))
+        node.cluster.node.host.warm.begin(group)
+        reported = set()
+        while not node.volume.quarantines or node.volume.has_quarantine:
+            assert await read(node, vertices[group]) == [0]
+            assert await read(node, *vertices.values()) == [0] * len(vertices)
+            if any("is damaged" in one or "was damaged" in one for one in _reasons(other)):
+                reported.update((one.code, *one.nodes) for one in await issues_at(other))
+            assert world.loop.time() < 60
+            await asyncio.sleep(0.05)
+        assert ("store_damaged", node.name) in reported
+        await until_repaired(world, watch, node)
+        assert [(one.code, one.severity) for one in await issues_at(other)] == [
+            ("store_repaired", "notice")
+        ]
+
+    play(seed, scenario, nodes=nodes)
+
+
+def _reasons(node):
+    return health_of(node.cluster.observed).reasons
+
+
+def test_the_scrub_starts_a_repair_that_keeps_the_zone_and_the_share_of_the_server():
+    async def scenario(world):
+        watch = Watch(world)
+        await at_home(world)
+        node, other, _ = world.nodes
+        await other.ask(
+            lambda cluster: cluster.change_member(node.name, zone="b", virtual_nodes=70)
+        )
+        await asyncio.sleep(1)
+        node.volume.damage(bad_records(999, scrubbed_at=world.loop.time() + 1))
+        await until_repaired(world, watch, node)
+        member = other.cluster.node.members.applied.named(node.name)
+        assert member.node_id != node.name
+        assert (member.zone, member.virtual_nodes) == ("b", 70)
+
+    play(0, scenario)
+
+
+def test_a_server_on_an_old_copy_of_its_folder_is_replaced_when_a_leader_exposes_it():
+    async def scenario(world):
+        vertices = await at_home(world)
+        node, other, _ = world.nodes
+        before = node.volume.checkpoint()
+        for vertex in vertices.values():
+            await update(other, vertex, n=1)
+        await asyncio.sleep(1)
+        await node.crash()
+        node.volume.roll_back(before, detected=False)
+        node.may_complain = True
+        node.start()
+        await until_repaired(world, None, node)
+        (found,) = status_of(other.cluster.observed).storage.damage
+        assert found.cause == "its Raft log lacks entries that it acknowledged"
+        assert await read(node, *vertices.values()) == [1] * len(vertices)
+
+    play(0, scenario)
+
+
+def test_a_server_that_rejoins_lets_nobody_in_without_a_key():
+    """Its new store knows no keys yet, and reads that it admits meanwhile are answered later."""
+
+    async def scenario(world):
+        await at_home(world)
+        node = world.nodes[0]
+        await node.ask(lambda cluster: cluster.create_key("root", "admin", bytes(32)))
+        node.volume.damage(bad_records(999, scrubbed_at=world.loop.time() + 1))
+
+        async def anonymous(cluster):
+            return cluster.identify(None, may_be_old=True)
+
+        while not node.volume.quarantines or node.volume.has_quarantine:
+            assert await node.ask(anonymous) is None
+            await asyncio.sleep(0.005)
+
+    play(0, scenario)
+
+
+def test_the_only_copy_stops_serving_and_then_refuses_to_start():
+    async def scenario(world):
+        vertices = await at_home(world)
+        (node,) = world.nodes
+        node.volume.damage(bad_records(999, scrubbed_at=0))
+        await asyncio.sleep(1)
+        with pytest.raises(Unavailable, match="the store of node1 is damaged"):
+            await read(node, *vertices.values())
+        assert not readiness_of(node.cluster.observed).is_ready
+        first, *others = await issues_at(node)
+        assert (first.code, first.severity) == ("store_damaged", "critical")
+        assert first.command.startswith("kotoba-cluster recover")
+        assert "disk_failed" not in [one.code for one in others]
+        await node.crash()
+        node.start()
+        with pytest.raises(StorageDamaged, match="run: kotoba-cluster recover --data-dir=data"):
+            await node._starting
+        assert not node.volume.quarantines
+
+    play(0, scenario, nodes=1)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_clients_see_no_anomaly_while_disks_are_corrupted(seed):
+    faults = ("corrupt_disk", "crash", "isolate", "pause")
+    done = run(seed, nodes=3 + 2 * (seed % 2), seconds=8, scribes=1, turnover=True, only=faults)
+    assert any(node.volume.quarantines for node in done.world.nodes)
