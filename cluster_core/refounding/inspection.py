@@ -32,8 +32,9 @@ from cluster_core.wire.messages import CONFIGURATION, Entry
 
 __all__ = ["FORMAT", "GroupRemains", "Remains", "ReplicaRemains", "inspect"]
 
-FORMAT: Final = 1
-"""Of the files in which remains and plans travel from machine to machine."""
+FORMAT: Final = 2
+"""The format of the files that carry remains and plans between machines. Their digests cover every
+field, so any new field needs a new format, even a trailing field of a nested struct."""
 
 _READ_BYTES: Final = 1 << 20
 

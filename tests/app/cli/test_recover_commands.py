@@ -16,7 +16,7 @@ import pytest
 from app.cli import run
 from app.cli.server import server_app
 from cluster_core.hlc import first_of_ms, rfc3339
-from cluster_core.refounding import inspect
+from cluster_core.refounding import FORMAT, inspect
 from tests.cluster_core.refounding.stores import Store, found
 
 NAMES = ("node1", "node2", "node3", "node4", "node5")
@@ -158,6 +158,7 @@ def test_nobody_is_given_up_who_lives(
         (("plan", "missing.json", "--out=plan.json"), "cannot read missing.json"),
         (("plan", "other.json", "--out=plan.json"), "is not what recover inspect prints"),
         (("plan", "newer.json", "--out=plan.json"), "newer.json has format 99"),
+        (("plan", "bd8746e.json", "--out=plan.json"), "use the same version for all steps"),
         (("apply", "other.json", "--data-dir=nowhere"), "is not what recover plan"),
     ],
 )
@@ -169,7 +170,8 @@ def test_what_was_asked_for_wrongly_is_one_line(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    Path("other.json").write_text('{"format": 1}')
+    Path("other.json").write_text(json.dumps({"format": FORMAT}))
+    Path("bd8746e.json").write_text('{"format": 1}')
     Path("newer.json").write_text('{"format": 99}')
     assert recover(*arguments) == 2
     error = capsys.readouterr().err

@@ -10,7 +10,7 @@ import pytest
 from cluster_core.errors import InvalidRequest
 from cluster_core.node.acquaintances import Place
 from cluster_core.node.meta.founding_tables import partition_table
-from cluster_core.refounding import Refounding, Remains, inspect, plan
+from cluster_core.refounding import FORMAT, Refounding, Remains, inspect, plan
 from cluster_core.types import META_GROUP
 from tests.cluster_core.refounding.stores import Store, found
 
@@ -136,3 +136,10 @@ async def test_files_say_all_of_it() -> None:
     assert msgspec.json.decode(msgspec.json.encode(remains), type=Remains) == remains
     made = plan([remains])
     assert msgspec.json.decode(msgspec.json.encode(made), type=Refounding) == made
+
+
+def test_a_new_field_in_the_recovery_files_needs_a_new_format():
+    """Otherwise another release reports an intact plan as damaged, and only when applying it."""
+    _, structs = msgspec.json.schema_components([Remains, Refounding])
+    fields = [one.get("properties") or one.get("prefixItems", ()) for one in structs.values()]
+    assert (FORMAT, sum(map(len, fields))) == (2, 91)
