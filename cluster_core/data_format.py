@@ -24,6 +24,7 @@ from cluster_core.status import VERSION
 from cluster_core.wire import UNREADABLE
 
 __all__ = [
+    "FORMAT_AT_START",
     "FORMAT_VERSION",
     "OLDEST_READ",
     "begin_folder",

@@ -44,7 +44,13 @@ import msgspec
 from rocksdict import AccessType, DBRecoveryMode, Options, Rdict, ReadOptions
 
 from cluster_core import descriptors
-from cluster_core.data_format import FORMAT_VERSION, declared_format, has_data, sync_folder
+from cluster_core.data_format import (
+    FORMAT_AT_START,
+    FORMAT_VERSION,
+    declared_format,
+    has_data,
+    sync_folder,
+)
 from cluster_core.errors import StorageFailed, StorageFull
 from cluster_core.graph.blocks import decode_block
 from cluster_core.graph.indexes import PRESENT, content_labels
@@ -88,6 +94,10 @@ _SWITCHING: Final = b"migrating from format 1: start the newer version to finish
 _STORE_FILES: Final = re.compile(r"\d+\.(sst|log)|MANIFEST-\d+")
 _SIDE_FILES: Final = re.compile(r"OPTIONS-.*|LOG(\.old\.\d+)?|IDENTITY|\d+\.dbtmp")
 _FAMILIES: Final = {RAFT: "raft", DATA: "data"}
+_WAL_BLOCK_BYTES: Final = 32 << 10
+_WAL_HEAD: Final = Struct("<IHB")
+"""Checksum, length and type of a record. The MANIFEST has the same framing."""
+_WAL_KIND_MAX: Final = 4
 
 _BUFFER_BYTES: Final = 16 << 20
 _BATCH_BYTES: Final = 1 << 20
@@ -105,6 +115,8 @@ def needs_migration(folder: Path) -> bool:
     if _is_switching(folder):
         return True
     try:
+        for manifest in folder.glob("MANIFEST-*"):
+            _check_log_headers(manifest)
         if _has_later_writes(folder):
             return False
         with _OldStore.opened(folder) as old:
@@ -202,7 +214,7 @@ def _build(folder: Path) -> None:
     for leftover in (work, *folder.glob(f"{_VIEW_PREFIX}*")):
         with suppress(FileNotFoundError):
             shutil.rmtree(leftover)
-    log.warning("migrating the data folder %s from format 1 to %d", folder, FORMAT_VERSION)
+    log.warning("migrating the data folder %s from format 1 to %d", folder, FORMAT_AT_START)
     try:
         with ExitStack() as stack:
             old = stack.enter_context(_OldStore.opened(folder))
@@ -244,7 +256,7 @@ def _switch(folder: Path) -> None:
     (moving / "CURRENT").replace(folder / "CURRENT")
     sync_folder(folder)
     shutil.rmtree(folder / _WORK, ignore_errors=True)
-    log.warning("the data folder %s now has format %d", folder, FORMAT_VERSION)
+    log.warning("the data folder %s now has format %d", folder, FORMAT_AT_START)
 
 
 @contextmanager
@@ -257,10 +269,42 @@ def _rocksdb_errors() -> Iterator[None]:
         raise StorageFailed(f"the store cannot be read ({error})") from None
 
 
+def _check_log_headers(wal: Path) -> None:
+    """Find the damage that RocksDB misses in the record headers of a write-ahead log.
+
+    It takes a wrong length in the last block for a torn write, and drops the records that follow.
+    On the type of a recycled log, which format 1 never wrote, it loops forever."""
+    with open(wal, "rb") as file:
+        while block := file.read(_WAL_BLOCK_BYTES):
+            at = 0
+            while at + _WAL_HEAD.size <= len(block):
+                checksum, length, kind = _WAL_HEAD.unpack_from(block, at)
+                body = at + _WAL_HEAD.size
+                at = body + length
+                is_cut = at > len(block)
+                if kind > _WAL_KIND_MAX or (is_cut and _has_record(block[body - 1 :], checksum)):
+                    raise _damaged(f"{wal.name} has a bad record header")
+
+
+def _has_record(content: bytes, checksum: int) -> bool:
+    """Return True if some prefix of ``content`` has this checksum, RocksDB's masked CRC-32C."""
+    state = 0xFFFFFFFF
+    for byte in content:
+        state ^= byte
+        for _ in range(8):
+            state = (state >> 1) ^ (0x82F63B78 if state & 1 else 0)
+        crc = state ^ 0xFFFFFFFF
+        if ((crc >> 15 | crc << 17) + 0xA282EAD8) & 0xFFFFFFFF == checksum:
+            return True
+    return False
+
+
 class _OldStore:
     """A store opened read-only. Damage is an error, except for a torn tail of the log."""
 
     def __init__(self, view: Path) -> None:
+        for wal in view.glob("*.log"):
+            _check_log_headers(wal)
         options = Options(raw_mode=True)
         options.set_wal_recovery_mode(DBRecoveryMode.tolerate_corrupted_tail_records())
         options.set_max_open_files(descriptors.for_tables() // 2)

@@ -200,14 +200,28 @@ def test_a_flipped_bit_is_refused(folder, pattern):
     assert_refused_unchanged(folder, "the store is damaged")
 
 
+@pytest.mark.parametrize("pattern", ["*.log", "MANIFEST-*"])
+@pytest.mark.parametrize(("offset", "bit"), [(5, 0x40), (6, 0x04)], ids=["length", "type"])
+def test_a_flipped_bit_in_a_record_header_near_the_end_is_refused(folder, pattern, offset, bit):
+    path = max(folder.glob(pattern))
+    content = bytearray(path.read_bytes())
+    headers = [len(content) // 32768 * 32768]
+    while (at := headers[-1]) < len(content):
+        headers.append(at + 7 + int.from_bytes(content[at + 4 : at + 6], "little"))
+    content[headers[-2] + offset] ^= bit
+    path.write_bytes(content)
+    assert_refused_unchanged(folder, "the store is damaged")
+
+
 def test_a_missing_table_file_is_refused(folder):
     next(folder.glob("*.sst")).unlink()
     assert_refused_unchanged(folder, "the store is damaged")
 
 
-def test_a_torn_tail_of_the_write_ahead_log_is_no_damage(folder, migrated):
+@pytest.mark.parametrize("tail", [b"\1\2\3", b"crc!\x40\0\1half a record", bytes(100)])
+def test_a_torn_tail_of_the_write_ahead_log_is_no_damage(folder, migrated, tail):
     with max(folder.glob("*.log")).open("ab") as file:
-        file.write(b"\x01\x02\x03")
+        file.write(tail)
     migrate(folder)
     assert stored(folder) == migrated
 
