@@ -10,11 +10,6 @@ RUN python3 -c 'import tomllib; \
         print(*project["dependencies"], *project["optional-dependencies"]["telemetry"], sep="\n")' \
         > requirements.txt \
     && pip --python /opt/kotoba install --no-cache-dir -c constraints.txt -r requirements.txt
-# 1 makes the compiled build; the compiler stays in this stage.
-ARG KOTOBA_COMPILE
-RUN if [ "$KOTOBA_COMPILE" = 1 ]; then \
-        apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev; \
-    fi
 COPY . .
 RUN pip --python /opt/kotoba install --no-cache-dir --no-deps .
 

@@ -15,11 +15,7 @@ SEEDS ?= 1000
 FIRST ?= 0
 SECONDS ?= 60
 
-# With COMPILED=1 these targets run over a compiled copy of the sources, which is renewed first.
-COPY := $(CURDIR)/.venv/compiled
-OVER_EITHER := demo test test-operations test-install sim sim-ci fuzz tck soak bench bench-graph
-
-.PHONY: help compiled demo test test-compiled test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
+.PHONY: help demo test test-operations test-install test-containers lint sim sim-ci sim-mutants fuzz tck soak bench bench-graph clients dashboard screenshots clean
 
 help:
 	@echo "make demo    three nodes, a real graph, a killed leader: see it work (under 3 minutes)"
@@ -27,7 +23,6 @@ help:
 	@echo "make test-operations   what takes longer: real nodes that come and go, a browser, mutants"
 	@echo "make test-install      what the documents say to install, the demo, the service of systemd; as root, in namespaces"
 	@echo "make test-containers   what they say to do with Docker, where an engine answers"
-	@echo "make test-compiled   make test and make sim-ci over the compiled build; COMPILED=1 for other targets"
 	@echo "make lint    formatting, types, layers"
 	@echo "make sim     whole clusters under virtual time, through all faults: SEEDS=1000 FIRST=0"
 	@echo "make sim-ci  a minute of it with fresh seeds, and every seed that failed once"
@@ -65,28 +60,11 @@ $(CLIENTS_READY): clients/requirements.txt clients/typescript/package-lock.json 
 $(DASHBOARD): $(DASHBOARD_SOURCES) | $(CLIENTS_READY)
 	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent build
 
-compiled: $(READY)
-	@echo "compiling (some minutes, where compiled modules have changed)"
-	@env -u PYTHONPATH -u PYTHONSAFEPATH $(BIN)/python -m compiling.build "$(COPY)"
-
-ifeq ($(COMPILED),1)
-$(OVER_EITHER): compiled
-# The copy takes the page along.
-compiled: $(DASHBOARD)
-$(OVER_EITHER): export PYTHONPATH := $(COPY)
-# Else Python and pytest put this folder first.
-$(OVER_EITHER): export PYTHONSAFEPATH := 1
-$(OVER_EITHER): export PYTEST_ADDOPTS := $(PYTEST_ADDOPTS) -o pythonpath=
-endif
-
 demo: $(READY)
 	@$(BIN)/kotoba-cluster demo
 
 test: $(READY) $(CLIENTS_READY) $(DASHBOARD)
 	$(BIN)/python -m pytest -n 2 --dist worksteal -m "not operations"
-
-test-compiled:
-	@$(MAKE) --no-print-directory COMPILED=1 test sim-ci
 
 test-operations: $(READY) $(CLIENTS_READY)
 	$(BIN)/python -m pytest -n 2 --dist worksteal -m operations

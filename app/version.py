@@ -1,12 +1,10 @@
-"""Which version and which build this is."""
+"""The version of the installed package."""
 
 from __future__ import annotations
 
 from importlib.metadata import PackageNotFoundError, version
-from importlib.util import find_spec
-from typing import Literal
 
-__all__ = ["build_kind", "package_version"]
+__all__ = ["package_version"]
 
 
 def package_version() -> str:
@@ -15,8 +13,3 @@ def package_version() -> str:
         return version("kotoba-db-cluster")
     except PackageNotFoundError:
         return "0.1.0"
-
-
-def build_kind() -> Literal["compiled", "interpreted"]:
-    """Whether there is the library in which mypyc has put the code of the busiest modules."""
-    return "compiled" if find_spec("cluster_core.compiled__mypyc") else "interpreted"

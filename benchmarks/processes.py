@@ -14,7 +14,6 @@ from typing import Annotated
 
 import typer
 
-from app.version import build_kind
 from benchmarks.command import say, start
 from benchmarks.run import Plan, run_rounds
 from benchmarks.systems import Kotoba, System
@@ -37,7 +36,7 @@ def main(
     for load in plan.loads():
         one, many = (median(taken.per_second for taken in of.loads[load]) for of in results)
         print(f"| {load[0]}, {load[1]} connections | {one:,.0f} | {many:,.0f} | {many / one:.2f} |")
-    print(f"\n{machines} machine(s) and the load share {os.cpu_count()} cores; {build_kind()}.")
+    print(f"\n{machines} machine(s) and the load share {os.cpu_count()} cores.")
 
 
 if __name__ == "__main__":

@@ -14,7 +14,6 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from app.version import build_kind
 from benchmarks.failover import Failover
 from benchmarks.load import BATCH, generator_name
 from benchmarks.run import Plan, Sample, Series
@@ -121,7 +120,7 @@ def _notes(results: dict[str, Series], plan: Plan, etcd: str | None) -> list[str
     notes = [
         "",
         f"Medians of {plan.rounds} round(s) of {plan.seconds:g} s, a fresh cluster in each; load "
-        f"from {generator_name()}; the {build_kind()} build.",
+        f"from {generator_name()}.",
         f"Nodes and load share {os.cpu_count()} cores and one disk: compare, do not extrapolate.",
         "Writes are synced by a majority before they are acknowledged, about 200 bytes each; reads "
         "are linearizable.",
@@ -164,7 +163,6 @@ def as_json(results: dict[str, Series], plan: Plan, etcd: str | None) -> dict[st
             "python": platform.python_version(),
             "load": generator_name(),
         },
-        "build": build_kind(),
         "versions": {"kotoba": version("kotoba-db-cluster"), "etcd": etcd},
         "results": {
             name: {

@@ -18,8 +18,6 @@ from app import dev_cluster
 settings.register_profile("untimed", settings(), deadline=None)
 settings.load_profile("untimed")
 
-pytest_plugins = ["tests.builds"]
-
 # They fetch from registries, and take minutes: only who names them gets them.
 collect_ignore = ["installed"]
 

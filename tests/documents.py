@@ -46,7 +46,7 @@ __all__ = [
 ROOT: Final = Path(__file__).parents[1]
 DOCUMENTS: Final = sorted(
     document
-    for place in ("", "clients/", "clients/*/", "compiling/", "docs/", "tests/**/")
+    for place in ("", "clients/", "clients/*/", "docs/", "tests/**/")
     for document in ROOT.glob(f"{place}*.md")
 )
 COMMAND_S: Final = 120.0

@@ -89,8 +89,7 @@ CLAIMS: Final = (
     Claim("docs/operations.md", "process/test_recover.py", under="Recover", count=10),
     Claim("docs/operations.md", "test_operations.py", language="console"),
     Claim("docs/production.md", "test_production.py", under="Many cores", count=2),
-    Claim("docs/production.md", _CONTAINERS, begin=("docker ",), count=1),
-    Claim("docs/production.md", _SYSTEMD, count=19),
+    Claim("docs/production.md", _SYSTEMD, count=17),
     Claim("docs/tls.md", "test_tls_document.py", count=6),
 )
 """A command belongs to the first that fits."""
@@ -152,7 +151,6 @@ def test_what_developers_make_is_made_by_ci_or_takes_too_long() -> None:
 
 
 @pytest.mark.operations
-@pytest.mark.interpreted
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("text", sorted(unclaimed(PYTHON)))
 def test_what_developers_run_succeeds(text: str) -> None:

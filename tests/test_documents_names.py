@@ -19,7 +19,6 @@ FOLDERS: Final = (
     "openapi",
     "clients",
     "docs",
-    "compiling",
 )
 
 

@@ -15,9 +15,9 @@ YES: Final = "Do not ask whether to go on."
 
 def _show_version(wanted: bool) -> None:
     if wanted:
-        from app.version import build_kind, package_version
+        from app.version import package_version
 
-        print(f"{package_version()} ({build_kind()})")
+        print(package_version())
         raise typer.Exit
 
 

@@ -9,7 +9,6 @@ from typing import Annotated
 
 import typer
 
-from app.version import build_kind
 from benchmarks.command import say, start
 from benchmarks.floor.cluster import Skeletons
 from benchmarks.run import Plan, Series, run_rounds
@@ -43,7 +42,6 @@ def main(
     systems["skeleton"] = partial(Skeletons, bare=False)
     systems["bare"] = partial(Skeletons, bare=True)
     print(table(plan, run_rounds(systems, plan, say)))
-    print(f"\n{build_kind()}")
 
 
 if __name__ == "__main__":

@@ -12,7 +12,6 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from app.version import build_kind
 from benchmarks.graph.run import Loading, Pass, Plan, Results
 
 __all__ = ["as_json", "print_report"]
@@ -38,8 +37,7 @@ def print_report(console: Console, results: Results, plan: Plan) -> None:
     console.print(asking)
     console.print(
         f"\n{plan.vertices:,} vertices, {plan.edges:,} edges by preferential attachment, followed "
-        f"in both directions; three nodes on this machine ({os.cpu_count()} cores for all; the "
-        f"{build_kind()} build).\n"
+        f"in both directions; three nodes on this machine ({os.cpu_count()} cores for all).\n"
         "One client. Starts are chosen by the size of their neighbourhoods, paths at random.\n"
         "Cold: each question for the first time since the nodes were started. Warm: the same "
         "again; nobody writes.\nWritten: warm, each right after a write elsewhere.\n"
@@ -88,7 +86,6 @@ def as_json(results: Results, plan: Plan) -> dict[str, Any]:
             "platform": platform.platform(),
             "python": platform.python_version(),
         },
-        "build": build_kind(),
         "version": version("kotoba-db-cluster"),
         "results": asdict(results),
     }

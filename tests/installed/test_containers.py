@@ -204,10 +204,3 @@ def test_the_image_runs_without_compose(shell: Shell, tmp_path: Path) -> None:
 
 def here(command: str, tls: Path) -> str:
     return command.replace("10.0.0.", "127.0.0.").replace("/etc/kotoba", str(tls))
-
-
-def test_the_compiled_build_is_an_image_too(shell: Shell) -> None:
-    *_, build = typed_in(ROOT / "docs/production.md", under="The compiled build")
-    shell.do(build, BUILD_S)
-    image = shell.do(build.replace("docker build", "docker build --quiet"), BUILD_S).split()[-1]
-    assert shell.do(f"docker run --rm {image} --version").endswith("(compiled)\n")

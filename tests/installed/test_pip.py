@@ -30,7 +30,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
 
 
 def use_the_python_of_the_system(shell: Shell) -> None:
-    shell.do(f"unset PYTHONPATH PYTHONSAFEPATH KOTOBA_URL MAKEFLAGS COMPILED; PATH={SYSTEM_PATH}")
+    shell.do(f"unset PYTHONPATH PYTHONSAFEPATH KOTOBA_URL MAKEFLAGS; PATH={SYSTEM_PATH}")
     if shell.run("python3 -c 'import ensurepip, tomllib'"):
         pytest.skip("the system needs Python 3.11 or newer, with venv (Debian: python3-venv)")
 

@@ -1,5 +1,5 @@
 """The service of docs/production.md, on a machine that systemd runs: ``make test-install``.
-``COMPILED=1`` adds the compiled build. The two other nodes are plain processes of that machine.
+The two other nodes are plain processes of that machine.
 
 Each test finds the service running in a healthy cluster, and all but the last leave it so.
 """
@@ -11,7 +11,6 @@ from typing import Final
 
 import pytest
 
-from app.version import build_kind
 from tests.documents import ROOT, Shell, copy_of_the_project, typed_in
 from tests.installed.booted import booted
 from tests.installed.test_pip import INSTALL_S, do, use_the_python_of_the_system
@@ -122,12 +121,6 @@ def test_it_is_upgraded(shell: Shell) -> None:
     for command in commands:
         do(shell, command)
     shell.do_until(status, "0 under-replicated, 0 moving")
-
-    compile_, version, _ = typed_in(DOCUMENT, under="The compiled build")
-    if build_kind() == "compiled":
-        do(shell, compile_)
-        shell.do(RESTART)
-    assert shell.do(version).endswith(f"({build_kind()})\n")
     assert "4711" in shell.do(WEIGHT)
 
 

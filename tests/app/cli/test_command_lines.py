@@ -15,7 +15,7 @@ from app.cli.examples import used
 from app.cli.server import server_app
 from app.dev_cluster import free_ports
 from app.settings import NodeSettings, option_of
-from app.version import build_kind, package_version
+from app.version import package_version
 
 
 def server(*arguments: str) -> int:
@@ -175,7 +175,7 @@ def test_nobody_at_the_url_is_one_line_and_exit_code_1(
 
 def test_both_commands_tell_their_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert client("--version") == server("--version") == 0
-    assert capsys.readouterr().out == f"{package_version()} ({build_kind()})\n" * 2
+    assert capsys.readouterr().out == f"{package_version()}\n" * 2
 
 
 def test_options_of_the_client_stand_anywhere_but_behind_two_dashes() -> None:

@@ -33,7 +33,6 @@ from cluster_core.ports import DATA
 from cluster_core.query.plan import FindNodes
 from cluster_core.storage import keys, mvcc
 from cluster_core.types import META_GROUP, Digest, Timestamp
-from tests.builds import require_patchable
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.director import Director
@@ -328,7 +327,6 @@ async def promote_in_half_a_window(pair: Pair) -> None:
     """One partition of the follower takes nothing, while the others have a transaction."""
     run, first, second = await Run.following(pair), pair.first, pair.second
     replicas = [replica_of(node, 2) for node in second.nodes]
-    require_patchable(replicas[0], "require_room")
 
     def is_full(*_: object) -> None:
         raise ReadOnly("it takes nothing just now")

@@ -25,7 +25,6 @@ from cluster_core.graph.operations import (
     UpdateNode,
 )
 from cluster_core.types import Digest, GroupId, Timestamp
-from tests.builds import require_patchable
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SimNode, World
@@ -186,7 +185,6 @@ async def commit_after_an_unresolved_write(world: World) -> None:
         commit = await stage.begin(reading)
         for node in world.nodes:
             settlement = node.cluster.node._settlement
-            require_patchable(settlement, "finish_later")
             settlement.finish_later = lambda _: None  # type: ignore[method-assign, assignment]
         written = await stage.from_afar(writing(stage))
         for node in world.nodes:
@@ -212,7 +210,6 @@ async def _write_while_held(
     """The transaction stands still when its participants have prepared."""
     commit = await stage.begin(reading)
     transactions = stage.node.cluster.node.executor._transactions
-    require_patchable(transactions, "_prepare")
     prepare, prepared, go_on = transactions._prepare, asyncio.Event(), asyncio.Event()
 
     async def slow(*arguments: Any) -> None:

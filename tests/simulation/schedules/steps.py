@@ -27,7 +27,6 @@ from cluster_core.query.plan import Get, Query
 from cluster_core.query.results import QueryResult
 from cluster_core.replication.replica import Replica
 from cluster_core.types import Digest, GroupId, group_of
-from tests.builds import require_patchable
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
@@ -201,7 +200,6 @@ class HeldUp:
         self._begun, self._released = asyncio.Event(), asyncio.Event()
         self.begun = self._begun.wait
         self.release = self._released.set
-        require_patchable(owner, method)
         called = getattr(owner, method)
 
         async def late(*arguments: Any, **named: Any) -> Any:
