@@ -15,7 +15,7 @@ import errno
 import mmap
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -33,7 +33,15 @@ from cluster_core.storage.sidecar import (
     write_sidecar,
 )
 
-__all__ = ["Inventory", "ManifestCopy", "current_manifest", "is_sst", "is_wal", "needs_file"]
+__all__ = [
+    "Inventory",
+    "ManifestCopy",
+    "current_manifest",
+    "is_sst",
+    "is_wal",
+    "needs_file",
+    "wal_lengths",
+]
 
 _CHUNK_BYTES: Final = 1 << 20
 _NEW_SST_BYTES_MAX: Final = 128 << 20
@@ -69,7 +77,21 @@ def is_wal(name: str) -> bool:
 
 def current_manifest(folder: Path) -> str:
     """The name of the MANIFEST in use. Raises OSError."""
-    return (folder / "CURRENT").read_bytes().decode(errors="replace").strip()
+    content = (folder / "CURRENT").read_bytes().replace(b"\0", b"?")  # no path may contain NUL
+    return content.decode(errors="replace").strip()
+
+
+def wal_lengths(folder: str) -> dict[str, int]:
+    """The length of each write-ahead log. Raises OSError.
+
+    Call it on the writing thread, and only while no write has failed: RocksDB later cuts off what a
+    failed write left behind, so those bytes must never enter the inventory.
+    """
+    lengths = {}
+    for name in filter(is_wal, os.listdir(folder)):
+        with suppress(FileNotFoundError):
+            lengths[name] = os.stat(os.path.join(folder, name)).st_size
+    return lengths
 
 
 def needs_file(db: Rdict, name: str) -> bool:
@@ -112,18 +134,21 @@ class Inventory:
         if found != expected:
             raise self._damaged(name, "does not match its checksum")
 
-    def refresh(self, db: Rdict) -> None:
-        """Add the files and bytes written since the last refresh. Raises StorageDamaged."""
+    def refresh(self, db: Rdict, logs: Mapping[str, int]) -> None:
+        """Add the files and bytes written since the last refresh. Raises StorageDamaged.
+
+        ``logs`` is from :func:`wal_lengths`.
+        """
         budget = _NEW_SST_BYTES_MAX
         names = {name for name in self.files if not is_sst(name)}
-        names.update(filter(is_wal, os.listdir(self._folder)))
+        names.update(logs)
         for name in _live_ssts(db):
             if name not in self.files and budget > 0:
                 budget -= self._record(name, db)
             names.add(name)
         self.files = {name: prefix for name, prefix in self.files.items() if name in names}
         for name in sorted(filter(is_wal, names)):
-            self._record(name, db)
+            self._record(name, db, logs.get(name))
         # Last, so that it includes every edit that made one of the files above obsolete.
         self._record_manifest(db)
         stored = _Stored(dict(self.files), self.has_unverified)
@@ -135,11 +160,12 @@ class Inventory:
         if is_needed(name):
             raise self._damaged(name, "is missing")
 
-    def _record(self, name: str, db: Rdict) -> int:
-        """Extend the entry of ``name`` to the end of the file. Returns the bytes added."""
+    def _record(self, name: str, db: Rdict, length: int | None = None) -> int:
+        """Extend the entry of ``name`` to ``length`` or the file's end. Returns the bytes added."""
         before = after = self.files.get(name, _EMPTY)
         try:
-            length = (self._folder / name).stat().st_size
+            if length is None:
+                length = (self._folder / name).stat().st_size
             if length < before.length:
                 raise self._truncated(name, length, before.length)
             if length > before.length and not is_sst(name):

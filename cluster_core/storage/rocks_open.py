@@ -56,8 +56,13 @@ def open_verified(
         raise StorageDamaged(damage, private=folder)
     _verify_files(folder, inventory)
     logs = sorted(filter(is_wal, os.listdir(folder)))
+    mode = DBRecoveryMode.tolerate_corrupted_tail_records()
+    if len(logs) > 1 and synced is not None:
+        # That mode would skip the torn end of one log and replay the next, leaving a hole.
+        with open_read_only(folder) as readable:
+            _require_synced_writes(readable, synced, logs)
+        mode = DBRecoveryMode.point_in_time()
     try:
-        mode = DBRecoveryMode.tolerate_corrupted_tail_records()
         db = _open(folder, mode, block_cache_bytes, write_buffer_bytes)
     except StorageDamaged as error:
         with open_read_only(folder) as readable:  # raises unless the damage is in the log

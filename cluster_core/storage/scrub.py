@@ -8,7 +8,7 @@ The work runs on its own thread, in short steps that the engine triggers at a bo
 from __future__ import annotations
 
 import logging
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ from typing import Final
 from rocksdict import Rdict, ReadOptions
 
 from cluster_core.errors import StorageDamaged
-from cluster_core.storage.inventory import Inventory, needs_file
+from cluster_core.storage.inventory import Inventory, needs_file, wal_lengths
 from cluster_core.storage.rocks_errors import damage_of
 from cluster_core.storage.sidecar import WATERMARK, sync_path
 
@@ -84,8 +84,12 @@ class Scrubber:
             work, self._work = self._work, None
             work.result()
         is_scrub_due = self._scrub.bytes_per_s > 0 and now >= self._pass_at
-        if is_scrub_due or now >= self._record_at:
-            self._work = self._thread.submit(self._run_step, now, is_scrub_due)
+        logs = None
+        if now >= self._record_at:
+            self._record_at = now + RECORD_EVERY_S
+            logs = self._measure_logs()
+        if is_scrub_due or logs is not None:
+            self._work = self._thread.submit(self._run_step, now, logs, is_scrub_due)
 
     def close(self, *, flush: bool) -> None:
         """Stop. With ``flush``, write the memtables out first, so that their files are recorded."""
@@ -99,18 +103,28 @@ class Scrubber:
                     family.flush()
                 self._record()
 
-    def _run_step(self, now: float, is_scrub_due: bool) -> None:
-        if now >= self._record_at:
-            self._record_at = now + RECORD_EVERY_S
-            self._record()
+    def _run_step(self, now: float, logs: Mapping[str, int] | None, is_scrub_due: bool) -> None:
+        if logs is not None:
+            self._refresh(logs)
         if is_scrub_due:
             self._scrub_files(now)
             if self._inventory.has_unverified:
                 self._read_blocks()
 
     def _record(self) -> None:
+        if (logs := self._measure_logs()) is not None:
+            self._refresh(logs)
+
+    def _measure_logs(self) -> dict[str, int] | None:
         try:
-            self._inventory.refresh(self._families[0])
+            return wal_lengths(self._folder)
+        except OSError as error:
+            log.debug("the file inventory is refreshed later: %s", error)
+            return None
+
+    def _refresh(self, logs: Mapping[str, int]) -> None:
+        try:
+            self._inventory.refresh(self._families[0], logs)
             sync_path(Path(self._folder, WATERMARK))
         except OSError as error:  # for example, no file descriptor is free
             log.debug("the file inventory is refreshed later: %s", error)

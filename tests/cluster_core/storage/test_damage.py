@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import os
 import random
+import resource
 import shutil
 import subprocess
 import sys
+import threading
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -169,6 +172,49 @@ async def test_a_torn_unsynced_tail_opens(tmp_path, tail):
         engine.close()
 
 
+@pytest.mark.parametrize("is_synced", [False, True])
+async def test_replay_never_continues_past_the_torn_end_of_an_older_log(tmp_path, is_synced):
+    engine = RocksEngine(tmp_path / "live")
+    await write(engine, range(50))
+    older = largest(tmp_path / "live", "*.log")
+    length = older.stat().st_size + 100
+    await write(engine, range(50, 60), sync=False)
+    folder = shutil.copytree(tmp_path / "live", tmp_path / "torn")
+    os.truncate(folder / older.name, length)
+    engine._families[DATA].flush()  # starts a new log; in the copy, the flush has not finished
+    await write(engine, range(60, 70), sync=is_synced)
+    for path in (max(older.parent.glob("*.log")), older.with_name(sidecar.WATERMARK)):
+        shutil.copy(path, folder)
+    engine.close()
+    for _ in range(2):
+        if is_synced:
+            with pytest.raises(StorageDamaged, match="lacks the last 20 synced"):
+                RocksEngine(folder)
+        else:
+            with closing(RocksEngine(folder)) as engine:
+                assert contents(engine) == pairs(50)
+
+
+async def test_the_remains_of_a_failed_write_are_not_recorded_as_synced(tmp_path):
+    """A full disk takes part of a record while a refresh is under way. Closing cuts it off."""
+    engine = RocksEngine(tmp_path)
+    await write(engine, range(400))
+    has_failed = threading.Event()
+    engine._scrubber._thread.submit(has_failed.wait)
+    engine.tidy()
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    size = largest(tmp_path, "*.log").stat().st_size
+    resource.setrlimit(resource.RLIMIT_FSIZE, (size + 100, limits[1]))
+    try:
+        with pytest.raises(StorageFailed):
+            await write(engine, [400])
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+        has_failed.set()
+    engine.close()
+    assert not is_detected(tmp_path)
+
+
 @pytest.mark.parametrize("pattern", ["*.log", "*.sst"])
 def test_damage_is_detected_in_a_folder_of_a_release_without_sidecars(crashed, pattern):
     for name in SIDECARS:
@@ -222,6 +268,13 @@ async def test_the_scrub_finds_damage_in_a_running_store_without_a_read(crashed,
     engine.close()
     with pytest.raises(StorageDamaged, match=path.name):
         RocksEngine(crashed)
+
+
+def test_a_zeroed_current_file_is_found_in_a_running_store(tmp_path):
+    engine = RocksEngine(tmp_path)
+    zero_a_sector(tmp_path / "CURRENT", random.Random(0))
+    step_until(engine, lambda: engine.state == "failed")
+    engine.close()
 
 
 async def test_the_scrub_keeps_to_its_rate_and_pauses_between_passes(tmp_path):
