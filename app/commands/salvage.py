@@ -6,6 +6,7 @@ import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
+from typing import Final
 
 from rich.console import Console
 from rich.filesize import decimal
@@ -14,10 +15,16 @@ from cluster_core.errors import StorageDamaged
 from cluster_core.ports import Engine
 from cluster_core.refounding.salvage import read_salvaged, reconcile
 from cluster_core.storage import RocksEngine
+from cluster_core.storage.inventory import is_sst, is_wal
 from cluster_core.storage.salvage import copy_readable
+from cluster_core.storage.sidecar import read_sidecar, write_sidecar
 from cluster_core.storage.volume import QUARANTINE, SALVAGE, FolderVolume
 
 __all__ = ["recoverable_store"]
+
+_SOURCES: Final = "sources"
+"""A sidecar of the copy: the files that it was made from. An older release may have run on the
+damaged store since, or an operator may have put a file back."""
 
 
 @asynccontextmanager
@@ -38,7 +45,7 @@ async def recoverable_store(folder: Path) -> AsyncIterator[Engine]:
             return
         errors = Console(stderr=True, markup=False, highlight=False, soft_wrap=True)
         errors.print(f"The store is damaged: {damage}.")
-        if not (folder / SALVAGE).exists():
+        if read_sidecar(folder / SALVAGE / _SOURCES, dict[str, int]) != _data_files(folder):
             await _salvage(volume, folder, errors)
         is_recovered = False
         try:
@@ -53,9 +60,17 @@ async def recoverable_store(folder: Path) -> AsyncIterator[Engine]:
                 errors.print(f"The damaged files are in {folder / QUARANTINE}; you may delete it.")
 
 
+def _data_files(folder: Path) -> dict[str, int]:
+    """Names and sizes. Empty logs are left out, since a refused attempt to open may add one."""
+    files = [path for path in folder.iterdir() if is_sst(path.name) or is_wal(path.name)]
+    return {path.name: size for path in files if (size := path.stat().st_size)}
+
+
 async def _salvage(volume: FolderVolume, folder: Path, errors: Console) -> None:
     partial, copied = folder / f"{SALVAGE}.partial", 0
     shutil.rmtree(partial, ignore_errors=True)
+    if (folder / SALVAGE).exists():
+        shutil.rmtree((folder / SALVAGE).rename(partial))
     try:
         with closing(RocksEngine(partial)) as engine, errors.status("copying") as status:
 
@@ -67,6 +82,7 @@ async def _salvage(volume: FolderVolume, folder: Path, errors: Console) -> None:
             gaps = copy_readable(folder, partial / "scratch", engine, progress)
             status.update("rebuilding labels and edges")
             await reconcile(engine, gaps, volume.load_identity())
+        write_sidecar(partial / _SOURCES, _data_files(folder))
         partial.rename(folder / SALVAGE)
     finally:
         shutil.rmtree(partial, ignore_errors=True)

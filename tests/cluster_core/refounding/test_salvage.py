@@ -16,7 +16,9 @@ from app.commands.recover import recover
 from cluster_core.cluster import KotobaCluster
 from cluster_core.config import ClusterConfig, RaftConfig, StorageConfig
 from cluster_core.errors import StorageDamaged
-from cluster_core.storage.volume import QUARANTINE
+from cluster_core.storage.rocks_open import mark_damaged
+from cluster_core.storage.sidecar import DAMAGE
+from cluster_core.storage.volume import QUARANTINE, SALVAGE
 
 CONFIG = ClusterConfig(partition_count=2, storage=StorageConfig(reserve_bytes=0))
 SHORT_LOGS = replace(CONFIG, raft=RaftConfig(log_keep_bytes=2_000))
@@ -112,6 +114,24 @@ async def test_a_damaged_log_costs_the_writes_after_the_damage(tmp_path, capsys)
     assert COUNT // 3 < len(items) < COUNT
     assert len(items) % 10 == 1, "a transaction is there in part"
     assert "what was written after" in capsys.readouterr().out
+
+
+async def test_a_copy_left_by_a_declined_recovery_is_not_used_once_the_store_has_changed(tmp_path):
+    async with running(tmp_path):
+        pass
+    mark_damaged(str(tmp_path), "a read failed")
+    with pytest.raises(CommandFailed, match="nothing was changed"):
+        await asyncio.to_thread(recover, tmp_path, yes=False, as_json=False)
+    # An older release knows neither the mark nor the copy.
+    (tmp_path / DAMAGE).unlink()
+    (tmp_path / SALVAGE).rename(tmp_path / "hidden")
+    async with running(tmp_path) as server:
+        await rows(server, "CREATE (:Item {i: 1})")
+    (tmp_path / "hidden").rename(tmp_path / SALVAGE)
+    mark_damaged(str(tmp_path), "a read failed")
+    await asyncio.to_thread(recover, tmp_path, yes=True, as_json=False)
+    async with running(tmp_path) as server:
+        assert await rows(server, "MATCH (n) RETURN n.i") == [[1]]
 
 
 async def test_a_damaged_block_is_filled_from_the_raft_log(tmp_path):
