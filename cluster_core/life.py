@@ -228,6 +228,8 @@ class Life:
         if isinstance(error, StorageFull):
             self._reopen_when_there_is_room()
         elif isinstance(error, StorageDamaged):
+            if self._volume is not None:  # the engine knows nothing of damage that Raft exposes
+                self._volume.mark_damaged(error.detail)
             self._on_damage(error)
 
     # A damaged store.
@@ -255,19 +257,26 @@ class Life:
         await self._end_composition()
         self._close_engine()
         self._identity = self._formation = self._trouble = None
-        try:
-            self._repair.quarantine()
-            await self._open()
-        except (StorageFailed, StorageFull) as error:
-            self._note_trouble(error, "the store cannot be replaced: %s")
-            if isinstance(error, StorageFull):
-                self._reopen_when_there_is_room()
-        else:
-            self._join()
+        await self._until_it_succeeds(self._quarantine)
+        await self._until_it_succeeds(self._open)
+        self._trouble = None
+        self._join()
         while not self._is_serving:  # noqa: ASYNC110 (joining has no event to wait for)
             await asyncio.sleep(RETRY_DELAY_S)
         self._keys_before_repair = None
         self._repair.finish()
+
+    async def _quarantine(self) -> None:
+        self._repair.quarantine()
+
+    async def _until_it_succeeds(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Repeat a step of the repair while the disk refuses it, for example because it is full."""
+        while True:
+            try:
+                return await step()
+            except (StorageFailed, StorageFull) as error:
+                self._note_trouble(error, "the store cannot be replaced yet: %s")
+            await asyncio.sleep(self.config.storage.reopen_after_ms / 1000)
 
     async def retry_read(self, deadline: float, read: Callable[[ClusterNode], Awaitable[T]]) -> T:
         """Run ``read``, and again if it meets damage or the store is being replaced: other replicas
@@ -513,6 +522,10 @@ class Life:
         """See :meth:`~cluster_core.cluster.KotobaCluster.identify`."""
         if self._keys_before_repair is not None and not self._is_serving:
             return self._keys_before_repair.identify(digest, may_be_old=may_be_old)
+        damage = self._repair.status
+        if damage is not None and not may_be_old and not self._is_serving:
+            # Its keys are unknown, and a request admitted now could run after the repair.
+            raise Unavailable(damage.describe())
         if self._api_keys is not None:
             return self._api_keys.identify(digest, may_be_old=may_be_old)
         (key,) = founding_keys(self.config.keys.admin) or (ANYBODY,)

@@ -187,6 +187,10 @@ class Volume(Protocol):
         """Open the store, or create one. Raises StorageDamaged, StorageFull or StorageFailed."""
         ...
 
+    def mark_damaged(self, cause: str) -> None:
+        """Make :meth:`open` refuse this store from now on. Best effort; never raises."""
+        ...
+
     def save_identity(self, records: Mapping[bytes, bytes]) -> None:
         """Keep a copy of the identity records outside the store. Best effort; never raises."""
         ...

@@ -33,7 +33,7 @@ from cluster_core.errors import (
 )
 from cluster_core.hlc import HybridClock, wall_of
 from cluster_core.membership.forming import Profile
-from cluster_core.membership.members import MEMBERS_MAX, Damage, Member, MemberList
+from cluster_core.membership.members import MEMBERS_MAX, Damage, MemberList
 from cluster_core.node.identity import Identity
 from cluster_core.node.meta.group import MetaGroup
 from cluster_core.node.meta.members import Members
@@ -96,9 +96,13 @@ class StoreRepair:
         if volume is None or identity.known is None:
             return
         volume.save_identity(identity.records(self._name))
-        members = identity.known.members.members
-        damaged = [one for one in members if one.name == self._name and one.damage is not None]
-        if damaged and all(one.state == "removed" for one in damaged) and volume.has_quarantine:
+        # Not by their ``damage``: a leader of an older release drops that field.
+        earlier = [
+            one
+            for one in identity.known.members.members
+            if one.name == self._name and one.store_id != identity.store_id
+        ]
+        if earlier and all(one.state == "removed" for one in earlier) and volume.has_quarantine:
             log.warning("the repair is complete; the damaged store is deleted")
             volume.drop_quarantine()
 
@@ -272,22 +276,24 @@ class Replacements:
     async def _decide(self, peer: NodeId, body: bytes) -> bytes:
         request = _decode_request(body)
         _, evaluation = self._meta.leading()
-        member = self._members.newest(evaluation).of_store(request.store_id)
-        if member is not None:
-            await self._require_quorums_without(member)
+        # A second quarantine replaces the first, so unfinished earlier repairs count as well.
+        newest = self._members.newest(evaluation)
+        await self._require_quorums_without(
+            {one.node_id for one in newest.members if one.name == request.name}
+        )
         damage = Damage(request.cause, wall_of(self._clock.now()))
         await self._members.change(
             lambda members: members.lose_to_damage(request.name, request.store_id, damage)
         )
         return b""
 
-    async def _require_quorums_without(self, member: Member) -> None:
+    async def _require_quorums_without(self, stores: set[NodeId]) -> None:
         """A linearizable read proves a quorum, since the damaged store no longer takes part."""
         self._placements.refresh()
         partitions = [
             partition_of_group(group)
             for group, table in self._placements.tables.items()
-            if group != META_GROUP and member.node_id in table.members.values()
+            if group != META_GROUP and not stores.isdisjoint(table.members.values())
         ]
         deadline = within(_QUORUM_CHECK_S)
         confirmed = await asyncio.gather(*(self._has_quorum(one, deadline) for one in partitions))

@@ -18,7 +18,7 @@ from cluster_core.storage import keys, sidecar
 from cluster_core.storage.folder_lock import FolderLock
 from cluster_core.storage.leading import leading
 from cluster_core.storage.rocks import RocksEngine
-from cluster_core.storage.rocks_open import open_read_only
+from cluster_core.storage.rocks_open import mark_damaged, open_read_only
 from cluster_core.storage.rocks_options import FAMILY_NAMES
 from cluster_core.storage.scrub import Scrub
 from cluster_core.storage.sidecar import read_sidecar, sync_path, write_sidecar
@@ -87,6 +87,9 @@ class FolderVolume:
         lock, self._lock = self._lock, None
         if lock is not None:
             lock.release()
+
+    def mark_damaged(self, cause: str) -> None:
+        mark_damaged(self.location, cause)
 
     def save_identity(self, records: Mapping[bytes, bytes]) -> None:
         write_sidecar(self._folder / sidecar.IDENTITY_COPY, dict(records))

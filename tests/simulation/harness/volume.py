@@ -79,6 +79,9 @@ class SimVolume:
             self._expose(self.engine)
         return self.engine
 
+    def mark_damaged(self, cause: str) -> None:
+        self.found = cause
+
     def save_identity(self, records: Mapping[bytes, bytes]) -> None:
         self._identity = dict(records)
 

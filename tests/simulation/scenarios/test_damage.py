@@ -4,16 +4,26 @@ from __future__ import annotations
 
 import asyncio
 
+import msgspec
 import pytest
 
-from cluster_core.errors import StorageDamaged, Unavailable
+from cluster_core.errors import StorageDamaged, StorageFailed, Unavailable
+from cluster_core.membership.members import MemberList
 from cluster_core.node.observe import health_of, readiness_of, status_of
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import play
 from tests.simulation.runs import run
 from tests.simulation.schedules import damage
 from tests.simulation.schedules.damage import bad_records, until_repaired
-from tests.simulation.schedules.steps import at_home, read, update
+from tests.simulation.schedules.steps import (
+    at_home,
+    leading,
+    named,
+    read,
+    set_links,
+    table_of,
+    update,
+)
 
 pytestmark = pytest.mark.simulation
 
@@ -99,6 +109,111 @@ def test_a_server_on_an_old_copy_of_its_folder_is_replaced_when_a_leader_exposes
         (found,) = status_of(other.cluster.observed).storage.damage
         assert found.cause == "its Raft log lacks entries that it acknowledged"
         assert await read(node, *vertices.values()) == [1] * len(vertices)
+
+    play(0, scenario)
+
+
+def test_a_store_that_a_leader_has_exposed_stays_out_of_use_after_a_restart():
+    async def scenario(world):
+        vertices = await at_home(world)
+        node, other, third = world.nodes
+        before = node.volume.checkpoint()
+        for vertex in vertices.values():
+            await update(other, vertex, n=1)
+        await asyncio.sleep(1)
+        await node.crash()
+        node.volume.roll_back(before, detected=False)
+        node.may_complain = True
+        node.start()
+        while node.cluster.observed.own_damage is None:
+            assert world.loop.time() < 60
+            await asyncio.sleep(0.0005)
+        for one in (node, other, third):
+            await one.crash()
+        assert not node.volume.quarantines
+        node.start()
+        await asyncio.sleep(1)
+        assert node.founded is None, "it could vote again"
+        world.start_all()
+        await until_repaired(world, None, node)
+
+    play(0, scenario)
+
+
+def test_a_second_damage_does_not_discard_a_quarantine_that_a_partition_may_need():
+    async def scenario(world):
+        group = next(iter(await at_home(world)))
+        node, _ = leading(world, group)
+        voters = [named(world, name) for name in table_of(node, group).voter_nodes]
+        second = next(one for one in voters if one is not node)
+        others = [one for one in world.nodes if one is not second]
+        node.volume.before_quarantine = lambda: set_links(world, second, *others, cut=True)
+        node.volume.damage(bad_records(999, scrubbed_at=0))
+        await world.until(lambda: node.volume.quarantines == 1, 20, "a quarantine")
+        await world.until(lambda: node.cluster.observed.own_damage is None, 30, "rejoined")
+        node.volume.damage(bad_records(999, scrubbed_at=0))
+        await asyncio.sleep(25)
+        assert node.volume.quarantines == 1
+        assert "partitions have no quorum" in node.cluster.observed.own_damage.obstacle
+
+    play(0, scenario, nodes=5)
+
+
+def test_a_repair_continues_once_the_disk_lets_the_store_be_moved():
+    async def scenario(world):
+        await at_home(world)
+        node, until = world.nodes[0], world.loop.time() + 5
+
+        def refuse():
+            if world.loop.time() < until:
+                raise StorageFailed("the damaged store cannot be moved aside")
+
+        node.volume.before_quarantine = refuse
+        node.volume.damage(bad_records(999, scrubbed_at=0))
+        await until_repaired(world, None, node)
+
+    play(0, scenario)
+
+
+def test_the_quarantine_is_deleted_although_an_older_leader_drops_the_damage_field(monkeypatch):
+    remove = MemberList.remove
+
+    def remove_as_before(self, node_ids):
+        members = tuple(msgspec.structs.replace(one, damage=None) for one in self.members)
+        return remove(
+            msgspec.structs.replace(self, members=members) if node_ids else self, node_ids
+        )
+
+    async def scenario(world):
+        await at_home(world)
+        world.nodes[0].volume.damage(bad_records(999, scrubbed_at=0))
+        await until_repaired(world, None, world.nodes[0])
+
+    monkeypatch.setattr(MemberList, "remove", remove_as_before)
+    play(0, scenario)
+
+
+def test_a_server_that_starts_on_a_damaged_store_admits_no_request_without_a_key():
+    """A request that is admitted now may have a slow body, and run after the repair."""
+
+    async def scenario(world):
+        await at_home(world)
+        node = world.nodes[0]
+        await node.ask(lambda cluster: cluster.create_key("root", "admin", bytes(32)))
+        await node.crash()
+        node.volume.roll_back(node.volume.checkpoint())
+        node.start()
+        await world.until(lambda: node.cluster.observed.own_damage is not None, 10, "damage")
+
+        async def anonymous(cluster):
+            try:
+                return cluster.identify(None)
+            except Unavailable:
+                return None
+
+        while not node.volume.quarantines or node.volume.has_quarantine:
+            assert await node.ask(anonymous) is None
+            await asyncio.sleep(0.005)
 
     play(0, scenario)
 
