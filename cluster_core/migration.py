@@ -78,6 +78,7 @@ from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import APPLIED_STATE, applied_state
 from cluster_core.storage import RocksEngine, keys
+from cluster_core.storage.log_records import suspect_headers
 from cluster_core.types import ID_BYTES, META_GROUP, VIRTUAL_NODES_MAX, GroupId, Timestamp, id_of
 from cluster_core.wire.messages import Entry, SnapshotOffer
 
@@ -94,10 +95,6 @@ _SWITCHING: Final = b"migrating from format 1: start the newer version to finish
 _STORE_FILES: Final = re.compile(r"\d+\.(sst|log)|MANIFEST-\d+")
 _SIDE_FILES: Final = re.compile(r"OPTIONS-.*|LOG(\.old\.\d+)?|IDENTITY|\d+\.dbtmp")
 _FAMILIES: Final = {RAFT: "raft", DATA: "data"}
-_WAL_BLOCK_BYTES: Final = 32 << 10
-_WAL_HEAD: Final = Struct("<IHB")
-"""Checksum, length and type of a record. The MANIFEST has the same framing."""
-_WAL_KIND_MAX: Final = 4
 
 _BUFFER_BYTES: Final = 16 << 20
 _BATCH_BYTES: Final = 1 << 20
@@ -274,16 +271,9 @@ def _check_log_headers(wal: Path) -> None:
 
     It takes a wrong length in the last block for a torn write, and drops the records that follow.
     On the type of a recycled log, which format 1 never wrote, it loops forever."""
-    with open(wal, "rb") as file:
-        while block := file.read(_WAL_BLOCK_BYTES):
-            at = 0
-            while at + _WAL_HEAD.size <= len(block):
-                checksum, length, kind = _WAL_HEAD.unpack_from(block, at)
-                body = at + _WAL_HEAD.size
-                at = body + length
-                is_cut = at > len(block)
-                if kind > _WAL_KIND_MAX or (is_cut and _has_record(block[body - 1 :], checksum)):
-                    raise _damaged(f"{wal.name} has a bad record header")
+    for header in suspect_headers(wal):
+        if header.is_foreign or _has_record(header.cut_content or b"", header.checksum):
+            raise _damaged(f"{wal.name} has a bad record header")
 
 
 def _has_record(content: bytes, checksum: int) -> bool:

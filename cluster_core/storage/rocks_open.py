@@ -19,6 +19,7 @@ from rocksdict import AccessType, Cache, DBRecoveryMode, Rdict
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed, StorageFull
 from cluster_core.ports import RAFT
 from cluster_core.storage.inventory import Inventory, is_sst, is_wal, needs_file
+from cluster_core.storage.log_records import invalidate_foreign_records
 from cluster_core.storage.rocks_errors import damage_of, is_out_of_space
 from cluster_core.storage.rocks_options import (
     FAMILY_NAMES,
@@ -139,6 +140,9 @@ def _open(
         for family, options_of in FAMILY_OPTIONS.items()
     }
     try:
+        for path in Path(folder).iterdir():
+            if is_wal(path.name) or path.name.startswith("MANIFEST-"):
+                invalidate_foreign_records(path)
         if not read_only:
             return Rdict(folder, options, families)
         options.create_if_missing(False)

@@ -151,6 +151,17 @@ def test_a_damaged_length_in_the_last_record_is_not_taken_for_a_torn_write(crash
         RocksEngine(crashed)
 
 
+@pytest.mark.parametrize("bit", range(8))
+def test_a_damaged_record_type_is_detected(crashed, bit):
+    """With bit 2 the record looks like one of a recycled log, on which RocksDB loops forever."""
+    log = largest(crashed, "*.log")
+    content = log.read_bytes()
+    at = len(content) // 32768 * 32768
+    flip(log, at + 7 + int.from_bytes(content[at + 4 : at + 6], "little") + 6, bit)
+    assert is_detected(crashed)
+    assert 350 < len(contents(salvaged(crashed)[0])) < 400
+
+
 @pytest.mark.parametrize("tail", ["cut", "zeros", "garbage", "hole"])
 async def test_a_torn_unsynced_tail_opens(tmp_path, tail):
     engine = RocksEngine(tmp_path / "live")
