@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 
 from cluster_core.config import ClusterConfig
 from cluster_core.deadlines import within
-from cluster_core.errors import NoLeader, OutcomeUnknown
+from cluster_core.errors import ClockCeiling, NoLeader, OutcomeUnknown
 from cluster_core.hlc import HybridClock
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.mode import Mode
@@ -90,8 +90,15 @@ class MetaGroup:
 
     def serve(self, method: str, serve: Serve) -> None:
         """Let ``serve`` answer what is asked under the name ``method``, here or by a peer."""
-        self._served[method] = serve
-        self._router.mesh.handle(method, serve)
+
+        async def serve_or_defer(peer: NodeId, body: bytes) -> bytes:
+            try:
+                return await serve(peer, body)
+            except ClockCeiling as error:  # over after one sync; NoLeader makes `ask` try again
+                raise NoLeader(error.detail) from None
+
+        self._served[method] = serve_or_defer
+        self._router.mesh.handle(method, serve_or_defer)
 
     def leading(self) -> tuple[Replica, Evaluation]:
         """See :meth:`Router.leading`."""

@@ -8,7 +8,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.deadlines import within
-from cluster_core.errors import NoLeader, OutcomeUnknown
+from cluster_core.errors import ClockCeiling, NoLeader, OutcomeUnknown
 from cluster_core.node.meta.group import MetaGroup
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
@@ -95,5 +95,23 @@ def test_without_a_majority_it_is_certain_that_nothing_was_decided() -> None:
 
         with pytest.raises(NoLeader, match="takes a majority of the nodes"):
             await left.ask(declare)
+
+    play(1, scenario)
+
+
+def test_a_command_waits_for_the_clock_ceiling_of_the_leader(monkeypatch):
+    draft, refusals = MetaGroup.draft, [ClockCeiling("not yet durable")] * 2
+
+    def draft_later(self, replica):
+        if refusals:
+            raise refusals.pop()
+        return draft(self, replica)
+
+    async def scenario(world):
+        await settle(world)
+        monkeypatch.setattr(MetaGroup, "draft", draft_later)
+        _, is_new = await world.nodes[0].ask(lambda cluster: cluster.declare_index("A", "b"))
+        assert is_new
+        assert not refusals
 
     play(1, scenario)
