@@ -11,6 +11,7 @@ import signal
 import sys
 from collections.abc import Callable
 from contextlib import suppress
+from importlib import import_module
 from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -201,6 +202,9 @@ def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
 def _bolt_of(transport: HttpTransport) -> Reception:
     """Bolt is served by what serves HTTP, which is there before anybody can connect."""
     from app.bolt.connection import BoltConnection
+
+    # Otherwise the first statement loads the Cypher engine, and delays heartbeats meanwhile.
+    import_module("cluster_core.node.statements.statements")
 
     return lambda *server: BoltConnection(cast("Gateway", transport.app), *server)
 
