@@ -130,9 +130,10 @@ class DamageStatus(msgspec.Struct, frozen=True):
     """Why a repair is waiting, if that is known."""
 
     def describe(self) -> str:
+        waiting = f"is waiting: {self.obstacle}" if self.obstacle else "is about to begin"
         tense, outcome = {
             "unrepairable": ("is", "the other servers cannot replace it"),
-            "waiting": ("is", f"its repair is waiting: {self.obstacle or 'it has just begun'}"),
+            "waiting": ("is", f"its repair {waiting}"),
             "repairing": ("was", "its replicas are being rebuilt from the other servers"),
             "repaired": ("was", "its replicas have been rebuilt from the other servers"),
         }[self.state]

@@ -38,11 +38,14 @@ def copy_missing(facts: Facts) -> Iterator[Issue]:
     missing = {node for one in lacking for node in one.voters if not facts.is_there(node)}
     stopped = "them" if len(last) == len(lacking) else f"{len(last)} of them"
     more = f"; the loss of one more stops {stopped}" if last else ""
+    damaged = {one.node_id for one in facts.damage if one.state != "repaired"}
     yield Issue(
         code="copy_missing",
         severity="warning",
         summary=f"{counted(lacking)} without one of the copies{more}",
-        action="Start the nodes that are missing; or see how far others have replaced them",
+        action="Do not stop a server during the repair; see how far it is"
+        if damaged.issuperset(map(name_of, missing))
+        else "Start the nodes that are missing; or see how far others have replaced them",
         command="kotoba rebalance",
         nodes=sorted(map(name_of, missing)),
         partitions=[one.partition for one in lacking],

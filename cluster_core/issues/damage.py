@@ -40,7 +40,8 @@ _ADVICE: Final[dict[DamageState, tuple[Code, Severity, str, str]]] = {
 
 def store_damaged(facts: Facts) -> Iterator[Issue]:
     for damage in facts.damage:
-        code, severity, action, command = _ADVICE[damage.state]
+        has_just_begun = damage.state == "waiting" and damage.obstacle is None
+        code, severity, action, command = _ADVICE["repairing" if has_just_begun else damage.state]
         yield Issue(
             code=code,
             severity=severity,

@@ -384,7 +384,7 @@ def _redundancy_reasons(node: ClusterNode) -> list[str]:
     reasons += [
         f"{member.name} was forced out, and is not replaced yet"
         for member in node.acquaintances.members
-        if member.state == "lost"
+        if member.state == "lost" and member.damage is None
     ]
     return reasons
 
