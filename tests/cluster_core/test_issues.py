@@ -26,6 +26,7 @@ from cluster_core.issues import (
 )
 from cluster_core.node.restoring.job import Job
 from cluster_core.status import (
+    DamageStatus,
     FollowStatus,
     IndexStatus,
     ListedMember,
@@ -249,6 +250,19 @@ CASES: Final[list[tuple[Facts, list[tuple[str, str, str]]]]] = [
     (
         with_report("node2", disk_bytes=0, disk_free_bytes=GIB // 2),
         [("warning", "disk_nearly_full", "the disk of node2 has 0.5 GiB left")],
+    ),
+    *(
+        (
+            replace(WELL, damage=[DamageStatus("node2", "a bad block", state, obstacle)]),
+            [(severity, code, f"the store of node2 {tense} damaged (a bad block)")],
+        )
+        for state, obstacle, severity, code, tense in [
+            ("unrepairable", None, "critical", "store_damaged", "is"),
+            ("waiting", "no other server answers", "critical", "store_damaged", "is"),
+            ("waiting", None, "warning", "store_damaged", "is"),
+            ("repairing", None, "warning", "store_damaged", "was"),
+            ("repaired", None, "notice", "store_repaired", "was"),
+        ]
     ),
     (
         with_report("node2", failing_tasks=[TaskStatus("backups", 3, "KeyError", True, False)]),
