@@ -33,7 +33,7 @@ _ADVICE: Final[dict[DamageState, tuple[Code, Severity, str, str]]] = {
         "store_repaired",
         "notice",
         "No data was lost. Check the disk of that machine",
-        "smartctl --health DEVICE",
+        "dmesg",
     ),
 }
 
