@@ -108,7 +108,7 @@ bench-graph: $(READY)
 	@$(BIN)/python -m benchmarks.graph
 
 clients: $(CLIENTS_READY)
-	@$(BIN)/python -m app.gateway.openapi_export
+	@$(BIN)/python -m kotoba_server.gateway.openapi_export
 	@$(BIN)/python clients/python/generate.py
 	@$(CLIENTS)/bin/python clients/generate.py
 
@@ -119,5 +119,5 @@ screenshots: $(READY) $(DASHBOARD)
 	@$(BIN)/python -m tests.dashboard.screenshots
 
 clean:
-	rm -rf .venv clients/*/node_modules clients/typescript/dist app/gateway/page .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf .venv clients/*/node_modules clients/typescript/dist app/kotoba_server/gateway/page .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -21,11 +21,11 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from app.dev_cluster import LocalCluster, node_environment
 from benchmarks.command import say, start
 from benchmarks.first_load import write_files
 from benchmarks.load import Measured, run_load
 from benchmarks.s3_server import BUCKET, s3_server
+from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 
 READY_S: Final = 120.0
 LOAD_S: Final = 2.0
@@ -33,7 +33,7 @@ LOAD_S: Final = 2.0
 
 
 def _kotoba(cluster: LocalCluster, *arguments: str) -> str:
-    command = [sys.executable, "-c", "from app.cli import client; client()"]
+    command = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
     return subprocess.run(
         [*command, f"--url={cluster.urls[0]}", *arguments],
         env=node_environment(),

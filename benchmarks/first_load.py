@@ -23,15 +23,15 @@ from typing import Annotated, Final, NamedTuple
 
 import typer
 
-from app.dev_cluster import LocalCluster, node_environment
 from benchmarks.command import say, start
 from benchmarks.usage import cpu_s
+from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 
 __all__ = ["Cost", "measure", "write_files"]
 
 READY_S: Final = 120.0
 _STEPS: Final = 100_000
-_KOTOBA: Final = (sys.executable, "-c", "from app.cli import client; client()")
+_KOTOBA: Final = (sys.executable, "-c", "from kotoba_server.cli import client; client()")
 
 
 class Cost(NamedTuple):

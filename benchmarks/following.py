@@ -18,11 +18,11 @@ from typing import Annotated, Final
 import httpx
 import typer
 
-from app.dev_cluster import HOST, LocalCluster, free_run
-from app.gateway.paths import BATCH_PATH
 from benchmarks.command import say, start
 from benchmarks.usage import cpu_s
 from kotoba_client import AsyncClient
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
+from kotoba_server.gateway.paths import BATCH_PATH
 
 READY_S: Final = 120.0
 WRITERS: Final = 32

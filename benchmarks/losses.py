@@ -22,10 +22,10 @@ from typing import Annotated, Final
 import httpx
 import typer
 
-from app.dev_cluster import LocalCluster, node_environment
 from benchmarks.command import say, start
 from benchmarks.first_load import READY_S, measure, write_files
 from kotoba_client import Client
+from kotoba_server.daemon.dev_cluster import LocalCluster, node_environment
 
 WRITE_EVERY_S: Final = 0.01
 ATTEMPT_S: Final = 0.25
@@ -122,7 +122,7 @@ def majority(cluster: LocalCluster) -> str:
         cluster.wipe(lost)
     cluster.stop("node1")
     folder = f"--data-dir={cluster.nodes['node1'].data_dir}"
-    command = [sys.executable, "-m", "app", "recover", folder, "--yes"]
+    command = [sys.executable, "-m", "kotoba_server", "recover", folder, "--yes"]
     subprocess.run(command, env=node_environment(), stdout=subprocess.DEVNULL, check=True)
     cluster.start("node1")
     cluster.wait_ready(READY_S)

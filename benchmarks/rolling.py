@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 __all__ = ["Rolling", "measure_rolling", "under_half_load"]
 

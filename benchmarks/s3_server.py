@@ -11,7 +11,7 @@ from typing import Final
 
 import httpx
 
-from app.dev_cluster import free_ports
+from kotoba_server.daemon.dev_cluster import free_ports
 
 __all__ = ["BUCKET", "s3_server"]
 

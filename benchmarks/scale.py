@@ -18,19 +18,19 @@ from typing import Annotated, Any, Final
 import orjson
 import typer
 
-from app.dev_cluster import LocalCluster
 from benchmarks.command import say, start
 from benchmarks.usage import core_percent
-from cluster_core.config import ClusterConfig
+from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.member_directory import Known
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.types import Digest
 from cluster_core.graph.operations import CreateNode
-from cluster_core.membership.forming import Founding, Profile
-from cluster_core.membership.members import founding_members
-from cluster_core.node.acquaintances import Known
-from cluster_core.node.identity import Identity
-from cluster_core.node.placing.residence import first_records
-from cluster_core.query.plan import Count, Get
+from cluster_core.jobs.rebalance.local_replicas import first_records
+from cluster_core.scan.plan import Count, Get
 from cluster_core.storage.memory import MemoryEngine
-from cluster_core.types import Digest
+from cluster_core.topology.membership.bootstrap import Founding, Profile
+from cluster_core.topology.membership.members import founding_members
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.simulation.harness.world import SimNode, World, play
 
 __all__ = ["Costs", "Idle", "idle_lines", "measure_idle", "simulate", "simulated_lines"]

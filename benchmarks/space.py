@@ -18,13 +18,13 @@ import typer
 from rich.console import Console
 from rich.table import Table
 
-from app.dev_cluster import LocalCluster
 from benchmarks.command import say, start
 from benchmarks.graph.model import Graph
 from benchmarks.graph.run import load
+from cluster_core.common.ports import DATA, RAFT
 from cluster_core.graph.records import VERTEX, record_kind
-from cluster_core.ports import DATA, RAFT
 from cluster_core.storage import RocksEngine, keys
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 __all__ = ["Part", "Space", "weigh"]
 
@@ -51,7 +51,7 @@ _RETENTION_MS: Final = 60_000
 """Instead of a day. Each sixteenth of it costs every partition an entry of its log."""
 _REST_S: Final = 300.0
 """A folder that has stayed the same for so long is at rest. The engine tidies up every two minutes,
-or later where that takes it seconds (``storage/tidying.py``)."""
+or later where that takes it seconds (``storage/compaction.py``)."""
 _REST_S_MAX: Final = 900.0
 _LOOK_S: Final = 5.0
 _MIB: Final = 1 << 20

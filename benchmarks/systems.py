@@ -14,10 +14,10 @@ from typing import Any, Final, Protocol, runtime_checkable
 
 import httpx
 
-from app.commands.certs import NodeSpec, make_certificates
-from app.dev_cluster import HOST, LocalCluster, free_ports
 from benchmarks.load import BATCH
 from kotoba_client import Client, CreateNode, ProblemError
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_ports
 
 __all__ = ["DYING_WITH_US", "READ_NAMES", "Etcd", "Kotoba", "Loaded", "System", "etcd_version"]
 

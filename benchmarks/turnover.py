@@ -7,9 +7,9 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from app.dev_cluster import LocalCluster
 from benchmarks.rolling import Rolling, under_half_load
 from kotoba_client import Client
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 __all__ = ["let_go", "measure_turnover", "until_at_rest"]
 

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 __all__ = ["PROC", "core_percent", "cpu_s", "resident_mib"]
 

@@ -13,7 +13,7 @@ from cluster_core.compat.importer import install
 
 if TYPE_CHECKING:
     from cluster_core.cluster import KotobaCluster
-    from cluster_core.config import (
+    from cluster_core.common.config import (
         ClusterConfig,
         KeyConfig,
         LimitConfig,
@@ -22,10 +22,17 @@ if TYPE_CHECKING:
         ReplicationConfig,
         StorageConfig,
     )
-    from cluster_core.events import Change, ClusterEvent, EventType, Resolved, SlowReader
+    from cluster_core.common.status import (
+        ClusterStatus,
+        HealthStatus,
+        PartitionStatus,
+        RebalancingStatus,
+    )
+    from cluster_core.coordinator.statements.delete_all import Cleared
     from cluster_core.graph.cid import cid_text, parse_cid
     from cluster_core.graph.entities import Edge, Vertex
-    from cluster_core.graph.merging import FindingOperation, MergeEdge, MergeNode, NodeKey
+    from cluster_core.graph.events import Change, ClusterEvent, EventType, Resolved, SlowReader
+    from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode, NodeKey
     from cluster_core.graph.operations import (
         BatchOperation,
         CreateEdge,
@@ -37,11 +44,8 @@ if TYPE_CHECKING:
         UpdateEdge,
         UpdateNode,
     )
-    from cluster_core.issues import Certificate, Issue, Surroundings
-    from cluster_core.node.clearing import Cleared
-    from cluster_core.placement.distribution import DistributionStats
     from cluster_core.query.by_key import KeyedQuery
-    from cluster_core.query.plan import (
+    from cluster_core.scan.plan import (
         AllOf,
         AnyOf,
         Blocks,
@@ -57,13 +61,9 @@ if TYPE_CHECKING:
         ShortestPath,
         Traverse,
     )
-    from cluster_core.query.results import QueryResult
-    from cluster_core.status import (
-        ClusterStatus,
-        HealthStatus,
-        PartitionStatus,
-        RebalancingStatus,
-    )
+    from cluster_core.scan.results import QueryResult
+    from cluster_core.server.diagnostics import Certificate, Issue, Surroundings
+    from cluster_core.topology.placement.distribution import DistributionStats
 
 __all__ = [
     "AllOf",
@@ -124,19 +124,19 @@ __all__ = [
 ]
 
 _HOMES: Final = (
-    "cluster_core.config",
-    "cluster_core.status",
-    "cluster_core.issues",
-    "cluster_core.events",
+    "cluster_core.common.config",
+    "cluster_core.common.status",
+    "cluster_core.server.diagnostics",
+    "cluster_core.graph.events",
     "cluster_core.graph.cid",
     "cluster_core.graph.entities",
     "cluster_core.graph.operations",
-    "cluster_core.graph.merging",
-    "cluster_core.placement.distribution",
-    "cluster_core.query.plan",
+    "cluster_core.graph.keyed_operations",
+    "cluster_core.topology.placement.distribution",
+    "cluster_core.scan.plan",
     "cluster_core.query.by_key",
-    "cluster_core.query.results",
-    "cluster_core.node.clearing",
+    "cluster_core.scan.results",
+    "cluster_core.coordinator.statements.delete_all",
     "cluster_core.cluster",
 )
 """Of the names above, the lightest first."""

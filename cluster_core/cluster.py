@@ -21,53 +21,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
-from cluster_core.config import ClusterConfig
-from cluster_core.deadlines import in_ms
-from cluster_core.errors import (
-    InvalidRequest,
-    KotobaError,
-    OutcomeUnknown,
-    RetryError,
-    Unavailable,
-)
-from cluster_core.graph.merging import FindingOperation, MergeEdge, MergeNode
-from cluster_core.graph.operations import (
-    BatchOperation,
-    Operation,
-    OperationResult,
-    TransactionResult,
-)
-from cluster_core.issues import Issue, Surroundings, issues_in
-from cluster_core.life import Life
-from cluster_core.measures import Measures
-from cluster_core.membership.members import Member
-from cluster_core.node.backups.backups import ArchivePage
-from cluster_core.node.backups.jobs import Wish
-from cluster_core.node.clearing import Cleared
-from cluster_core.node.events.bus import Subscription
-from cluster_core.node.measuring import measures_of
-from cluster_core.node.meta.api_keys import ApiKey, Role
-from cluster_core.node.node import ClusterNode
-from cluster_core.node.observe import (
-    Observed,
-    cautions_of,
-    distribution_of,
-    health_of,
-    members_status,
-    partition_status,
-    readiness_of,
-    status_of,
-)
-from cluster_core.node.reading.closed_reads import Freshness
-from cluster_core.node.reading.promptly import Tell
-from cluster_core.placement.distribution import DistributionStats
-from cluster_core.placement.zones import is_within
-from cluster_core.ports import Clock, Engine, OtherCluster, Random, Target, Transport, Volume
-from cluster_core.query.by_key import KeyedQuery
-from cluster_core.query.plan import FindEdges, FindNodes, Query
-from cluster_core.query.planner import Explanation
-from cluster_core.query.results import QueryResult
-from cluster_core.status import (
+from cluster_core.catalog.api_keys import ApiKey, Role
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.metrics import Measures
+from cluster_core.common.ports import Clock, Engine, OtherCluster, Random, Target, Transport, Volume
+from cluster_core.common.status import (
     BackupJobStatus,
     ClusterStatus,
     FollowStatus,
@@ -82,7 +41,7 @@ from cluster_core.status import (
     RebalancingStatus,
     RestoreStatus,
 )
-from cluster_core.types import (
+from cluster_core.common.types import (
     NODE_ID_PATTERN,
     VIRTUAL_NODES_MAX,
     ZONE_PATTERN,
@@ -95,6 +54,47 @@ from cluster_core.types import (
     group_of,
     partition_of,
 )
+from cluster_core.coordinator.changefeed.bus import Subscription
+from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.read.point_reads import Tell
+from cluster_core.coordinator.statements.delete_all import Cleared
+from cluster_core.errors import (
+    InvalidRequest,
+    KotobaError,
+    OutcomeUnknown,
+    RetryError,
+    Unavailable,
+)
+from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode
+from cluster_core.graph.operations import (
+    BatchOperation,
+    Operation,
+    OperationResult,
+    TransactionResult,
+)
+from cluster_core.jobs.backup.backups import ArchivePage
+from cluster_core.jobs.backup.jobs import Wish
+from cluster_core.query.by_key import KeyedQuery
+from cluster_core.scan.access_path import Explanation
+from cluster_core.scan.plan import FindEdges, FindNodes, Query
+from cluster_core.scan.results import QueryResult
+from cluster_core.server.diagnostics import Issue, Surroundings, issues_in
+from cluster_core.server.health import (
+    Observed,
+    cautions_of,
+    distribution_of,
+    health_of,
+    members_status,
+    partition_status,
+    readiness_of,
+    status_of,
+)
+from cluster_core.server.lifecycle import Life
+from cluster_core.server.metrics import measures_of
+from cluster_core.server.server import ClusterNode
+from cluster_core.topology.membership.members import Member
+from cluster_core.topology.placement.distribution import DistributionStats
+from cluster_core.topology.placement.zones import is_within
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction
@@ -115,7 +115,7 @@ class KotobaCluster:
     ``peer_address`` is where its peers do, when they have a way of their own, and
     ``bolt_address`` where drivers of Bolt do, when your program serves them.
     ``surroundings`` is asked by :meth:`issues` for what only your program knows of this node.
-    The remaining arguments replace the ports of :mod:`cluster_core.ports`; ``open_engine`` is
+    The remaining arguments replace the ports of :mod:`cluster_core.common.ports`; ``open_engine`` is
     called at the start, and again after a write that found no space, once there is room
     (then all Raft state is rebuilt from the disk). After any other failure of the disk the node
     stays without replicas until the process starts again: it passes on what clients ask.
@@ -536,7 +536,7 @@ class KotobaCluster:
         return await self.node.restores.load(initial, self._deadline(None))
 
     async def load_page(self, initial: str, page: bytes) -> int:
-        """Load an encoded page (``archive/pages.py``) of first versions that are written at the
+        """Load an encoded page (``jobs/archive/segments.py``) of first versions that are written at the
         load's ``as_of``; how many rows it has. Again is harmless. Raises BackupDamaged."""
         return await self.node.restores.add_page(initial, page, self._deadline(None))
 
@@ -939,7 +939,7 @@ class KotobaCluster:
 
     @property
     def observed(self) -> Observed:
-        """What :mod:`cluster_core.node.observe` looks at."""
+        """What :mod:`cluster_core.server.health` looks at."""
         return self.life.observed
 
 

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import yaml
 
-from app.dev_cluster import HOST, free_ports
+from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from tests.documents import DEFAULT_URL, ROOT
 
 __all__ = ["DOCKERFILE", "FILES", "PREFIX", "Composed", "Running", "running"]

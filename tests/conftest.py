@@ -12,7 +12,7 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-from app import dev_cluster
+from kotoba_server.daemon import dev_cluster
 
 # How long an example takes says something of the machine, and nothing of a law.
 settings.register_profile("untimed", settings(), deadline=None)

@@ -25,7 +25,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final
 
-from app.dev_cluster import node_environment
+from kotoba_server.daemon.dev_cluster import node_environment
 
 __all__ = [
     "COMMAND_S",

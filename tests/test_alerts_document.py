@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from app.dev_cluster import free_ports
+from kotoba_server.daemon.dev_cluster import free_ports
 from tests.documents import COMMAND_S, ROOT, Shell, typed_in
 from tests.process.test_traces import TRACE, Collector, collector
 from tests.waiting import eventually

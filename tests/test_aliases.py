@@ -13,14 +13,14 @@ import pytest
 import typer
 from prometheus_client.parser import text_string_to_metric_families
 
-from app import cli, create_app
-from app.settings import NodeSettings, SettingError, load_settings
-from cluster_core import KotobaCluster, MembershipConfig, RaftConfig, events
+from cluster_core import KotobaCluster, MembershipConfig, RaftConfig
+from cluster_core.common.config import ClusterConfig
 from cluster_core.compat import aliases
 from cluster_core.compat.importer import AliasFinder
-from cluster_core.config import ClusterConfig
 from cluster_core.errors import InvalidRequest, TooLarge
-from cluster_core.graph import operations
+from cluster_core.graph import events, operations
+from kotoba_server import cli, create_app
+from kotoba_server.settings import NodeSettings, SettingError, load_settings
 from tests.documents import ROOT
 
 
@@ -129,7 +129,7 @@ def test_retired_functions_give_their_old_results():
 
 @pytest.mark.parametrize("words", [["--fail-after-ms=7000"], ["--fail-after-ms", "7000"]])
 def test_an_old_flag_sets_its_successor(words, monkeypatch):
-    from app.cli.server import server_app
+    from kotoba_server.cli.server import server_app
 
     given = []
     monkeypatch.setattr("app.commands.serve.serve", given.append)

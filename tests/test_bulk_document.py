@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster
 from kotoba_client import Client
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import (
     COMMAND_S,
     ROOT,

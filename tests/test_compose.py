@@ -17,10 +17,10 @@ from threading import Thread
 
 import pytest
 
-from app.client_settings import ClientSettings
-from app.commands.certs import NodeSpec, make_certificates
-from app.commands.exposure import missing_defences
-from app.settings import NodeSettings, load_settings, parse_address
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.client_settings import ClientSettings
+from kotoba_server.daemon.exposure import missing_defences
+from kotoba_server.settings import NodeSettings, load_settings, parse_address
 from tests.composed import DOCKERFILE, FILES, PREFIX, Composed, Running, running
 from tests.documents import ROOT
 

@@ -10,10 +10,10 @@ from typing import Final
 import pytest
 
 import cluster_core
-from app.cli import run
-from app.cli.client import client_app
-from app.dev_cluster import free_ports
-from app.gateway.access import ROUTES
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.gateway.access import ROUTES
 from tests.documents import ROOT, programs_of, run_program
 
 DOCUMENT: Final = ROOT / "docs" / "from-the-rust-crate.md"

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster, free_ports
+from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
 from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, run_program
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
 from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT

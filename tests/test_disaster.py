@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster, free_ports
+from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
 from tests.documents import COMMAND_S, ROOT, Shell, blocks_of, commands_of, comparable, typed_in
 from tests.test_operations import port_of
 from tests.test_readme import NODE, wait_until_ready

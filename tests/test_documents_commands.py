@@ -13,8 +13,8 @@ from typing import Any, Final
 import pytest
 import typer
 
-from app.cli.client import client_app
-from app.cli.server import server_app
+from kotoba_server.cli.client import client_app
+from kotoba_server.cli.server import server_app
 from tests.composed import FILES, Composed
 from tests.documents import DOCUMENTS, ROOT, blocks_of
 

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster
-from app.gateway.problems import ERRORS_BY_CODE
-from cluster_core.events import EventType
+from cluster_core.graph.events import EventType
+from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.gateway.problems import ERRORS_BY_CODE
 from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable
 
 DOCUMENT: Final = ROOT / "docs" / "http-api.md"

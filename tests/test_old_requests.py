@@ -3,8 +3,8 @@
 import httpx
 import pytest
 
-from app import create_app
 from cluster_core import ClusterConfig, CreateEdge, CreateNode, KotobaCluster, Traverse, cid_text
+from kotoba_server import create_app
 
 EMBEDDING = [0.5] * 1_536
 

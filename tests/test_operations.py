@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from app.dev_cluster import HOST, free_ports
+from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable
 from tests.test_readme import NODE, wait_until_ready
 

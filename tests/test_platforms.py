@@ -18,7 +18,9 @@ def test_the_readme_and_the_makefile_name_the_python_versions_of_the_package():
 
 
 def test_a_server_on_a_system_without_posix_modules_says_what_it_needs(tmp_path):
-    program = "import sys; sys.modules['resource'] = None; from app.cli import server; server()"
+    program = (
+        "import sys; sys.modules['resource'] = None; from kotoba_server.cli import server; server()"
+    )
     command = [sys.executable, "-c", program, f"--data-dir={tmp_path}"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ended.returncode == 1

@@ -14,10 +14,10 @@ from typing import Final
 
 import pytest
 
-from app.dev_cluster import free_ports
-from app.settings import NodeSettings, child_environment
-from cluster_core.data_format import FORMAT_VERSION, OLDEST_READ
-from cluster_core.membership.hello import SPOKEN
+from cluster_core.common.data_format import FORMAT_VERSION, OLDEST_READ
+from cluster_core.topology.membership.handshake import SPOKEN
+from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.settings import NodeSettings, child_environment
 from tests.documents import ROOT, typed_in
 from tests.machine import HOSTS, machine, wait_until_ready
 
@@ -68,7 +68,7 @@ def test_a_node_tells_systemd_when_it_serves_and_when_it_stops(tmp_path: Path) -
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(own["NOTIFY_SOCKET"])
         manager.settimeout(60)
-        command = [sys.executable, "-m", "app"]
+        command = [sys.executable, "-m", "kotoba_server"]
         with subprocess.Popen(command, env={**child_environment(), **own}, cwd=ROOT) as node:
             try:
                 assert manager.recv(1_000) == b"READY=1\nSTATUS=waiting for a cluster"

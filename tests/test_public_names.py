@@ -4,26 +4,29 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from pathlib import Path
 from types import ModuleType
 
 import pytest
 
-import app
 import cluster_core
+import kotoba_server
 from tests.documents import ROOT
 
 
-@pytest.mark.parametrize("package", [cluster_core, app], ids=lambda package: package.__name__)
+@pytest.mark.parametrize(
+    "package", [cluster_core, kotoba_server], ids=lambda package: package.__name__
+)
 def test_public_names_are_there(package: ModuleType) -> None:
     for name in package.__all__:
         assert getattr(package, name).__name__ == name
-    assert ROOT.joinpath(package.__name__, "py.typed").exists()
+    assert Path(package.__file__).with_name("py.typed").exists()
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         _ = package.Nothing
 
 
 def test_a_command_line_does_not_wait_for_a_whole_node() -> None:
-    program = "import app.commands.client, sys; print('cluster_core.cluster' in sys.modules)"
+    program = "import kotoba_server.cli.commands.client, sys; print('cluster_core.cluster' in sys.modules)"
     done = subprocess.run(
         [sys.executable, "-c", program], check=False, capture_output=True, text=True, cwd=ROOT
     )

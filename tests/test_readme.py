@@ -10,7 +10,7 @@ from typing import Final
 import httpx
 import pytest
 
-from app.dev_cluster import HOST, LocalCluster, free_ports
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_ports
 from tests.documents import (
     COMMAND_S,
     ROOT,

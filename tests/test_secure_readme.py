@@ -14,7 +14,7 @@ from typing import Final
 import httpx
 import pytest
 
-from app.dev_cluster import free_ports
+from kotoba_server.daemon.dev_cluster import free_ports
 from tests.documents import blocks_of
 from tests.test_readme import README
 

@@ -11,8 +11,8 @@ from typing import Final
 
 import orjson
 
-from app.dev_cluster import HOST, free_ports
 from benchmarks.systems import DYING_WITH_US, READ_NAMES
+from kotoba_server.daemon.dev_cluster import HOST, free_ports
 
 __all__ = ["Skeletons"]
 

@@ -24,13 +24,13 @@ from typing import Final
 
 import orjson
 
-from app.bulk.ledger import Ledger
-from app.dev_cluster import LocalCluster
 from benchmarks.graph.connection import Connection
 from benchmarks.graph.model import Graph
 from benchmarks.graph.questions import Kind, Questions
 from cluster_core.graph.cid import cid_text
 from kotoba_client import Client
+from kotoba_server.cli.bulk_io.ledger import Ledger
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 __all__ = ["Asked", "Loaded", "Loading", "Pass", "Plan", "Results", "load", "run"]
 
@@ -172,7 +172,7 @@ def _load(
     url: str, kind: str, what: str, state: Path, seconds_max: float, say: Callable[[str], None]
 ) -> Loaded:
     say(f"loading {kind}")
-    command = "from app.cli import client; client()"
+    command = "from kotoba_server.cli import client; client()"
     ended = subprocess.run(
         [
             *(sys.executable, "-c", command, "--url", url),

@@ -10,7 +10,7 @@ import typer
 
 from benchmarks.command import start
 from benchmarks.growth.run import Growth, Size, grow
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 
 _USUAL: Final = ClusterConfig().partition_count
 

@@ -12,11 +12,11 @@ from typing import Final, NamedTuple
 
 import orjson
 
-from app.dev_cluster import LocalCluster
 from benchmarks.command import say
 from benchmarks.load import run_load
 from benchmarks.usage import core_percent, cpu_s, resident_mib
 from kotoba_client import Client, Request, Unreachable
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 __all__ = ["Costs", "Growth", "Size", "grow"]
 

@@ -10,10 +10,10 @@ from typing import Annotated
 import msgspec
 import typer
 
-from app.dev_cluster import LocalCluster
 from benchmarks.command import say, start
 from benchmarks.load import run_load
 from benchmarks.timeline.steps import Stamp, durations_us, table
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 _decode = msgspec.msgpack.Decoder(list[Stamp]).decode
 

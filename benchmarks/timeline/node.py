@@ -15,15 +15,15 @@ from typing import Any
 
 import msgspec
 
-from app.cli import server
-from app.peers.http_protocol import BoundedHttp
 from benchmarks.timeline.steps import Stamp
 from cluster_core.raft import Ready
+from cluster_core.raft.messages import Append, AppendReply, Entry, Message
 from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.mesh import Mesh
 from cluster_core.replication.replica import Replica
-from cluster_core.wire.messages import Append, AppendReply, Entry, Message
+from cluster_core.replication.rpc import Mesh
+from kotoba_server.cli import server
+from kotoba_server.http.protocol import BoundedHttp
 
 _RECEIVED: ContextVar[int] = ContextVar("received", default=0)
 _PROPOSED: ContextVar[tuple[int, int] | None] = ContextVar("proposed", default=None)

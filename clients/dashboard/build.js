@@ -3,7 +3,7 @@
 import { build } from "esbuild";
 import { cp, mkdir, rm } from "node:fs/promises";
 
-const folder = "../../app/gateway/page";
+const folder = "../../app/kotoba_server/gateway/page";
 await rm(folder, { recursive: true, force: true });
 await mkdir(folder, { recursive: true });
 await build({

@@ -214,7 +214,7 @@ SPOKEN: Final = (
     (r"\baclose\b", "close"),
     (r"\b_async\b", "_sync"),
 )
-BY_HAND: Final = ("__init__.py", "sockets.py", "world.py")
+BY_HAND: Final = ("__init__.py", "gateway/websockets.py", "world.py")
 """What is another thing with threads than with asyncio; the rest of both is the same."""
 
 

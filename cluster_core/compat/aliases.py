@@ -22,12 +22,20 @@ class Scaled(NamedTuple):
 
 
 MODULES: Final[dict[str, str]] = {
+    "app": "kotoba_server",
     "app.batch": "app.gateway.batch",
+    "app.bulk": "kotoba_server.cli.bulk_io",
     "app.bulk.api": "app.client.api",
     "app.car": "cluster_core.graph.car",
+    "app.client": "kotoba_server.cli.connection",
+    "app.commands": "kotoba_server.cli.commands",
     "app.commands.json_input": "app.client.json_input",
+    "app.demo": "kotoba_server.cli.demo",
     "app.dependencies": "app.gateway.dependencies",
+    "app.dev_cluster": "kotoba_server.daemon.dev_cluster",
     "app.docs": "app.gateway.docs",
+    "app.gateway.hot_path": "kotoba_server.gateway.fast_path",
+    "app.gateway.reading": "kotoba_server.gateway.entity_reads",
     "app.hot_path": "app.gateway.hot_path",
     "app.internal": "app.peers",
     "app.main": "app.gateway.main",
@@ -41,22 +49,17 @@ MODULES: Final[dict[str, str]] = {
     "app.routes": "app.gateway.routes",
     "app.schemas": "app.gateway.schemas",
     "app.transactions": "app.gateway.transactions",
-    "cluster_core.node.bus": "cluster_core.node.events.bus",
-    "cluster_core.node.closed_reads": "cluster_core.node.reading.closed_reads",
-    "cluster_core.node.confirmed_leaders": "cluster_core.replication.confirmed_leaders",
-    "cluster_core.node.creations": "cluster_core.node.writing.creations",
-    "cluster_core.node.feed": "cluster_core.node.events.feed",
-    "cluster_core.node.index_building": "cluster_core.node.placing.index_building",
-    "cluster_core.node.index_table": "cluster_core.node.meta.index_table",
-    "cluster_core.node.leaderships": "cluster_core.node.placing.leaderships",
-    "cluster_core.node.moments": "cluster_core.node.reading.moments",
-    "cluster_core.node.mover": "cluster_core.node.placing.mover",
-    "cluster_core.node.placements": "cluster_core.node.meta.placements",
-    "cluster_core.node.reads": "cluster_core.node.reading.reads",
-    "cluster_core.node.residence": "cluster_core.node.placing.residence",
-    "cluster_core.node.snapshot_rounds": "cluster_core.node.reading.snapshot_rounds",
-    "cluster_core.node.storage_watch": "cluster_core.node.events.storage_watch",
-    "cluster_core.node.writes": "cluster_core.node.writing.writes",
+    "cluster_core.config": "cluster_core.common.config",
+    "cluster_core.events": "cluster_core.graph.events",
+    "cluster_core.graph.merging": "cluster_core.graph.keyed_operations",
+    "cluster_core.hlc": "cluster_core.common.hlc",
+    "cluster_core.issues": "cluster_core.server.diagnostics",
+    "cluster_core.measures": "cluster_core.common.metrics",
+    "cluster_core.ports": "cluster_core.common.ports",
+    "cluster_core.query.plan": "cluster_core.scan.plan",
+    "cluster_core.query.results": "cluster_core.scan.results",
+    "cluster_core.status": "cluster_core.common.status",
+    "cluster_core.types": "cluster_core.common.types",
 }
 """Old import path to new one. The row of a package covers its submodules; the longest match wins.
 An old top-level name applies only if no other package of that name is installed."""
@@ -66,8 +69,8 @@ _LOG_ENTRY_BYTES: Final = 256
 
 ATTRIBUTES: Final[dict[str, dict[str, str | Scaled]]] = {
     "app.cli": {
-        "client_app": "app.cli.client:client_app",
-        "server_app": "app.cli.server:server_app",
+        "client_app": "kotoba_server.cli.client:client_app",
+        "server_app": "kotoba_server.cli.server:server_app",
     },
     "app.settings:NodeSettings": {"fail_after_ms": "failure_timeout_ms"},
     "cluster_core.cluster:KotobaCluster": {

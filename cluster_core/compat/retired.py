@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.events import EventType
 from cluster_core.graph.blocks import NONCE_BYTES
+from cluster_core.graph.events import EventType
 from cluster_core.graph.operations import Operation, TransactionResult
 from cluster_core.graph.values import message_decoder
 

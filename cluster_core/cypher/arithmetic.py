@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from cluster_core.cypher.errors import CypherError, arithmetic_error, type_error
 from cluster_core.cypher.sizes import bounded, character_bytes, require_room
-from cluster_core.cypher.temporal.spans import negated, scaled, shifted
+from cluster_core.cypher.temporal.arithmetic import negated, scaled, shifted
 from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.graph.temporal import Duration, Temporal
 from cluster_core.graph.values import INT_MAX, INT_MIN

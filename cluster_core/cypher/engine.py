@@ -10,22 +10,22 @@ from contextlib import aclosing, closing
 from functools import partial
 from typing import Final, TypeVar
 
-from cluster_core.config import LimitConfig
-from cluster_core.cypher.checking.queries import check_statement
-from cluster_core.cypher.commons import Commons
+from cluster_core.common.config import LimitConfig
+from cluster_core.cypher.binder.queries import check_statement
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
-from cluster_core.cypher.explaining import explained
+from cluster_core.cypher.explain import explained
 from cluster_core.cypher.functions import World
-from cluster_core.cypher.planning.queries import Plan, plan_statement
+from cluster_core.cypher.governor import Commons
+from cluster_core.cypher.parser.clauses import Query
+from cluster_core.cypher.parser.parser import parse
+from cluster_core.cypher.planner.queries import Plan, plan_statement
 from cluster_core.cypher.procedures import PROCEDURES
-from cluster_core.cypher.running.answer import Answer
-from cluster_core.cypher.running.pipeline import flow
-from cluster_core.cypher.running.run import Run
+from cluster_core.cypher.runtime.context import Run
+from cluster_core.cypher.runtime.pipeline import flow
+from cluster_core.cypher.runtime.result import Answer
 from cluster_core.cypher.schema import SchemaProgram
 from cluster_core.cypher.statements import Access, Program, Table
 from cluster_core.cypher.store import Census, Store
-from cluster_core.cypher.syntax.clauses import Query
-from cluster_core.cypher.syntax.parser import parse
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 

@@ -16,10 +16,10 @@ from collections.abc import Iterable
 from math import gcd
 from typing import Final
 
+from cluster_core.common.types import ID_BYTES, Name
 from cluster_core.cypher.errors import type_error
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.entities import Edge, Entity
-from cluster_core.types import ID_BYTES, Name
 
 __all__ = [
     "as_integer_id",

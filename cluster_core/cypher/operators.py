@@ -1,6 +1,6 @@
 """What the operators of expressions do with values. Null is *unknown*, and mostly gives null.
 
-Comparisons are in :mod:`cluster_core.cypher.comparing`.
+Comparisons are in :mod:`cluster_core.cypher.comparison`.
 """
 
 from __future__ import annotations

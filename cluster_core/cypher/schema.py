@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cluster_core.cypher.commons import Commons
 from cluster_core.cypher.errors import SchemaError, SchemaFault
 from cluster_core.cypher.functions import World
+from cluster_core.cypher.governor import Commons
+from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex
 from cluster_core.cypher.procedures import name_of
 from cluster_core.cypher.statements import Access, PlanStep, Table
 from cluster_core.cypher.store import Index, Store
-from cluster_core.cypher.syntax.clauses import CreateIndex, DropIndex
 from cluster_core.cypher.values import Datum
 
 __all__ = ["SchemaProgram"]

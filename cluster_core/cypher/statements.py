@@ -7,12 +7,12 @@ from typing import Literal, Protocol
 
 import msgspec
 
-from cluster_core.cypher.commons import Commons
+from cluster_core.common.types import Timestamp
 from cluster_core.cypher.functions.signatures import World
+from cluster_core.cypher.governor import Commons
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
-from cluster_core.query.results import ServedConsistency
-from cluster_core.types import Timestamp
+from cluster_core.scan.results import ServedConsistency
 
 __all__ = ["Access", "CypherResult", "CypherTransaction", "Effects", "PlanStep", "Program", "Table"]
 

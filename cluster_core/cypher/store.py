@@ -15,10 +15,10 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Literal, NamedTuple, Protocol, TypeVar
 
+from cluster_core.common.types import Digest, EntityId
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.graph.values import Value
-from cluster_core.query.plan import Direction, OrderBy, Where
-from cluster_core.types import Digest, EntityId
+from cluster_core.scan.plan import Direction, OrderBy, Where
 
 __all__ = ["Census", "Index", "Links", "Of", "Population", "Search", "Store"]
 
@@ -29,7 +29,7 @@ Of = Literal["nodes", "edges"]
 
 class Search(NamedTuple):
     """All nodes with ``labels``, or relationships with that one type, that satisfy ``where`` as
-    :mod:`cluster_core.query.plan` means it. The narrower it is, the fewer writers are in the way
+    :mod:`cluster_core.scan.plan` means it. The narrower it is, the fewer writers are in the way
     of a statement that writes."""
 
     of: Of
@@ -60,7 +60,7 @@ class Index(NamedTuple):
     unique: bool = False
     name: str = ""
     state: str = "ready"
-    """As in :class:`~cluster_core.status.IndexStatus`."""
+    """As in :class:`~cluster_core.common.status.IndexStatus`."""
     for_relationships: bool = False
     """It was declared for a relationship type. It serves nodes and relationships either way."""
 

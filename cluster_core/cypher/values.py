@@ -2,7 +2,7 @@
 
 Null, booleans, numbers, strings, bytes, lists and maps are Python's own, of exactly those types and
 never changed once made. Links and temporal values are those of properties. Nodes, relationships and
-paths are here. Python's ``==`` is not Cypher's ``=``: see :mod:`cluster_core.cypher.comparing`.
+paths are here. Python's ``==`` is not Cypher's ``=``: see :mod:`cluster_core.cypher.comparison`.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from enum import Flag, auto
 from types import NoneType
 from typing import Any, Final, TypeAlias
 
+from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import CypherError
 from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.graph.temporal import Date, DateTime, Duration, LocalDateTime, LocalTime, Time
 from cluster_core.graph.values import Link, Value
-from cluster_core.types import EntityId
 
 __all__ = ["KINDS", "Datum", "Element", "Kind", "Node", "Path", "Relationship", "Unread", "kind_of"]
 

@@ -32,10 +32,10 @@ from typing import Any, Final
 from cbor2 import CBORTag, dumps, loads
 from libipld import encode_dag_cbor
 
+from cluster_core.common.types import Digest
 from cluster_core.graph.cid import PREFIX
 from cluster_core.graph.temporal import TEMPORAL_TYPES, Temporal, from_stored_text
 from cluster_core.graph.values import Link, Value
-from cluster_core.types import Digest
 
 __all__ = [
     "NODE_NONCE",

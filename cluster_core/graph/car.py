@@ -13,9 +13,9 @@ from functools import lru_cache
 from hashlib import sha256
 from typing import BinaryIO, Final
 
+from cluster_core.common.types import Digest
 from cluster_core.graph.blocks import digest_of, encode_content, link_of
 from cluster_core.graph.cid import PREFIX, cid_text
-from cluster_core.types import Digest
 
 __all__ = ["BadBlock", "CarWriter", "archive", "archived_blocks"]
 

@@ -13,8 +13,8 @@ from typing import Final
 
 from libipld import decode_multibase, encode_multibase
 
+from cluster_core.common.types import Digest
 from cluster_core.errors import InvalidRequest
-from cluster_core.types import Digest
 
 __all__ = ["any_cid_text", "cid_bytes", "cid_text", "is_cid", "parse_any_cid", "parse_cid"]
 

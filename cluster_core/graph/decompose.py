@@ -9,10 +9,12 @@ from __future__ import annotations
 
 from hashlib import sha256
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest, id_of, partition_of, partition_of_group
 from cluster_core.errors import InternalError, TooLarge
 from cluster_core.graph.blocks import NONCE_BYTES
-from cluster_core.graph.likeness import require_only
+from cluster_core.graph.duplicate_edges import require_only
+from cluster_core.graph.key_ownership import changes_of_keys, keys_after, keys_of
 from cluster_core.graph.operations import (
     CreateEdge,
     CreateNode,
@@ -25,7 +27,6 @@ from cluster_core.graph.operations import (
     check_size,
     create,
 )
-from cluster_core.graph.ownership import changes_of_keys, keys_after, keys_of
 from cluster_core.graph.parts import (
     ChangeEdge,
     ChangeVertex,
@@ -47,7 +48,6 @@ from cluster_core.graph.records import (
 )
 from cluster_core.graph.unique import UniqueKey, unique_keys
 from cluster_core.storage import keys
-from cluster_core.types import Digest, id_of, partition_of, partition_of_group
 
 __all__ = [
     "Adjacency",

@@ -14,6 +14,16 @@ edge, are seldom of the partition that has the record.
 
 from __future__ import annotations
 
+from cluster_core.common.types import (
+    Digest,
+    EntityId,
+    GroupId,
+    Name,
+    Timestamp,
+    group_of,
+    id_of,
+    partition_of,
+)
 from cluster_core.graph.indexes import PRESENT, Indexes, entry_keys
 from cluster_core.graph.records import (
     VERTEX,
@@ -24,16 +34,6 @@ from cluster_core.graph.records import (
 )
 from cluster_core.graph.unique import UniqueIndexes, partition_of_key, unique_keys
 from cluster_core.storage import keys
-from cluster_core.types import (
-    Digest,
-    EntityId,
-    GroupId,
-    Name,
-    Timestamp,
-    group_of,
-    id_of,
-    partition_of,
-)
 
 __all__ = ["Pair", "edge_keys", "edge_pairs", "entries_of", "version_pairs"]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.graph.values import Value
-from cluster_core.types import Digest, Timestamp
 
 __all__ = ["Edge", "Entity", "Vertex"]
 

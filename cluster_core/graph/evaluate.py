@@ -18,7 +18,8 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple, NoReturn
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest, Name, Timestamp, id_of
 from cluster_core.errors import (
     Conflict,
     HasEdges,
@@ -35,21 +36,21 @@ from cluster_core.graph.blocks import (
 )
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.decompose import adjacency_digest, decompose, read_adjacency
+from cluster_core.graph.duplicate_edges import has_key, require_only
 from cluster_core.graph.indexes import (
     PRESENT,
     content_labels,
     entry_changes,
     entry_keys,
 )
-from cluster_core.graph.likeness import has_key, require_only
-from cluster_core.graph.operations import check_items, check_size
-from cluster_core.graph.ownership import (
+from cluster_core.graph.key_ownership import (
     check_moves,
     evaluate_ownership,
     keys_of_block,
     keys_of_content,
     keys_of_record,
 )
+from cluster_core.graph.operations import check_items, check_size
 from cluster_core.graph.parts import (
     NOT_YET,
     Answer,
@@ -73,7 +74,7 @@ from cluster_core.graph.parts import (
     View,
     locks_of,
 )
-from cluster_core.graph.premises import Premises
+from cluster_core.graph.read_set import Premises
 from cluster_core.graph.records import (
     EDGE,
     VERTEX,
@@ -91,7 +92,6 @@ from cluster_core.graph.records import (
 )
 from cluster_core.graph.values import Value, invalid
 from cluster_core.storage import keys
-from cluster_core.types import Digest, Name, Timestamp, id_of
 
 __all__ = ["LockKind", "Outcome", "Part", "View", "decompose", "evaluate", "locks_of"]
 

@@ -27,10 +27,10 @@ from typing import Any, Final
 
 import msgspec
 
+from cluster_core.common.types import GroupId, Name, Timestamp
 from cluster_core.graph.ordering import order_key
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
-from cluster_core.types import GroupId, Name, Timestamp
 
 __all__ = [
     "NO_INDEXES",

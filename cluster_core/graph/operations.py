@@ -16,7 +16,8 @@ from typing import Annotated, Any, Final, Protocol
 
 import msgspec
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest, Timestamp, partition_of
 from cluster_core.errors import DependencyFailed, TooLarge
 from cluster_core.graph.blocks import (
     NODE_NONCE,
@@ -38,7 +39,6 @@ from cluster_core.graph.values import (
     problem_of,
     problem_of_text,
 )
-from cluster_core.types import Digest, Timestamp, partition_of
 
 __all__ = [
     "CID_FIELDS",

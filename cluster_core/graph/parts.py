@@ -29,13 +29,13 @@ from typing import Final, Literal, Protocol, get_args
 
 import msgspec
 
+from cluster_core.common.types import ID_BYTES, Digest, EntityId, GroupId, Name, Timestamp, id_of
 from cluster_core.graph.indexes import IndexDefinition, Indexes
-from cluster_core.graph.premises import Premises
+from cluster_core.graph.read_set import Premises
 from cluster_core.graph.records import edge_ends
 from cluster_core.graph.unique import UniqueIndexes, UniqueKey, lock_of
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
-from cluster_core.types import ID_BYTES, Digest, EntityId, GroupId, Name, Timestamp, id_of
 
 __all__ = [
     "ALIKE_MAX",

@@ -27,6 +27,7 @@ from typing import Final
 
 from cbor2 import loads
 
+from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, Timestamp, id_of
 from cluster_core.errors import StorageFailed
 from cluster_core.graph.blocks import (
     NODE_NONCE,
@@ -40,7 +41,6 @@ from cluster_core.graph.blocks import (
 )
 from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.values import Value
-from cluster_core.types import ID_BYTES, Digest, EntityId, Name, Timestamp, id_of
 
 __all__ = [
     "EDGE",

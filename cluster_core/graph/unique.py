@@ -20,10 +20,10 @@ from hashlib import sha256
 from types import MappingProxyType
 from typing import Final
 
+from cluster_core.common.types import ID_BYTES, EntityId, partition_of
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.ordering import order_key
 from cluster_core.graph.values import Value
-from cluster_core.types import ID_BYTES, EntityId, partition_of
 
 __all__ = [
     "DROPPED",

@@ -7,13 +7,13 @@ from typing import NamedTuple
 
 import msgspec
 
+from cluster_core.common.hlc import format_timestamp
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import InvalidRequest, NotFound
-from cluster_core.graph.merging import NodeKey
+from cluster_core.graph.keyed_operations import NodeKey
 from cluster_core.graph.unique import UniqueKey
-from cluster_core.hlc import format_timestamp
-from cluster_core.query.gather import Gather
-from cluster_core.query.plan import Get, Query, ShortestPath, Traverse
-from cluster_core.types import Digest, Timestamp
+from cluster_core.scan.plan import Get, Query, ShortestPath, Traverse
+from cluster_core.scan.scatter_gather import Gather
 
 __all__ = ["KeyedQuery", "Sought", "with_owners"]
 

@@ -8,17 +8,18 @@ from itertools import zip_longest
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest, id_of
 from cluster_core.errors import NotFound, OutcomeUnknown
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.entities import Edge, Entity
 from cluster_core.graph.records import EDGE, VERTEX, decode_record, record_block
 from cluster_core.query.by_key import Sought, with_owners
-from cluster_core.query.cursor import encode_cursor, position_of
-from cluster_core.query.gather import Gather, Hop, decode_rows, in_chunks
-from cluster_core.query.host import QueryHost, ReadPoint
 from cluster_core.query.paths import shortest_path
-from cluster_core.query.plan import (
+from cluster_core.query.traverse import traverse
+from cluster_core.scan.cursor import encode_cursor, position_of
+from cluster_core.scan.host import QueryHost, ReadPoint
+from cluster_core.scan.plan import (
     Blocks,
     Count,
     FindEdges,
@@ -31,18 +32,12 @@ from cluster_core.query.plan import (
     Traverse,
     check_query,
 )
-from cluster_core.query.results import Answer, BlockRow, QueryResult, Row, Statistics, VersionRow
-from cluster_core.query.scans import count, find
-from cluster_core.query.tasks import (
-    ExpandResult,
-    HistoryResult,
-    HistoryTask,
-    Stored,
-)
-from cluster_core.query.traverse import traverse
-from cluster_core.query.work import PAUSE_AFTER
+from cluster_core.scan.results import Answer, BlockRow, QueryResult, Row, Statistics, VersionRow
+from cluster_core.scan.scans import count, find
+from cluster_core.scan.scatter_gather import Gather, Hop, decode_rows, in_chunks
+from cluster_core.scan.task_context import PAUSE_AFTER
+from cluster_core.scan.tasks import ExpandResult, HistoryResult, HistoryTask, Stored
 from cluster_core.storage import keys
-from cluster_core.types import Digest, id_of
 
 __all__ = ["NOTHING_SOUGHT", "execute"]
 

@@ -15,11 +15,14 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import INT_MAX, Value
-from cluster_core.query.gather import (
+from cluster_core.scan.plan import ShortestPath
+from cluster_core.scan.results import Answer, PathRow
+from cluster_core.scan.scatter_gather import (
     Entries,
     Expansion,
     Gather,
@@ -30,10 +33,7 @@ from cluster_core.query.gather import (
     in_chunks,
     together,
 )
-from cluster_core.query.plan import ShortestPath
-from cluster_core.query.results import Answer, PathRow
-from cluster_core.query.tasks import Stored
-from cluster_core.types import ID_BYTES, EntityId, id_of
+from cluster_core.scan.tasks import Stored
 
 __all__ = ["shortest_path"]
 

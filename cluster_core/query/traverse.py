@@ -13,9 +13,20 @@ from heapq import nsmallest
 from itertools import islice
 from typing import Final, NamedTuple, cast
 
+from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, id_of
 from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.graph.records import EDGE, VERTEX
-from cluster_core.query.gather import (
+from cluster_core.scan.plan import Traverse
+from cluster_core.scan.predicates import encode_where
+from cluster_core.scan.results import (
+    Answer,
+    CountRow,
+    GraphRow,
+    Row,
+    TraversedEdge,
+    TraversedVertex,
+)
+from cluster_core.scan.scatter_gather import (
     ENTRIES_MAX,
     Entries,
     Expansion,
@@ -26,19 +37,8 @@ from cluster_core.query.gather import (
     decode_rows,
     in_chunks,
 )
-from cluster_core.query.plan import Traverse
-from cluster_core.query.predicates import encode_where
-from cluster_core.query.results import (
-    Answer,
-    CountRow,
-    GraphRow,
-    Row,
-    TraversedEdge,
-    TraversedVertex,
-)
-from cluster_core.query.tasks import Stored
-from cluster_core.query.work import PAUSE_AFTER
-from cluster_core.types import ID_BYTES, Digest, EntityId, Name, id_of
+from cluster_core.scan.task_context import PAUSE_AFTER
+from cluster_core.scan.tasks import Stored
 
 __all__ = ["traverse"]
 

@@ -48,19 +48,13 @@ from collections.abc import Callable, Collection, Iterable
 from operator import attrgetter
 from typing import Any, Final
 
-from cluster_core.config import RaftConfig
-from cluster_core.ports import Random
+from cluster_core.common.config import RaftConfig
+from cluster_core.common.ports import Random
+from cluster_core.common.types import GroupId, ReplicaId
 from cluster_core.raft.leadership import Leadership
 from cluster_core.raft.log import LogReader, RaftLog
 from cluster_core.raft.membership import Change, ConfigurationLog
-from cluster_core.raft.outbox import Outbox
-from cluster_core.raft.peers import Peers
-from cluster_core.raft.quorum import UNKNOWN, Configuration, VoteResult
-from cluster_core.raft.ready import Ready
-from cluster_core.raft.refusals import NotLeading, ProposalRefused, Refusal
-from cluster_core.raft.roles import NOBODY, Role
-from cluster_core.types import GroupId, ReplicaId
-from cluster_core.wire.messages import (
+from cluster_core.raft.messages import (
     Append,
     AppendReply,
     Commit,
@@ -73,6 +67,12 @@ from cluster_core.wire.messages import (
     Vote,
     VoteReply,
 )
+from cluster_core.raft.outbox import Outbox
+from cluster_core.raft.peers import Peers
+from cluster_core.raft.quorum import UNKNOWN, Configuration, VoteResult
+from cluster_core.raft.ready import Ready
+from cluster_core.raft.refusals import NotLeading, ProposalRefused, Refusal
+from cluster_core.raft.roles import NOBODY, Role
 
 __all__ = ["Raft"]
 

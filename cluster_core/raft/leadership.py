@@ -43,7 +43,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from cluster_core.config import RaftConfig
+from cluster_core.common.config import RaftConfig
+from cluster_core.common.types import ReplicaId
 from cluster_core.raft.log import RaftLog
 from cluster_core.raft.membership import (
     Change,
@@ -53,16 +54,7 @@ from cluster_core.raft.membership import (
     left,
     unfit,
 )
-from cluster_core.raft.outbox import Outbox
-from cluster_core.raft.peers import Peers
-from cluster_core.raft.progress import Progress, ProgressState
-from cluster_core.raft.quorum import Configuration, VoteResult
-from cluster_core.raft.read_only import ReadRounds
-from cluster_core.raft.ready import SnapshotNeeded
-from cluster_core.raft.refusals import Refusal
-from cluster_core.raft.roles import NOBODY
-from cluster_core.types import ReplicaId
-from cluster_core.wire.messages import (
+from cluster_core.raft.messages import (
     CONFIGURATION,
     Append,
     AppendReply,
@@ -72,6 +64,14 @@ from cluster_core.wire.messages import (
     HeartbeatReply,
     TimeoutNow,
 )
+from cluster_core.raft.outbox import Outbox
+from cluster_core.raft.peers import Peers
+from cluster_core.raft.progress import Progress, ProgressState
+from cluster_core.raft.quorum import Configuration, VoteResult
+from cluster_core.raft.read_only import ReadRounds
+from cluster_core.raft.ready import SnapshotNeeded
+from cluster_core.raft.refusals import Refusal
+from cluster_core.raft.roles import NOBODY
 
 __all__ = ["Leadership"]
 

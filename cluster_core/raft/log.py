@@ -20,8 +20,8 @@ from collections.abc import Iterator
 from itertools import accumulate
 from typing import Final, Protocol
 
+from cluster_core.raft.messages import CHECKPOINT, Entry
 from cluster_core.raft.refusals import LostEntries
-from cluster_core.wire.messages import CHECKPOINT, Entry
 
 __all__ = ["LogReader", "RaftLog", "entry_bytes"]
 

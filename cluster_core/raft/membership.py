@@ -27,9 +27,9 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.common.types import ReplicaId
+from cluster_core.raft.messages import CONFIGURATION, Entry
 from cluster_core.raft.quorum import Configuration
-from cluster_core.types import ReplicaId
-from cluster_core.wire.messages import CONFIGURATION, Entry
 
 __all__ = [
     "Change",
@@ -62,7 +62,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """The data of an entry of kind :data:`~cluster_core.wire.messages.CONFIGURATION`."""
+    """The data of an entry of kind :data:`~cluster_core.raft.messages.CONFIGURATION`."""
     return _encode((configuration.voters, configuration.outgoing, configuration.learners))
 
 

@@ -8,11 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cluster_core.raft.read_only import ReadState
-from cluster_core.raft.ready import Ready, SnapshotNeeded
-from cluster_core.raft.roles import Role
-from cluster_core.types import GroupId, ReplicaId
-from cluster_core.wire.messages import (
+from cluster_core.common.types import GroupId, ReplicaId
+from cluster_core.raft.messages import (
     Append,
     AppendReply,
     Entry,
@@ -24,6 +21,9 @@ from cluster_core.wire.messages import (
     Vote,
     VoteReply,
 )
+from cluster_core.raft.read_only import ReadState
+from cluster_core.raft.ready import Ready, SnapshotNeeded
+from cluster_core.raft.roles import Role
 
 __all__ = ["Outbox"]
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from cluster_core.config import RaftConfig
+from cluster_core.common.config import RaftConfig
+from cluster_core.common.types import ReplicaId
 from cluster_core.raft.progress import Inflights, Progress, ProgressState
 from cluster_core.raft.quorum import UNKNOWN, Configuration, VoteResult
-from cluster_core.types import ReplicaId
 
 __all__ = ["PROMOTION_LAG_MAX", "Peers"]
 

@@ -22,7 +22,7 @@ from __future__ import annotations
 from collections import deque
 from enum import Enum
 
-from cluster_core.types import ReplicaId
+from cluster_core.common.types import ReplicaId
 
 __all__ = ["Inflights", "Progress", "ProgressState"]
 

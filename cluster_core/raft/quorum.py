@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from cluster_core.types import ReplicaId
+from cluster_core.common.types import ReplicaId
 
 __all__ = ["UNKNOWN", "Configuration", "VoteResult"]
 

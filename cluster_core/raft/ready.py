@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
+from cluster_core.common.types import ReplicaId
+from cluster_core.raft.messages import Entry, HardState, Message
 from cluster_core.raft.read_only import ReadState
-from cluster_core.types import ReplicaId
-from cluster_core.wire.messages import Entry, HardState, Message
 
 __all__ = ["Ready", "SnapshotNeeded"]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import Final
 
-from cluster_core.types import ReplicaId
+from cluster_core.common.types import ReplicaId
 
 __all__ = ["NOBODY", "Role"]
 

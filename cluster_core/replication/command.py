@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import msgspec
 
-from cluster_core.types import Timestamp
+from cluster_core.common.types import Timestamp
 
 __all__ = ["Command", "decode_command", "encode_command"]
 
@@ -33,7 +33,7 @@ class Command(msgspec.Struct, array_like=True, gc=False):
     carried_out: list[tuple[bytes, Timestamp]] = []
     """Transactions whose intents become versions, each at its commit timestamp."""
     horizon: Timestamp = 0
-    """The partition's new horizon (``history.py``), which is also among ``puts``; 0: it stays."""
+    """The partition's new horizon (``mvcc_gc.py``), which is also among ``puts``; 0: it stays."""
     cleared: list[tuple[bytes, bytes]] = []
     """Ranges of keys that go, each up to below its end. Replicas collect old versions in their own
     time, so a leader cannot name all that the others have there."""

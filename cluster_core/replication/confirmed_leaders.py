@@ -18,11 +18,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, NamedTuple
 
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
 from cluster_core.raft.quorum import Configuration, VoteResult
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
-from cluster_core.types import META_GROUP, GroupId, NodeId, ReplicaId
 
 __all__ = ["ConfirmedLeaders", "Here", "Leader"]
 

@@ -13,6 +13,8 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.types import Digest, GroupId, Name, Timestamp
 from cluster_core.graph.indexes import (
     IndexDefinition,
     Indexes,
@@ -21,21 +23,19 @@ from cluster_core.graph.indexes import (
     maintained,
 )
 from cluster_core.graph.parts import LARGE_DETACH
-from cluster_core.graph.premises import Footprint
+from cluster_core.graph.read_set import Footprint
 from cluster_core.graph.records import record_entity
 from cluster_core.graph.unique import UniqueIndexes, unique_indexes
-from cluster_core.ports import DATA, Engine
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.locks import LockTable
 from cluster_core.replication.mode import Mode, encode_mode, mode_key, read_mode
 from cluster_core.storage import keys, mvcc
-from cluster_core.types import Digest, GroupId, Name, Timestamp
 
 __all__ = ["HISTORY", "Draft", "Evaluation", "timed_since"]
 
 HISTORY: Final = b"history"
-"""Name of the state that holds a partition's horizon (``history.py``)."""
+"""Name of the state that holds a partition's horizon (``mvcc_gc.py``)."""
 
 _TIMED: Final = b"timed"
 

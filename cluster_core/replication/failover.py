@@ -21,12 +21,12 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from cluster_core.config import RaftConfig
-from cluster_core.ports import Random
+from cluster_core.common.config import RaftConfig
+from cluster_core.common.ports import Random
+from cluster_core.common.types import GroupId, ReplicaId
+from cluster_core.raft.messages import Vote
 from cluster_core.raft.roles import Role
 from cluster_core.replication.replica import Replica
-from cluster_core.types import GroupId, ReplicaId
-from cluster_core.wire.messages import Vote
 
 __all__ = ["Failover"]
 

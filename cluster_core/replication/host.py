@@ -27,8 +27,13 @@ from statistics import median
 from types import TracebackType
 from typing import Final
 
-from cluster_core.config import ClusterConfig
-from cluster_core.deadlines import Looks
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import Looks
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.metrics import Durations
+from cluster_core.common.ports import RAFT, Batch, Engine, Random
+from cluster_core.common.supervision import is_crash, spawn
+from cluster_core.common.types import GroupId, NodeId, ReplicaId
 from cluster_core.errors import (
     KotobaError,
     NoLeader,
@@ -37,19 +42,14 @@ from cluster_core.errors import (
     StorageFull,
     Unavailable,
 )
-from cluster_core.hlc import HybridClock
-from cluster_core.measures import Durations
-from cluster_core.ports import RAFT, Batch, Engine, Random
 from cluster_core.raft import Configuration, LostEntries, Ready, SnapshotNeeded
+from cluster_core.raft.messages import Message, Vote
+from cluster_core.replication.ack_barrier import Holds
 from cluster_core.replication.failover import Failover
-from cluster_core.replication.holds import Holds
 from cluster_core.replication.replica import Replica, Room
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
-from cluster_core.storage.warm import Warm
-from cluster_core.supervision import is_crash, spawn
-from cluster_core.types import GroupId, NodeId, ReplicaId
-from cluster_core.wire.messages import Message, Vote
+from cluster_core.storage.cache import Warm
 
 __all__ = ["CEILING_KEY", "ReplicationHost"]
 
@@ -412,7 +412,7 @@ class ReplicationHost:
             replica.room = self._room_of(replica)
 
     def hold_writes(self, *, are_held: bool) -> None:
-        """Those of clients, at all leaders here (``node/following/hearing.py``)."""
+        """Those of clients, at all leaders here (``jobs/standby/restart_fence.py``)."""
         self.holds_writes = are_held
         for replica in (*self.replicas.values(), *self.joining.values()):
             replica.holds_writes = are_held

@@ -12,11 +12,11 @@ from collections.abc import Collection
 
 import msgspec
 
+from cluster_core.common.types import EntityId, GroupId, Name, Timestamp, id_of
 from cluster_core.graph.parts import LockKind
-from cluster_core.graph.premises import Premises
+from cluster_core.graph.read_set import Premises
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
-from cluster_core.types import EntityId, GroupId, Name, Timestamp, id_of
 
 __all__ = ["Intent", "IntentIndex", "decode_intent", "encode_intent"]
 
@@ -36,7 +36,7 @@ class Intent(msgspec.Struct, array_like=True, gc=False):
     """A vertex of which all edges go when the transaction commits, in entries of their own
     (``txn/detach.py``): the intent stays until they are gone."""
     premises: Premises | None = None
-    """What nobody may touch until the decision (``txn/premises.py``)."""
+    """What nobody may touch until the decision (``txn/read_validation.py``)."""
 
     @property
     def only_reads(self) -> bool:

@@ -11,9 +11,9 @@ import asyncio
 from collections.abc import Iterable
 from typing import Any, Final
 
+from cluster_core.common.types import EntityId
 from cluster_core.graph.parts import LockKind
 from cluster_core.replication.waiters import Waiters, unheeded
-from cluster_core.types import EntityId
 
 __all__ = ["LockTable", "Priority"]
 

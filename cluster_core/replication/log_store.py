@@ -9,10 +9,10 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.ports import RAFT, Batch, Engine
+from cluster_core.common.ports import RAFT, Batch, Engine
+from cluster_core.common.types import GroupId
+from cluster_core.raft.messages import Entry, HardState
 from cluster_core.storage import keys
-from cluster_core.types import GroupId
-from cluster_core.wire.messages import Entry, HardState
 
 __all__ = ["FOUNDING_TERM", "LogStore", "first_entry"]
 

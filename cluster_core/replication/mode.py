@@ -23,11 +23,11 @@ from typing import Final, Literal
 
 import msgspec
 
+from cluster_core.common.hlc import rfc3339
+from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.errors import HistoryLost, KotobaError, ReadOnly, Unavailable
-from cluster_core.hlc import rfc3339
-from cluster_core.ports import DATA, Engine
 from cluster_core.storage import keys
-from cluster_core.types import GroupId, Timestamp
 
 __all__ = ["Gap", "Mode", "ModeName", "decode_mode", "encode_mode", "mode_key", "read_mode"]
 

@@ -13,10 +13,11 @@ from collections.abc import Callable
 from struct import Struct
 from typing import Final, Literal
 
-from cluster_core.config import RaftConfig
+from cluster_core.common.config import RaftConfig
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, Engine, Random, Scan
+from cluster_core.common.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Overloaded, StorageFull
-from cluster_core.hlc import HybridClock
-from cluster_core.ports import DATA, GATHERED, RAFT, Batch, Engine, Random, Scan
 from cluster_core.raft import (
     Change,
     Configuration,
@@ -26,17 +27,16 @@ from cluster_core.raft import (
     Role,
     decode_configuration,
 )
+from cluster_core.raft.messages import CHECKPOINT, CONFIGURATION, Entry
+from cluster_core.replication.ack_barrier import Holds
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.evaluation import HISTORY, Draft, Evaluation
-from cluster_core.replication.holds import Holds
 from cluster_core.replication.intents import IntentIndex, decode_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.mode import Mode, decode_mode, mode_key, read_mode
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
-from cluster_core.storage.warm import Warm
-from cluster_core.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
-from cluster_core.wire.messages import CHECKPOINT, CONFIGURATION, Entry
+from cluster_core.storage.cache import Warm
 
 __all__ = [
     "APPLIED_STATE",
@@ -90,7 +90,7 @@ class Replica:
     """It lacked an intent that a command refers to: its state is not that of the others."""
 
     sleeps: bool = False
-    """Nothing happens in its group, and beats say and hear all there is (``beats.py``): it has no
+    """Nothing happens in its group, and beats say and hear all there is (``heartbeats.py``): it has no
     ticks until somebody marks it."""
 
     holds_writes: bool = False
@@ -130,7 +130,7 @@ class Replica:
         self.holds = holds
         self.commands_applied = 0
         self.dedupe_refused: frozenset[bytes] = frozenset()
-        """Whose requests are not remembered, as the last sweep found it (``txn/memory.py``)."""
+        """Whose requests are not remembered, as the last sweep found it (``txn/idempotency.py``)."""
         self._engine = engine
         self._warm = warm
         self._clock = clock
@@ -141,7 +141,7 @@ class Replica:
         self.founding = founding
         self.applied, self.applied_timestamp = read_applied(engine, group)
         self.horizon: Timestamp = 0
-        """Below it the past is not kept any more (``history.py``)."""
+        """Below it the past is not kept any more (``mvcc_gc.py``)."""
         self.highest_id: ReplicaId = 0
         """The highest replica id that the group ever had, as far as it is applied here."""
         self._read_state()

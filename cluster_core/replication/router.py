@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from typing import Any
 
-from cluster_core.deadlines import within
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, title_of
 from cluster_core.errors import NoLeader, NotFound, OutcomeUnknown, RetryError, Unavailable
-from cluster_core.placement.table import GroupTable
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.mesh import Mesh
 from cluster_core.replication.replica import Replica
-from cluster_core.types import META_GROUP, GroupId, NodeId, title_of
+from cluster_core.replication.rpc import Mesh
+from cluster_core.topology.placement.table import GroupTable
 
 __all__ = ["Router", "confirm"]
 

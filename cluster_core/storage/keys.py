@@ -21,7 +21,7 @@ INDEX     index                                  index definition (``graph/index
 PLACEMENT group                                  in the meta group: a table of that group's replicas
                                                  (``placement/table.py``)
 CHANGE    timestamp · id                         change (``graph/parts.py``)
-DEDUPE    request                                fingerprint + result (``txn/memory.py``)
+DEDUPE    request                                fingerprint + result (``txn/idempotency.py``)
 ANSWER    batch · operation                      the same, of one operation of a batch
 ASKED     timestamp · request or operation       nothing: finds those two by time, while
                                                  history is pinned
@@ -46,7 +46,7 @@ from functools import lru_cache
 from struct import Struct
 from typing import Final
 
-from cluster_core.types import ID_BYTES, Digest, EntityId, GroupId, Name, Timestamp
+from cluster_core.common.types import ID_BYTES, Digest, EntityId, GroupId, Name, Timestamp
 
 _GROUP: Final = Struct(">H").pack
 _U32: Final = Struct(">I").pack

@@ -18,8 +18,8 @@ from weakref import WeakSet
 import msgspec
 from sortedcontainers import SortedDict
 
+from cluster_core.common.ports import DATA, FAMILIES, Batch, Random, StorageState
 from cluster_core.errors import KotobaError, StorageFailed, StorageFull
-from cluster_core.ports import DATA, FAMILIES, Batch, Random, StorageState
 from cluster_core.storage.leading import leading
 from cluster_core.storage.reserve import Reserve
 
@@ -144,7 +144,7 @@ class MemoryDisk:
 
 
 class MemoryEngine:
-    """An :class:`~cluster_core.ports.Engine` on a :class:`MemoryDisk`."""
+    """An :class:`~cluster_core.common.ports.Engine` on a :class:`MemoryDisk`."""
 
     def __init__(self, disk: MemoryDisk | None = None) -> None:
         self.disk = MemoryDisk() if disk is None else disk

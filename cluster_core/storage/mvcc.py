@@ -23,9 +23,9 @@ from collections.abc import Iterable, Iterator
 from struct import Struct
 from typing import Final
 
-from cluster_core.ports import DATA, Engine, Scan
+from cluster_core.common.ports import DATA, Engine, Scan
+from cluster_core.common.types import Timestamp
 from cluster_core.storage.keys import ALL_VERSIONS, TIMESTAMP_MAX
-from cluster_core.types import Timestamp
 
 __all__ = ["last_value", "newest", "read_at", "scan_at", "scan_newest", "versions"]
 

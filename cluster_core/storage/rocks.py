@@ -28,9 +28,10 @@ from weakref import WeakSet
 
 from rocksdict import Cache, ColumnFamily, Rdict, RdictIter, ReadOptions, SstFileWriter, WriteBatch
 
-from cluster_core.data_format import begin_folder
+from cluster_core.common.data_format import begin_folder
+from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, StorageState
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed, StorageFull
-from cluster_core.ports import DATA, GATHERED, RAFT, Batch, StorageState
+from cluster_core.storage.compaction import LOOK_EVERY_S, Tidying
 from cluster_core.storage.folder_lock import FolderLock
 from cluster_core.storage.inventory import Inventory
 from cluster_core.storage.leading import leading
@@ -45,9 +46,8 @@ from cluster_core.storage.rocks_options import (
     table_options,
 )
 from cluster_core.storage.scrub import Scrub, Scrubber
-from cluster_core.storage.syncing import SyncThread
-from cluster_core.storage.tables import RocksTable, TableFiles
-from cluster_core.storage.tidying import LOOK_EVERY_S, Tidying
+from cluster_core.storage.sst import RocksTable, TableFiles
+from cluster_core.storage.sync_thread import SyncThread
 from cluster_core.storage.watermark import WRITES_KEY, Watermark, read_write_count
 
 __all__ = ["RocksBatch", "RocksEngine"]
@@ -125,7 +125,7 @@ class RocksBatch:
 
 
 class RocksEngine:
-    """An :class:`~cluster_core.ports.Engine` in the folder ``path``, which is made if missing.
+    """An :class:`~cluster_core.common.ports.Engine` in the folder ``path``, which is made if missing.
 
     Raises :class:`~cluster_core.errors.StorageFailed` where the folder cannot be opened: another
     process uses it, it may not be written, what is in it is broken or of another format.

@@ -16,8 +16,8 @@ from typing import Final
 
 from rocksdict import AccessType, Cache, DBRecoveryMode, Rdict
 
+from cluster_core.common.ports import RAFT
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed, StorageFull
-from cluster_core.ports import RAFT
 from cluster_core.storage.inventory import Inventory, is_sst, is_wal, needs_file
 from cluster_core.storage.log_records import invalidate_foreign_records
 from cluster_core.storage.rocks_errors import damage_of, is_out_of_space

@@ -13,9 +13,9 @@ from rocksdict import (
     SliceTransform,
 )
 
-from cluster_core import descriptors
-from cluster_core.ports import DATA, GATHERED, RAFT
-from cluster_core.types import ID_BYTES
+from cluster_core.common import descriptors
+from cluster_core.common.ports import DATA, GATHERED, RAFT
+from cluster_core.common.types import ID_BYTES
 
 __all__ = [
     "FAMILY_NAMES",

@@ -17,8 +17,8 @@ from typing import Final, NamedTuple
 
 from rocksdict import Rdict, ReadOptions
 
+from cluster_core.common.ports import RAFT, Engine
 from cluster_core.errors import StorageFailed
-from cluster_core.ports import RAFT, Engine
 from cluster_core.storage.inventory import Inventory, ManifestCopy, current_manifest, is_sst, is_wal
 from cluster_core.storage.rocks_open import open_read_only
 from cluster_core.storage.rocks_options import (

@@ -12,8 +12,8 @@ from secrets import token_hex
 from threading import Thread
 from typing import Final
 
+from cluster_core.common.ports import RAFT, Engine
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed
-from cluster_core.ports import RAFT, Engine
 from cluster_core.storage import keys, sidecar
 from cluster_core.storage.folder_lock import FolderLock
 from cluster_core.storage.leading import leading
@@ -55,7 +55,7 @@ def store_files(folder: Path) -> list[Path]:
 
 
 class FolderVolume:
-    """A :class:`~cluster_core.ports.Volume` for a RocksDB store in ``folder``."""
+    """A :class:`~cluster_core.common.ports.Volume` for a RocksDB store in ``folder``."""
 
     def __init__(self, folder: Path, *, reserve_bytes: int = 0, scrub: Scrub | None = None) -> None:
         self.location = str(folder)

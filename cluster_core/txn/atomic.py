@@ -1,7 +1,7 @@
 """Executes several operations as one, at the leader of the home partition of the first.
 
 All in one partition: they are evaluated together, and are one entry of its log. Over several: a
-transaction (``transactions.py``), whose record lives here. Either way the whole request is tried
+transaction (``two_phase_commit.py``), whose record lives here. Either way the whole request is tried
 until it succeeds, fails for what the graph holds, or its time is over.
 """
 
@@ -14,11 +14,12 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import Random
+from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
 from cluster_core.errors import Conflict, NoLeader, OutcomeUnknown, RequestError
-from cluster_core.graph.operations import TransactionResult
-from cluster_core.graph.parts import Part, encode_change, guards_of
-from cluster_core.graph.several import (
+from cluster_core.graph.multi_op import (
     Evaluated,
     Shown,
     Wanted,
@@ -29,25 +30,24 @@ from cluster_core.graph.several import (
     parts_together,
     wanted,
 )
+from cluster_core.graph.operations import TransactionResult
+from cluster_core.graph.parts import Part, encode_change, guards_of
 from cluster_core.graph.unique import UniqueIndexes
-from cluster_core.hlc import HybridClock
-from cluster_core.ports import Random
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
+from cluster_core.txn.idempotency import Remembered, recall, remember, require_memory
 from cluster_core.txn.items import TransactionItem, result_of
-from cluster_core.txn.memory import Remembered, recall, remember, require_memory
 from cluster_core.txn.participant import PARTS_PER_TURN, LocksHeld, Participant, give_way
-from cluster_core.txn.premises import (
+from cluster_core.txn.read_validation import (
     holder_against,
     premises_among,
     require_untouched,
     writer_against,
 )
-from cluster_core.txn.transactions import Transactions
-from cluster_core.types import GroupId, NodeId, Timestamp, group_of
+from cluster_core.txn.two_phase_commit import Transactions
 
 __all__ = ["AtomicExecutor"]
 

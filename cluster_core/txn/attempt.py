@@ -7,12 +7,12 @@ from typing import Any
 
 import msgspec
 
+from cluster_core.common.types import EntityId, GroupId, Timestamp, group_of
 from cluster_core.errors import Conflict, KotobaError, NoLeader, Outdated, RequestError
 from cluster_core.graph.operations import TransactionResult
 from cluster_core.graph.parts import Answer, Part
 from cluster_core.txn.items import result_of
 from cluster_core.txn.records import RecordState, TransactionRecord, encode_transaction
-from cluster_core.types import EntityId, GroupId, Timestamp, group_of
 
 __all__ = ["Request", "Transaction"]
 
@@ -32,7 +32,7 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     batch: bytes = b""
     """The key of the dedupe entry that the operations of a batch share."""
     bundle: bool = False
-    """New edges that know nothing of each other (``bundles.py``)."""
+    """New edges that know nothing of each other (``edge_batches.py``)."""
     answer: bytes = b""
     """Of a statement, to be remembered."""
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster_core.ports import Random
+from cluster_core.common.ports import Random
 
 __all__ = ["PAUSE_S", "PAUSE_S_MAX", "Backoff"]
 

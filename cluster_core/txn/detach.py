@@ -11,7 +11,7 @@ intent holds the edges there as well. The home's leader walks that adjacency pag
 1. The halves of the page's edges in other partitions are deleted, at the commit timestamp.
 2. When all of that is applied, so are the halves at home. What the adjacency still lists is what
    remains to be done: any later leader goes on from there.
-3. When nothing is left, the intents go, and the record (``settlement.py``).
+3. When nothing is left, the intents go, and the record (``resolution.py``).
 
 A chunk may come twice, or late: it is evaluated only while the intent of its partition is there,
 and of edges that are still there. No entry of a log has more than ``detach_chunk_keys_max`` keys
@@ -28,20 +28,20 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.config import ClusterConfig
-from cluster_core.deadlines import in_ms
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, group_of, partition_of
 from cluster_core.errors import Conflict, KotobaError
 from cluster_core.graph.decompose import too_many_edges
 from cluster_core.graph.evaluate import evaluate
 from cluster_core.graph.parts import DropEdge, DropEdgeIn, Part, encode_change
 from cluster_core.graph.values import encode_message, message_decoder
-from cluster_core.hlc import HybridClock
-from cluster_core.ports import Engine
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys, mvcc
-from cluster_core.types import EntityId, GroupId, NodeId, Timestamp, group_of, partition_of
 
 __all__ = ["EdgeDeletion"]
 

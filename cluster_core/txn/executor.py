@@ -1,7 +1,7 @@
 """Executes operations at the leader of their home partition.
 
 What touches one partition is one entry of its log, together with all else that was evaluated there
-in the same turn. What touches several is a one-shot transaction (``transactions.py``). Both pass
+in the same turn. What touches several is a one-shot transaction (``two_phase_commit.py``). Both pass
 through here, one or ten thousand at a time, so that a batch shares its entries and frames.
 """
 
@@ -12,7 +12,10 @@ from collections.abc import Awaitable, Sequence
 from enum import Enum, auto
 from typing import Final
 
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import Random
+from cluster_core.common.types import EntityId, GroupId, Timestamp, group_of, id_of
 from cluster_core.errors import (
     Conflict,
     InternalError,
@@ -34,8 +37,6 @@ from cluster_core.graph.parts import (
     locks_of,
 )
 from cluster_core.graph.unique import partition_of_key
-from cluster_core.hlc import HybridClock
-from cluster_core.ports import Random
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
@@ -43,18 +44,17 @@ from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
-from cluster_core.txn.items import Item, answer_of, result_of
-from cluster_core.txn.memory import (
+from cluster_core.txn.idempotency import (
     Remembered,
     recall,
     remember,
     remember_batch,
     require_memory,
 )
+from cluster_core.txn.items import Item, answer_of, result_of
 from cluster_core.txn.participant import LocksHeld, give_way
-from cluster_core.txn.premises import holder_against
-from cluster_core.txn.transactions import Transactions
-from cluster_core.types import EntityId, GroupId, Timestamp, group_of, id_of
+from cluster_core.txn.read_validation import holder_against
+from cluster_core.txn.two_phase_commit import Transactions
 
 __all__ = ["Executor"]
 

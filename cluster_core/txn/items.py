@@ -7,12 +7,12 @@ from typing import Any
 
 import msgspec
 
+from cluster_core.common.types import Digest, Partition, Timestamp
+from cluster_core.graph.multi_op import PlacedOperation
 from cluster_core.graph.operations import Operation, OperationResult, TransactionResult
 from cluster_core.graph.parts import Answer, Outcome
-from cluster_core.graph.premises import Premises
-from cluster_core.graph.several import PlacedOperation
+from cluster_core.graph.read_set import Premises
 from cluster_core.graph.unique import UniqueKey
-from cluster_core.types import Digest, Partition, Timestamp
 
 __all__ = [
     "Item",

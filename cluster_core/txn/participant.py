@@ -15,9 +15,20 @@ from typing import Final, NoReturn
 
 import msgspec
 
-from cluster_core.config import ClusterConfig, LimitConfig
-from cluster_core.deadlines import in_ms, within
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.deadlines import in_ms, within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.supervision import spawn
+from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, RetryError
+from cluster_core.graph.multi_op import (
+    Shown,
+    Wanted,
+    evaluate_apart,
+    evaluate_several,
+    locks_of_several,
+    show,
+)
 from cluster_core.graph.parts import (
     Answer,
     DropVertex,
@@ -27,16 +38,7 @@ from cluster_core.graph.parts import (
     guards_of,
     locks_of,
 )
-from cluster_core.graph.several import (
-    Shown,
-    Wanted,
-    evaluate_apart,
-    evaluate_several,
-    locks_of_several,
-    show,
-)
 from cluster_core.graph.values import encode_message, message_decoder
-from cluster_core.hlc import HybridClock
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.replication.locks import Priority
@@ -44,8 +46,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
-from cluster_core.supervision import spawn
-from cluster_core.txn.premises import (
+from cluster_core.txn.read_validation import (
     holder_against,
     premises_among,
     require_untouched,
@@ -59,7 +60,6 @@ from cluster_core.txn.records import (
     PrepareRequest,
     ResolveRequest,
 )
-from cluster_core.types import EntityId, GroupId, NodeId, Timestamp, id_of
 
 __all__ = [
     "BEGIN_FLOOR",

@@ -21,9 +21,9 @@ from typing import Annotated
 
 import msgspec
 
-from cluster_core.deadlines import Milliseconds
+from cluster_core.common.deadlines import Milliseconds
+from cluster_core.common.types import EntityId, GroupId, Timestamp
 from cluster_core.graph.parts import Answer, Part
-from cluster_core.types import EntityId, GroupId, Timestamp
 
 __all__ = [
     "CheckRequest",
@@ -74,7 +74,7 @@ class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
     parts: Annotated[list[Part], msgspec.Meta(min_length=1)]
     operations: list[int] = []
     bundle: bool = False
-    """They know nothing of each other, and want no answers (``bundles.py``). Who passes over this
+    """They know nothing of each other, and want no answers (``edge_batches.py``). Who passes over this
     prepares the same, and only does not say which were ``refused``."""
 
     def __post_init__(self) -> None:

@@ -23,16 +23,17 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from cluster_core.config import ClusterConfig
-from cluster_core.deadlines import in_ms
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
-from cluster_core.hlc import HybridClock
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
-from cluster_core.txn.memory import forget
+from cluster_core.txn.idempotency import forget
 from cluster_core.txn.participant import Participant, begin_floor, find_leaders
 from cluster_core.txn.records import (
     CheckRequest,
@@ -43,8 +44,7 @@ from cluster_core.txn.records import (
     decode_transaction,
     encode_transaction,
 )
-from cluster_core.txn.settlement import Committed, Settlement
-from cluster_core.types import GroupId, NodeId, Timestamp
+from cluster_core.txn.resolution import Committed, Settlement
 
 __all__ = ["PAUSE_AFTER", "Recovery", "walk", "walk_records"]
 

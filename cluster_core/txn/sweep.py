@@ -13,19 +13,19 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from typing import Final
 
-from cluster_core.config import ClusterConfig
-from cluster_core.deadlines import Looks, within
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.supervision import report_failure
+from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.errors import KotobaError
-from cluster_core.hlc import HybridClock
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
-from cluster_core.supervision import report_failure
-from cluster_core.txn.memory import decode_remembered, owner_of, owners_refused
+from cluster_core.txn.idempotency import decode_remembered, owner_of, owners_refused
 from cluster_core.txn.participant import BEGIN_FLOOR, begin_floor
 from cluster_core.txn.records import RecordState, decode_transaction
 from cluster_core.txn.recovery import Recovery, walk, walk_records
-from cluster_core.types import GroupId, Timestamp
 
 __all__ = ["Sweep"]
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from app.gateway.main import Gateway
+from kotoba_server.gateway.main import Gateway
 
 
 def http_scope(method: str, path: str, **fields: Any) -> dict[str, Any]:

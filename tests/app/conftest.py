@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
-from app.gateway.main import Gateway, create_app
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from kotoba_server.gateway.main import Gateway, create_app
 from tests.app.fake_database import FakeDatabase
 
 SMALL = LimitConfig(

@@ -9,33 +9,10 @@ from typing import Any
 
 import msgspec
 
-from cluster_core.config import ClusterConfig, LimitConfig
-from cluster_core.cypher.statements import Access, CypherResult
-from cluster_core.errors import DependencyFailed, KotobaError, NotFound, Unavailable
-from cluster_core.events import Event
-from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.merging import FindingOperation
-from cluster_core.graph.operations import (
-    BatchOperation,
-    CreateEdge,
-    CreateNode,
-    Operation,
-    OperationResult,
-    TransactionResult,
-)
-from cluster_core.issues import Issue
-from cluster_core.measures import Durations, Measures
-from cluster_core.node.backups.backups import ArchivePage
-from cluster_core.node.clearing import Cleared
-from cluster_core.node.meta.api_keys import ANYBODY, ApiKey, Role
-from cluster_core.node.reading.promptly import Tell
-from cluster_core.node.restoring.job import Job
-from cluster_core.placement.distribution import DistributionStats, NodeLoad
-from cluster_core.query.by_key import KeyedQuery
-from cluster_core.query.plan import Blocks, Get, Query
-from cluster_core.query.planner import Explanation, explain
-from cluster_core.query.results import BlockRow, QueryResult, Row, Statistics
-from cluster_core.status import (
+from cluster_core.catalog.api_keys import ANYBODY, ApiKey, Role
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.metrics import Durations, Measures
+from cluster_core.common.status import (
     BackupJobStatus,
     BackupStatus,
     ClusterStatus,
@@ -58,7 +35,30 @@ from cluster_core.status import (
     StorageStatus,
     TaskStatus,
 )
-from cluster_core.types import Digest
+from cluster_core.common.types import Digest
+from cluster_core.coordinator.read.point_reads import Tell
+from cluster_core.coordinator.statements.delete_all import Cleared
+from cluster_core.cypher.statements import Access, CypherResult
+from cluster_core.errors import DependencyFailed, KotobaError, NotFound, Unavailable
+from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.events import Event
+from cluster_core.graph.keyed_operations import FindingOperation
+from cluster_core.graph.operations import (
+    BatchOperation,
+    CreateEdge,
+    CreateNode,
+    Operation,
+    OperationResult,
+    TransactionResult,
+)
+from cluster_core.jobs.backup.backups import ArchivePage
+from cluster_core.jobs.ingest.job import Job
+from cluster_core.query.by_key import KeyedQuery
+from cluster_core.scan.access_path import Explanation, explain
+from cluster_core.scan.plan import Blocks, Get, Query
+from cluster_core.scan.results import BlockRow, QueryResult, Row, Statistics
+from cluster_core.server.diagnostics import Issue
+from cluster_core.topology.placement.distribution import DistributionStats, NodeLoad
 
 TIMESTAMP = 1_795_447_000_123 << 16 | 7
 TIMESTAMP_TEXT = "1795447000123.00007"

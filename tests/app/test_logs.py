@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from app.logs import configure_logs
+from kotoba_server.logs import configure_logs
 
 
 @pytest.mark.parametrize("format_", ["text", "json"])

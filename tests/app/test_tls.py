@@ -9,8 +9,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
-from app.commands.certs import Authority, NodeSpec, make_certificates
-from app.tls import BadCertificate, NodeName, NodeTls, TlsFiles, name_in
+from kotoba_server.cli.commands.certs import Authority, NodeSpec, make_certificates
+from kotoba_server.tls import BadCertificate, NodeName, NodeTls, TlsFiles, name_in
 
 NODES = [NodeSpec("node1", ("127.0.0.1",)), NodeSpec("node2", ("127.0.0.1",))]
 

@@ -7,9 +7,9 @@ import sys
 import pytest
 from opentelemetry import propagate, trace
 
-from app.client import CommandFailed
-from app.commands.serve import _start_traces
-from app.traces import start_traces
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.daemon.serve import _start_traces
+from kotoba_server.traces import start_traces
 
 
 @pytest.mark.parametrize(

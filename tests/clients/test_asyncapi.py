@@ -6,7 +6,7 @@ import json
 
 from jsonschema import Draft7Validator
 
-from app.gateway.openapi_export import ASYNCAPI_PATH
+from kotoba_server.gateway.openapi_export import ASYNCAPI_PATH
 from tests.documents import ROOT
 
 

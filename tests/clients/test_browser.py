@@ -17,7 +17,7 @@ import httpx
 import pytest
 from websockets.sync.client import ClientConnection, connect
 
-from app.dev_cluster import HOST, LocalCluster
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster
 from tests.documents import ROOT
 
 SOURCE: Final = ROOT / "clients" / "typescript"

@@ -13,7 +13,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, programs_of
 
 CLIENTS: Final = ROOT / "clients"

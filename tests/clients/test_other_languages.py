@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, blocks_of, commands_of
 
 CLIENTS: Final = ROOT / "clients"

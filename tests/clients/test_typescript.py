@@ -15,7 +15,7 @@ from typing import Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, blocks_of
 
 SOURCE: Final = ROOT / "clients" / "typescript"

@@ -7,12 +7,12 @@ from contextlib import asynccontextmanager
 from typing import Literal, cast
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.types import Digest
 from cluster_core.errors import KotobaError
 from cluster_core.graph.operations import BatchOperation, Operation, OperationResult
-from cluster_core.query.plan import Count
-from cluster_core.query.results import CountRow
-from cluster_core.types import Digest
+from cluster_core.scan.plan import Count
+from cluster_core.scan.results import CountRow
 
 __all__ = ["count", "digests", "execute", "single_node"]
 

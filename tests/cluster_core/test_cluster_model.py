@@ -13,7 +13,8 @@ from typing import Any, cast
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import KotobaError, NotFound
 from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.operations import (
@@ -28,7 +29,7 @@ from cluster_core.graph.operations import (
     UpdateNode,
 )
 from cluster_core.graph.values import Value
-from cluster_core.query.plan import (
+from cluster_core.scan.plan import (
     GROUP_BY_LABEL,
     Comparison,
     Count,
@@ -43,8 +44,7 @@ from cluster_core.query.plan import (
     Traverse,
     Where,
 )
-from cluster_core.query.results import CountRow, PathRow, TraversedVertex, VersionRow
-from cluster_core.types import Digest, Timestamp
+from cluster_core.scan.results import CountRow, PathRow, TraversedVertex, VersionRow
 from tests.cluster_core.query.test_execute_model import bfs, fits, lightest, steps
 from tests.cluster_core.query.two_nodes import Snapshot
 from tests.cluster_core.single_node import single_node

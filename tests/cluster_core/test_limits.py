@@ -10,8 +10,10 @@ from pathlib import Path
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.coordinator.write.assembly import fingerprint_in_pauses
 from cluster_core.errors import InvalidRequest, KotobaError, Overloaded, TooLarge
+from cluster_core.graph.multi_op import fingerprint_among, fingerprint_several
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -20,10 +22,8 @@ from cluster_core.graph.operations import (
     Operation,
     UpdateNode,
 )
-from cluster_core.graph.several import fingerprint_among, fingerprint_several
-from cluster_core.node.writing.assembly import fingerprint_in_pauses
-from cluster_core.query.plan import FindNodes, Get
-from cluster_core.query.results import QueryResult
+from cluster_core.scan.plan import FindNodes, Get
+from cluster_core.scan.results import QueryResult
 from tests.app.asgi import while_others_run
 from tests.cluster_core.single_node import single_node
 

@@ -7,15 +7,15 @@ from typing import Any
 import msgspec
 import pytest
 
+from cluster_core.common.hlc import TIMESTAMP_MAX
+from cluster_core.coordinator.changefeed.feed import read_piece, read_portion
 from cluster_core.graph.operations import DeleteNode
-from cluster_core.hlc import TIMESTAMP_MAX
-from cluster_core.membership.forming import Founding
-from cluster_core.node.events.feed import read_piece, read_portion
-from cluster_core.query.tasks import ExpandTask, LoadTask
+from cluster_core.raft.messages import Append, Heartbeat
+from cluster_core.scan.tasks import ExpandTask, LoadTask
 from cluster_core.storage import MemoryEngine
+from cluster_core.topology.membership.bootstrap import Founding
 from cluster_core.txn.items import TransactionItem
 from cluster_core.txn.records import DecideRequest, PrepareItem
-from cluster_core.wire.messages import Append, Heartbeat
 
 DIGEST = bytes(32)
 MEMBER = ("node1", "its store", "a:1")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import InvalidRequest, NotFound
 from tests.cluster_core.single_node import single_node
 

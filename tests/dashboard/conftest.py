@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.visit import BROWSER, OPTIONS, PATIENCE_MS, Visitor
 
 START_S: Final = 60.0

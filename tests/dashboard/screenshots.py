@@ -14,10 +14,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from app.demo.code_graph import read_code_graph, standard_library
-from app.demo.load import load_edges, load_vertices
-from app.dev_cluster import LocalCluster
 from kotoba_client import AsyncClient, Client
+from kotoba_server.cli.demo.code_graph import read_code_graph, standard_library
+from kotoba_server.cli.demo.load import load_edges, load_vertices
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.visit import BROWSER, OPTIONS, Visitor, drawn, eventually, place_of
 from tests.documents import ROOT
 

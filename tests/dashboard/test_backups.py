@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from app.dev_cluster import LocalCluster
 from kotoba_client import Client
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.conftest import START_S
 from tests.dashboard.visit import Visitor
 

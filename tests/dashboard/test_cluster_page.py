@@ -8,7 +8,7 @@ from typing import Any
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.visit import Visitor, eventually
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from app.dev_cluster import LocalCluster
 from kotoba_client import Client
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.visit import Visitor, drawn, eventually
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect

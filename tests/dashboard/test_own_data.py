@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster
 from kotoba_client import Client, CreateNode
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.visit import Visitor, drawn, eventually
 
 expect = pytest.importorskip("playwright.sync_api", reason="Playwright is not installed").expect

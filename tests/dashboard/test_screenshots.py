@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from app.demo.code_graph import standard_library
-from app.dev_cluster import LocalCluster
+from kotoba_server.cli.demo.code_graph import standard_library
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.dashboard.screenshots import IMAGES, photograph
 from tests.dashboard.visit import Visitor
 

@@ -23,11 +23,13 @@ from unittest.mock import patch
 import msgspec
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
-from cluster_core.data_format import FORMAT_VERSION
-from cluster_core.events import Change, Resolved
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.data_format import FORMAT_VERSION
+from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.types import partition_of
 from cluster_core.graph.cid import parse_cid
-from cluster_core.graph.merging import MergeNode, NodeKey
+from cluster_core.graph.events import Change, Resolved
+from cluster_core.graph.keyed_operations import MergeNode, NodeKey
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -39,11 +41,9 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import Link, Value
-from cluster_core.hlc import first_of_ms
 from cluster_core.query.by_key import KeyedQuery
-from cluster_core.query.plan import Blocks, FindEdges, FindNodes, Get, History, Neighbours, OrderBy
-from cluster_core.txn.settlement import Settlement
-from cluster_core.types import partition_of
+from cluster_core.scan.plan import Blocks, FindEdges, FindNodes, Get, History, Neighbours, OrderBy
+from cluster_core.txn.resolution import Settlement
 
 __all__ = ["KEPT", "as_text", "opened", "read_all", "unpack"]
 

@@ -10,9 +10,9 @@ from hashlib import sha256
 import msgspec
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
-from cluster_core.events import Change, Resolved
+from cluster_core.common.config import ClusterConfig
 from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.events import Change, Resolved
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -23,7 +23,7 @@ from cluster_core.graph.operations import (
     UpdateNode,
 )
 from cluster_core.graph.values import Link
-from cluster_core.query.plan import Blocks, FindEdges, FindNodes, History, Neighbours, OrderBy
+from cluster_core.scan.plan import Blocks, FindEdges, FindNodes, History, Neighbours, OrderBy
 
 BEGAN_MS = 1_800_000_000_000
 PARTITIONS = 8

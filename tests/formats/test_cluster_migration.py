@@ -10,15 +10,15 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from cluster_core.data_format import FORMAT_VERSION
+from cluster_core.common.data_format import FORMAT_VERSION
+from cluster_core.common.ports import DATA, RAFT
 from cluster_core.graph.operations import OperationResult
-from cluster_core.migration import migrate
-from cluster_core.ports import DATA, RAFT
-from cluster_core.query.plan import Get
 from cluster_core.replication.command import decode_command
-from cluster_core.replication.history import kept_pairs
 from cluster_core.replication.log_store import LogStore
+from cluster_core.replication.mvcc_gc import kept_pairs
 from cluster_core.replication.replica import read_applied
+from cluster_core.scan.plan import Get
+from cluster_core.server.migration import migrate
 from cluster_core.storage import MemoryEngine, RocksEngine, keys
 from tests.formats.folder import KEPT, unpack
 from tests.simulation.checks.watch import Watch

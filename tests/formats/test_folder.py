@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster_core.data_format import FORMAT_VERSION
-from cluster_core.ports import DATA
+from cluster_core.common.data_format import FORMAT_VERSION
+from cluster_core.common.ports import DATA
 from cluster_core.storage import RocksEngine, keys
 from tests.formats.folder import KEPT, as_text, opened, read_all, unpack
 

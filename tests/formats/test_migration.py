@@ -11,16 +11,16 @@ from contextlib import closing, suppress
 
 import pytest
 
-from app.client import CommandFailed
-from app.commands import recover
-from cluster_core.data_format import FORMAT_VERSION
+from cluster_core.common.data_format import FORMAT_VERSION
+from cluster_core.common.ports import DATA, RAFT
+from cluster_core.coordinator.write.format1_requests import MIGRATED_AT
 from cluster_core.errors import IdempotencyKeyReused, StorageFailed
 from cluster_core.graph.operations import BatchOperation, CreateNode, UpdateNode
-from cluster_core.migration import migrate, needs_migration
-from cluster_core.node.writing.format1_requests import MIGRATED_AT
-from cluster_core.ports import DATA, RAFT
-from cluster_core.query.plan import FindNodes
+from cluster_core.scan.plan import FindNodes
+from cluster_core.server.migration import migrate, needs_migration
 from cluster_core.storage import RocksEngine, keys
+from kotoba_server.cli.commands import recover
+from kotoba_server.command_errors import CommandFailed
 from tests.formats.folder import KEPT, unpack
 from tests.formats.format1_graph import BULK, opened, read_changes, read_graph
 

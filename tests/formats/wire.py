@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 
 import cluster_core
+from cluster_core.common.ports import RAFT, Hello, Protocols
 from cluster_core.graph.blocks import (
     decode_block,
     digest_of,
@@ -24,30 +25,22 @@ from cluster_core.graph.blocks import (
 )
 from cluster_core.graph.parts import Change, LockKind, PutEdge, encode_change
 from cluster_core.graph.records import EDGE, VERTEX, first_record, next_record
-from cluster_core.membership.forming import Founding, Profile, Report, encode_report
-from cluster_core.membership.gossip import Claim, Message
-from cluster_core.membership.hello import Welcome
-from cluster_core.ports import RAFT, Hello, Protocols
-from cluster_core.replication import mesh
+from cluster_core.raft.messages import CONFIGURATION, Append, Entry, Heartbeat, SnapshotOffer, Vote
+from cluster_core.replication import rpc
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.snapshots.messages import Begin, Header
 from cluster_core.storage import MemoryDisk, MemoryEngine
+from cluster_core.topology.membership.bootstrap import Founding, Profile, Report, encode_report
+from cluster_core.topology.membership.gossip import Claim, Message
+from cluster_core.topology.membership.handshake import Welcome
 from cluster_core.txn.records import (
     PrepareItem,
     PrepareRequest,
     RecordState,
     TransactionRecord,
     encode_transaction,
-)
-from cluster_core.wire.messages import (
-    CONFIGURATION,
-    Append,
-    Entry,
-    Heartbeat,
-    SnapshotOffer,
-    Vote,
 )
 
 __all__ = ["KEPT", "examples", "fields"]
@@ -127,11 +120,11 @@ def _travel() -> Iterator[tuple[str, bytes]]:
     yield "report", encode_report(Report(member, 64, 3, (member,), FOUNDING, None, 100, ADA))
     append = Append(1, 2, 3, 4, 5, 4, 5, (Entry(4, 6, b"data"),))
     messages = [append, Heartbeat(1, 2, 3, 4, 5, 6, 7), Vote(1, 2, 3, 4, 5, 4, True, True), OFFER]
-    yield "frame of Raft", encode(mesh.Frame(mesh.RAFT, 0, T, msgspec.Raw(encode(messages))))
+    yield "frame of Raft", encode(rpc.Frame(rpc.RAFT, 0, T, msgspec.Raw(encode(messages))))
     put = PutEdge(KNOWS, "knows", ADA, BOB, LINK)
     prepare = encode(PrepareRequest([PrepareItem(b"transaction", T, 1, 2, [put], [0])], 7, 5_000))
-    request = encode(mesh.Request("txn.prepare", prepare))
-    yield "frame of a request", encode(mesh.Frame(mesh.REQUEST, 9, T, msgspec.Raw(request)))
+    request = encode(rpc.Request("txn.prepare", prepare))
+    yield "frame of a request", encode(rpc.Frame(rpc.REQUEST, 9, T, msgspec.Raw(request)))
     claim = Claim("node3", 2, "suspected", ("node1", "node2"))
     yield "gossip", encode(Message((claim,), ("node3",), {"node4": 1_500}))
     yield "snapshot", encode(Begin(Header("cluster", "node1", T, b"transfer", OFFER), b"of whom"))

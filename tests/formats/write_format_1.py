@@ -21,6 +21,7 @@ from tempfile import TemporaryDirectory
 
 import format1_graph
 import msgspec
+from cluster_core.ports import DATA, RAFT
 from tests.simulation.bank import Bank, Teller
 from tests.simulation.chaos import Chaos
 from tests.simulation.hubs import HUB_LIMITS, Hubs, Surveyor
@@ -28,7 +29,6 @@ from tests.simulation.librarian import Librarian
 from tests.simulation.workload import Client, History
 from tests.simulation.world import SIM_CONFIG, simulate
 
-from cluster_core.ports import DATA, RAFT
 from cluster_core.replication.snapshots.staging import Manifest
 from cluster_core.storage import RocksEngine, keys
 

@@ -13,23 +13,23 @@ from typing import Final
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.deadlines import within
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import META_GROUP, Digest, NodeName, group_of, partition_of
+from cluster_core.coordinator.changefeed import feed
 from cluster_core.errors import KotobaError
-from cluster_core.graph.merging import MergeNode
+from cluster_core.graph.keyed_operations import MergeNode
 from cluster_core.graph.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
-from cluster_core.node.events import feed
-from cluster_core.query.plan import Count
-from cluster_core.txn.settlement import Settlement
-from cluster_core.types import META_GROUP, Digest, NodeName, group_of, partition_of
+from cluster_core.scan.plan import Count
+from cluster_core.txn.resolution import Settlement
 from tests.held import hold_back
-from tests.simulation.clients.hubs import HUB_LIMITS
+from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
 from tests.simulation.schedules import restoring
 from tests.simulation.schedules.divergence import GROUP, a_changed_byte, damage
 from tests.simulation.schedules.feed import follow
-from tests.simulation.schedules.following import caught_up, come_to
 from tests.simulation.schedules.members import join
+from tests.simulation.schedules.standby import caught_up, come_to
 from tests.simulation.schedules.steps import (
     ask,
     at_home,

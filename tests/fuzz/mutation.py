@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from cluster_core.wire import UNREADABLE
+from cluster_core.common.wire import UNREADABLE
 
 __all__ = ["mutated_bytes", "mutated_message", "mutated_value"]
 

@@ -15,13 +15,13 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final
 
-from app.bolt.connection import BoltConnection
-from app.dev_cluster import free_ports
-from app.gateway.access import digest_of
-from app.gateway.main import create_app
-from app.peers.transport import HttpTransport
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, KeyConfig, LimitConfig
+from cluster_core.common.config import ClusterConfig, KeyConfig, LimitConfig
+from kotoba_server.bolt.connection import BoltConnection
+from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.gateway.access import digest_of
+from kotoba_server.gateway.main import create_app
+from kotoba_server.peers.transport import HttpTransport
 
 __all__ = ["KEY", "fuzz", "serving"]
 

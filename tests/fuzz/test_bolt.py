@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import pytest
 
-from app.bolt.framing import chunked
-from app.bolt.packstream import Structure
+from kotoba_server.bolt.framing import chunked
+from kotoba_server.bolt.packstream import Structure
 from tests.app.bolt import wire
 from tests.app.bolt.wire import ALL, Message, Wire, framed, greeting, handshake, packed
 from tests.fuzz.mutation import mutated_bytes, mutated_value

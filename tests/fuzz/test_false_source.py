@@ -12,16 +12,16 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from cluster_core.catalog.api_keys import ApiKey, id_of
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import InvalidRequest, KotobaError
 from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.node.following.link import Answer, encode
-from cluster_core.node.following.tie import Tie
-from cluster_core.node.meta.api_keys import ApiKey, id_of
+from cluster_core.jobs.standby.protocol import Answer, encode
+from cluster_core.jobs.standby.state import Tie
 from tests.fuzz.mutation import mutated_message
 from tests.simulation.harness.pair import Pair, in_pair
 from tests.simulation.harness.world import play
-from tests.simulation.schedules.following import caught_up, come_to, insist, tie_of
+from tests.simulation.schedules.standby import caught_up, come_to, insist, tie_of
 from tests.simulation.schedules.steps import create, settle
 
 pytestmark = [pytest.mark.simulation, pytest.mark.operations]

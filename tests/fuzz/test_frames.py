@@ -12,17 +12,17 @@ from typing import Any, Final
 import httpx
 import msgspec
 
-from app.peers.calls import Calls
-from app.peers.framing import FrameReader, frame_header
-from app.peers.links import HELLO
-from app.peers.proofs import ClusterSecret
-from app.peers.transport import CALL
+from cluster_core.common.ports import Hello
 from cluster_core.errors import Refused, RequestError, RetryError, TooLarge
 from cluster_core.graph.operations import CreateNode
-from cluster_core.membership.hello import SPOKEN
-from cluster_core.ports import Hello
+from cluster_core.raft.messages import SnapshotOffer
 from cluster_core.replication.snapshots.messages import SNAPSHOT, Begin, Chunk, Header
-from cluster_core.wire.messages import SnapshotOffer
+from cluster_core.topology.membership.handshake import SPOKEN
+from kotoba_server.peers.authentication import ClusterSecret
+from kotoba_server.peers.calls import Calls
+from kotoba_server.peers.framing import FrameReader, frame_header
+from kotoba_server.peers.links import HELLO
+from kotoba_server.peers.transport import CALL
 from tests.fuzz.mutation import mutated_bytes, mutated_message
 from tests.fuzz.runs import fuzz, serving
 

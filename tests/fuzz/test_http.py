@@ -13,11 +13,11 @@ from typing import Any, Final
 import httpx
 import pytest
 
-from app.dev_cluster import free_ports
-from app.gateway.openapi_export import PATH
-from app.gateway.schemas.values import CID_EXAMPLE
-from app.peers.exchange import read_whole
-from app.peers.server import EmbeddedServer, Receive, Scope, Send
+from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.gateway.openapi_export import PATH
+from kotoba_server.gateway.schemas.values import CID_EXAMPLE
+from kotoba_server.http.exchange import read_whole
+from kotoba_server.http.server import EmbeddedServer, Receive, Scope, Send
 from tests.fuzz.mutation import mutated_bytes, mutated_value
 from tests.fuzz.runs import KEY, fuzz, serving
 

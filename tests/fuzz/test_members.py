@@ -14,16 +14,16 @@ from typing import Any, Final
 import msgspec
 import pytest
 
+from cluster_core.catalog.member_directory import Acquaintances
 from cluster_core.cluster import KotobaCluster
-from cluster_core.deadlines import within
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import NodeId
+from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, RetryError
-from cluster_core.life import Life
-from cluster_core.node.acquaintances import Acquaintances
-from cluster_core.replication.mesh import RAFT, REPLY, REQUEST, Frame, Mesh
+from cluster_core.raft.messages import Message
+from cluster_core.replication.rpc import RAFT, REPLY, REQUEST, Frame, Mesh
 from cluster_core.replication.snapshots.messages import SNAPSHOT
-from cluster_core.types import NodeId
-from cluster_core.wire import UNREADABLE
-from cluster_core.wire.messages import Message
+from cluster_core.server.lifecycle import Life
 from tests.fuzz.life import LIFE, be_restored_and_followed, live
 from tests.fuzz.mutation import mutated_message
 from tests.fuzz.runs import fuzz

@@ -14,11 +14,11 @@ from typing import Final
 import httpx
 import pytest
 
-from app.commands.certs import NodeSpec, make_certificates
-from app.dev_cluster import LocalCluster
-from app.gateway.access import digest_of
-from app.gateway.openapi_export import PATH
-from app.settings import child_environment
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.gateway.access import digest_of
+from kotoba_server.gateway.openapi_export import PATH
+from kotoba_server.settings import child_environment
 from tests.fuzz.runs import FIRST, KEY, SECONDS
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]

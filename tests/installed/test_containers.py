@@ -18,7 +18,7 @@ import httpx
 import neo4j
 import pytest
 
-from app.dev_cluster import are_free
+from kotoba_server.daemon.dev_cluster import are_free
 from tests.documents import (
     COMMAND_S,
     ROOT,

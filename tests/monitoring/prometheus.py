@@ -14,7 +14,7 @@ import httpx
 import pytest
 import yaml
 
-from app.dev_cluster import HOST, free_ports
+from kotoba_server.daemon.dev_cluster import HOST, free_ports
 from tests.documents import ROOT
 
 __all__ = ["MONITORING", "Prometheus", "needs_prometheus", "promtool"]

@@ -14,8 +14,8 @@ import pytest
 import typer
 import yaml
 
-from app.cli.client import client_app
-from app.gateway.main import create_app
+from kotoba_server.cli.client import client_app
+from kotoba_server.gateway.main import create_app
 from tests.app.fake_database import FakeDatabase
 from tests.documents import ROOT, blocks_of
 from tests.monitoring.prometheus import MONITORING, needs_prometheus, promtool

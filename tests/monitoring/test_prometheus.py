@@ -10,8 +10,8 @@ import httpx
 import orjson
 import pytest
 
-from app.commands.certs import NodeSpec, make_certificates
-from app.dev_cluster import LocalCluster
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.monitoring.prometheus import MONITORING, Prometheus, needs_prometheus
 from tests.process.test_full_disk import disk, fill_to_the_last_byte
 from tests.waiting import eventually

@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import pytest
 
-from app.cli import run
-from app.cli.client import client_app
-from app.dev_cluster import LocalCluster
 from benchmarks.s3_server import BUCKET, s3_server
 from kotoba_client import Client
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, typed_in
 from tests.waiting import eventually
 

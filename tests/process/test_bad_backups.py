@@ -12,10 +12,10 @@ from typing import Final
 
 import pytest
 
-from app.cli import run
-from app.cli.client import client_app
-from app.dev_cluster import HOST, LocalCluster, free_ports
 from kotoba_client import Client
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_ports
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]

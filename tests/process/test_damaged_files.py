@@ -7,7 +7,7 @@ import os
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, typed_in
 from tests.waiting import eventually
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from app.dev_cluster import HOST, LocalCluster
 from kotoba_client import Client, ClusterEvent
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster, LocalNode
-from app.settings import parse_address
+from kotoba_server.daemon.dev_cluster import LocalCluster, LocalNode
+from kotoba_server.settings import parse_address
 
 pytestmark = pytest.mark.process
 

@@ -14,7 +14,7 @@ from typing import Any, Final
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]
 

@@ -10,8 +10,8 @@ from typing import Final
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster
 from benchmarks.turnover import let_go, until_at_rest
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.process.recorded import Recorder
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]

@@ -12,8 +12,8 @@ from typing import Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster
 from kotoba_client import Client
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]
 
@@ -22,7 +22,7 @@ READY_S: Final = 60.0
 PAUSE_S: Final = 0.5
 CHUNK: Final = 10
 """So few rows in a request that also a fast machine needs some seconds for all."""
-KOTOBA: Final = [sys.executable, "-c", "from app.cli import client; client()"]
+KOTOBA: Final = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
 
 
 @pytest.mark.timeout(600)

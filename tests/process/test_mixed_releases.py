@@ -12,7 +12,7 @@ import time
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT
 from tests.process.recorded import Recorder
 

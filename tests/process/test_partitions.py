@@ -14,7 +14,7 @@ from typing import Final
 
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.process.recorded import Recorder
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]

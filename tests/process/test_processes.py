@@ -13,8 +13,8 @@ from typing import Final
 import httpx
 import pytest
 
-from app.commands.certs import NodeSpec, make_certificates
-from app.dev_cluster import HOST, ClusterFailed, LocalCluster, free_run
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.daemon.dev_cluster import HOST, ClusterFailed, LocalCluster, free_run
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]

@@ -13,7 +13,7 @@ from typing import Any, Final
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster, LocalNode
+from kotoba_server.daemon.dev_cluster import LocalCluster, LocalNode
 from tests.documents import ROOT, Command, Shell, blocks_of, commands_of, comparable, typed_in
 
 pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
@@ -83,7 +83,14 @@ def session() -> list[Command]:
 
 def refusal(node: LocalNode) -> str:
     """Why it cannot be recovered."""
-    command = [sys.executable, "-m", "app", "recover", f"--data-dir={node.data_dir}", "--yes"]
+    command = [
+        sys.executable,
+        "-m",
+        "kotoba_server",
+        "recover",
+        f"--data-dir={node.data_dir}",
+        "--yes",
+    ]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S, check=False)
     assert ended.returncode == 1
     return ended.stderr

@@ -9,7 +9,7 @@ from typing import Any
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.app.cli.test_bulk_processes import ROWS, kotoba, write_files
 
 pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]

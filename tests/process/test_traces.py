@@ -10,7 +10,7 @@ import httpx
 import pytest
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.waiting import eventually
 
 START_S = 30.0

@@ -8,22 +8,22 @@ from collections.abc import Collection, Coroutine, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from tests.simulation.checks.linearizability import check
 from tests.simulation.checks.models import EntityModel
 from tests.simulation.checks.past import compare_past
 from tests.simulation.checks.watch import Watch
-from tests.simulation.clients.archivist import Archivist
+from tests.simulation.clients.backups import Archivist
 from tests.simulation.clients.bank import Bank, Teller
+from tests.simulation.clients.cypher import Desk, Scribe
+from tests.simulation.clients.detach import HUB_LIMITS, Hubs, Surveyor
+from tests.simulation.clients.edge_batches import Loom, Weaver
 from tests.simulation.clients.feed_reader import FeedReader
-from tests.simulation.clients.hubs import HUB_LIMITS, Hubs, Surveyor
-from tests.simulation.clients.librarian import Librarian
-from tests.simulation.clients.registrar import OwnerModel, Registrar
-from tests.simulation.clients.scribe import Desk, Scribe
-from tests.simulation.clients.weaver import Loom, Weaver
+from tests.simulation.clients.indexes import Librarian
+from tests.simulation.clients.unique_keys import OwnerModel, Registrar
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.chaos import Chaos
-from tests.simulation.harness.namesakes import few_ids
+from tests.simulation.harness.id_collisions import few_ids
 from tests.simulation.harness.world import SIM_CONFIG, World, simulate
 
 __all__ = ["FORGETFUL", "Plan", "Run", "run"]
@@ -131,12 +131,12 @@ def run(
     With more ``nodes`` than a partition has replicas, no node has all of them. ``only`` names the
     kinds of faults that are wanted (``chaos.py``). Every third seed forgets its past soon; every
     fifth is ``impatient``, and decides for coordinators that are still at work. With ``surveyors``
-    a vertex with three edges is deleted in chunks (``hubs.py``). ``registrars`` work with vertices
-    by their unique keys (``registrar.py``). With ``ids`` there are no more
-    different ones, so that entities meet whose CIDs begin alike (``namesakes.py``). With
+    a vertex with three edges is deleted in chunks (``detach.py``). ``registrars`` work with vertices
+    by their unique keys (``unique_keys.py``). With ``ids`` there are no more
+    different ones, so that entities meet whose CIDs begin alike (``id_collisions.py``). With
     ``turnover`` members come and go (``turnover.py``). ``weavers`` send batches of edges
-    (``weaver.py``), ``scribes`` statements (``scribe.py``). With ``backups`` some are made all the
-    while (``archivist.py``).
+    (``edge_batches.py``), ``scribes`` statements (``cypher.py``). With ``backups`` some are made all the
+    while (``backups.py``).
     """
     plan = Plan(
         nodes=nodes,

@@ -165,9 +165,9 @@ def _settings() -> Iterator[Fact]:
 
 async def _metrics() -> list[Fact]:
     from app.main import create_app
+    from cluster_core.config import ClusterConfig
 
     from cluster_core.cluster import KotobaCluster
-    from cluster_core.config import ClusterConfig
 
     cluster = KotobaCluster("node1", ClusterConfig(partition_count=1))
     await cluster.start("127.0.0.1:8080")

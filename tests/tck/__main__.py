@@ -19,7 +19,7 @@ from typing import Final
 from unittest.mock import patch
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher import engine
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.loop import SimLoop

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final
 
 from cluster_core.cypher.arithmetic import add, divide, integer
-from cluster_core.cypher.comparing import sort_key
+from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.functions.signatures import Aggregate
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, require_room, weight

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from cluster_core.common.types import ID_BYTES, Name
 from cluster_core.cypher.functions.signatures import Function, World
 from cluster_core.cypher.ids import integer_id
 from cluster_core.cypher.values import Datum, Element, Kind, Relationship
 from cluster_core.graph.cid import cid_text
-from cluster_core.types import ID_BYTES, Name
 
 __all__ = ["TABLE"]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cluster_core.cypher.comparing import equal
+from cluster_core.cypher.comparison import equal
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function
 from cluster_core.cypher.sizes import ITEM_BYTES, require_room

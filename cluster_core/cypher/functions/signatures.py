@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Protocol
 
+from cluster_core.common.ports import Random
+from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
-from cluster_core.ports import Random
-from cluster_core.types import Digest
 
 __all__ = ["Accumulator", "Aggregate", "Function", "Signature", "World"]
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from cluster_core.cypher.errors import argument_error
 from cluster_core.cypher.functions.signatures import Function, World
-from cluster_core.cypher.temporal import building, spans
+from cluster_core.cypher.temporal import arithmetic, constructors
 from cluster_core.cypher.values import KINDS, Datum, Kind
 from cluster_core.graph.temporal import TEMPORAL_TYPES, Duration, Instant, from_text, zoned
 from cluster_core.graph.temporal.types import SECOND_NS
@@ -40,19 +40,19 @@ def _of_instants(name: str) -> Iterator[Function]:
     def make(world: World, source: Datum = None) -> Datum:
         now_ns = world.now_ms * _MILLISECOND_NS
         if source is None:
-            return building.now(name, now_ns)
+            return constructors.now(name, now_ns)
         if type(source) is str:
             return from_text(name, source)
-        return (building.from_map if type(source) is dict else building.converted)(
+        return (constructors.from_map if type(source) is dict else constructors.converted)(
             name, source, now_ns
         )
 
     def now(world: World, zone: str = "Z") -> Instant:
-        return building.now(name, world.now_ms * _MILLISECOND_NS, zone_from_text(zone))
+        return constructors.now(name, world.now_ms * _MILLISECOND_NS, zone_from_text(zone))
 
     def truncate(world: World, unit: str, value: Datum = None, fields: Datum = None) -> Instant:
         now_ns = world.now_ms * _MILLISECOND_NS
-        return building.truncated(name, unit, value or zoned(now_ns, 0), fields or {}, now_ns)
+        return constructors.truncated(name, unit, value or zoned(now_ns, 0), fields or {}, now_ns)
 
     gives = KINDS[TEMPORAL_TYPES[name]]
     sources = Kind.STRING | Kind.MAP | Kind.INSTANT
@@ -67,7 +67,9 @@ def _duration(source: Datum) -> Datum:
     if type(source) is Duration:
         return source
     return (
-        from_text("duration", source) if type(source) is str else building.duration_from_map(source)
+        from_text("duration", source)
+        if type(source) is str
+        else constructors.duration_from_map(source)
     )
 
 
@@ -88,9 +90,9 @@ TABLE: Final = (
         lambda millis: zoned(millis * _MILLISECOND_NS, 0),
     ),
     _function("duration", (Kind.STRING | Kind.MAP | Kind.DURATION,), Kind.DURATION, _duration),
-    _function("duration.between", _TWO, Kind.DURATION, spans.between),
-    _function("duration.inMonths", _TWO, Kind.DURATION, spans.in_months),
-    _function("duration.inDays", _TWO, Kind.DURATION, spans.in_days),
-    _function("duration.inSeconds", _TWO, Kind.DURATION, spans.in_seconds),
+    _function("duration.between", _TWO, Kind.DURATION, arithmetic.between),
+    _function("duration.inMonths", _TWO, Kind.DURATION, arithmetic.in_months),
+    _function("duration.inDays", _TWO, Kind.DURATION, arithmetic.in_days),
+    _function("duration.inSeconds", _TWO, Kind.DURATION, arithmetic.in_seconds),
     Function("timestamp", (), Kind.INTEGER, body=lambda world: world.now_ms, needs_world=True),
 )

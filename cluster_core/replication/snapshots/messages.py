@@ -19,8 +19,8 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.types import NodeId
-from cluster_core.wire.messages import SnapshotOffer
+from cluster_core.common.types import NodeId
+from cluster_core.raft.messages import SnapshotOffer
 
 __all__ = [
     "SNAPSHOT",

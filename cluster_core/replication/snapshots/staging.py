@@ -20,13 +20,13 @@ from typing import Final
 
 import msgspec
 
+from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, Engine
+from cluster_core.common.types import GroupId
 from cluster_core.errors import StorageFailed
-from cluster_core.ports import DATA, GATHERED, RAFT, Batch, Engine
+from cluster_core.raft.messages import SnapshotOffer
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.snapshots.messages import decode_pairs, is_intact
 from cluster_core.storage import keys
-from cluster_core.types import GroupId
-from cluster_core.wire.messages import SnapshotOffer
 
 __all__ = ["Manifest", "Staging"]
 

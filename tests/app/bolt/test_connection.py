@@ -10,17 +10,17 @@ from typing import Any
 
 import pytest
 
-from app.audit import AUDIT_LOG
-from app.bolt import connection
-from app.bolt.connection import GREETING_BYTES_MAX, HELD_S_MAX
-from app.bolt.framing import MAGIC, NO_VERSION, NOOP
-from app.bolt.packstream import Structure
-from app.bolt.summaries import RECEIVE_TIMEOUT_S
-from app.gateway.main import Gateway, create_app
-from app.peers.connections import HEAD_S_MAX, IDLE_S_MAX, IDLE_S_MIN
 from cluster_core import errors
-from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.statements import CypherResult
+from kotoba_server.audit import AUDIT_LOG
+from kotoba_server.bolt import connection
+from kotoba_server.bolt.connection import GREETING_BYTES_MAX, HELD_S_MAX
+from kotoba_server.bolt.framing import MAGIC, NO_VERSION, NOOP
+from kotoba_server.bolt.packstream import Structure
+from kotoba_server.bolt.summaries import RECEIVE_TIMEOUT_S
+from kotoba_server.gateway.main import Gateway, create_app
+from kotoba_server.http.connections import HEAD_S_MAX, IDLE_S_MAX, IDLE_S_MIN
 from tests.app.bolt.wire import (
     ALL,
     BEGIN,

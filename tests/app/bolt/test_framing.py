@@ -2,8 +2,15 @@ from __future__ import annotations
 
 import pytest
 
-from app.bolt.framing import CHUNKS_AT_ONCE_MAX, Chunks, Version, Violation, agree, chunked
 from cluster_core.errors import TooLarge
+from kotoba_server.bolt.framing import (
+    CHUNKS_AT_ONCE_MAX,
+    Chunks,
+    Version,
+    Violation,
+    agree,
+    chunked,
+)
 
 
 @pytest.mark.parametrize(

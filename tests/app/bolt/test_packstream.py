@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from neo4j._codec.packstream.v1 import Packer
 
-from app.bolt.framing import Violation
-from app.bolt.packstream import DEPTH_MAX, Structure
 from cluster_core.errors import TooLarge
+from kotoba_server.bolt.framing import Violation
+from kotoba_server.bolt.packstream import DEPTH_MAX, Structure
 from tests.app.bolt.wire import packed, unpacked, unpacking
 
 EDGES = [sign * (1 << bits) + by for sign in (1, -1) for bits in (4, 7, 15, 31) for by in (-1, 0)]

@@ -15,8 +15,8 @@ import pytest
 from neo4j import Driver, GraphDatabase, ManagedTransaction, TrustCustomCAs
 from neo4j.exceptions import DatabaseError, IncompleteCommit, ServiceUnavailable
 
-from app.commands.certs import NodeSpec, make_certificates
-from app.dev_cluster import HOST, LocalCluster, free_run
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_run
 from tests.documents import ROOT
 from tests.waiting import eventually
 

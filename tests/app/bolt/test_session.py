@@ -2,8 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from app.bolt.framing import Version, Violation
-from app.bolt.messages import (
+from cluster_core.errors import TooLarge
+from kotoba_server.bolt.framing import Version, Violation
+from kotoba_server.bolt.messages import (
     Begin,
     Commit,
     Hello,
@@ -17,8 +18,7 @@ from app.bolt.messages import (
     Token,
     Wanted,
 )
-from app.bolt.session import OPEN_RESULTS_MAX, Session, State
-from cluster_core.errors import TooLarge
+from kotoba_server.bolt.session import OPEN_RESULTS_MAX, Session, State
 
 RUN, BEGIN, PULL = Run("", {}, Options()), Begin(Options()), Pull(Wanted(-1))
 GREETING = (Hello(Token()), Logon(Token()))

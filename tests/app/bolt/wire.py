@@ -8,13 +8,13 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final
 
-from app.bolt.connection import BoltConnection
-from app.bolt.framing import MAGIC, Chunks, chunked
-from app.bolt.packstream import Structure, unpack, writer
-from app.dev_cluster import HOST, free_ports
-from app.gateway.main import Gateway
-from app.gateway.nested import write_nested
-from app.peers.server import EmbeddedServer
+from kotoba_server.bolt.connection import BoltConnection
+from kotoba_server.bolt.framing import MAGIC, Chunks, chunked
+from kotoba_server.bolt.packstream import Structure, unpack, writer
+from kotoba_server.daemon.dev_cluster import HOST, free_ports
+from kotoba_server.gateway.main import Gateway
+from kotoba_server.gateway.nested_json import write_nested
+from kotoba_server.http.server import EmbeddedServer
 
 HELLO, GOODBYE, RESET, RUN, BEGIN, COMMIT, ROLLBACK = 0x01, 0x02, 0x0F, 0x10, 0x11, 0x12, 0x13
 DISCARD, PULL, TELEMETRY, ROUTE, LOGON, LOGOFF = 0x2F, 0x3F, 0x54, 0x66, 0x6A, 0x6B

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.app.bulk.fake_node import FakeNode
+from tests.app.bulk_io.fake_node import FakeNode
 
 
 @pytest.fixture

@@ -14,14 +14,14 @@ import msgspec
 import pytest
 import respx
 
-from app.cli import run
-from app.cli.client import client_app
-from cluster_core.archive.manifests import Span
-from cluster_core.archive.shelf import Shelf
-from cluster_core.archive.targets import open_store
-from cluster_core.hlc import first_of_ms, rfc3339
+from cluster_core.common.hlc import first_of_ms, rfc3339
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.targets import open_store
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
 from tests.app.fake_database import BACKUP_JOB
-from tests.cluster_core.archive.examples import deleted, edge, shelve, updated, vertex
+from tests.cluster_core.jobs.archive.examples import deleted, edge, shelve, updated, vertex
 
 BACKUPS = "http://127.0.0.1:8080/v1/backups"
 NOW_MS = time.time_ns() // 1_000_000

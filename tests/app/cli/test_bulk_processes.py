@@ -17,14 +17,14 @@ import httpx
 import libipld
 import pytest
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 pytestmark = pytest.mark.process
 
 READY_S = 60.0
 COMMAND_S = 100.0
 ROWS = 600
-KOTOBA = [sys.executable, "-c", "from app.cli import client; client()"]
+KOTOBA = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
 
 
 @pytest.mark.timeout(300)

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from app.cli import run
-from app.cli.server import server_app
-from app.settings import NodeSettings, load_settings
-from app.tls import NodeTls, TlsFiles
+from kotoba_server.cli import run
+from kotoba_server.cli.server import server_app
+from kotoba_server.settings import NodeSettings, load_settings
+from kotoba_server.tls import NodeTls, TlsFiles
 
 NODES = ("--node=node1=10.0.0.1,node1.example", "--node=node2=10.0.0.2")
 

@@ -9,9 +9,9 @@ import pytest
 import respx
 from rich.console import Console
 
-from app.cli import run
-from app.cli.client import client_app
-from app.commands.tables import print_events_line, print_result, print_status
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.cli.commands.tables import print_events_line, print_result, print_status
 
 URL = "http://127.0.0.1:8080"
 CID = "bafyreigh2akiscaildcqabsyg3dfr6chu3fgpregiymsck7e7aqa4s52zy"

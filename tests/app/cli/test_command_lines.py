@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 import typer
 
-from app.cli import run
-from app.cli.anywhere import hoisted
-from app.cli.client import client_app
-from app.cli.examples import used
-from app.cli.server import server_app
-from app.dev_cluster import free_ports
-from app.settings import NodeSettings, option_of
-from app.version import package_version
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.cli.examples import used
+from kotoba_server.cli.global_options import hoisted
+from kotoba_server.cli.server import server_app
+from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.settings import NodeSettings, option_of
+from kotoba_server.version import package_version
 
 
 def server(*arguments: str) -> int:
@@ -185,7 +185,7 @@ def test_options_of_the_client_stand_anywhere_but_behind_two_dashes() -> None:
 
 
 def test_a_file_is_an_argument(tmp_path: Path) -> None:
-    from app.commands.client import read_argument
+    from kotoba_server.cli.commands.client import read_argument
 
     path = tmp_path / "query.json"
     path.write_text('{"kind": "count"}')

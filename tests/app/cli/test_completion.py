@@ -17,9 +17,9 @@ from typing import Final
 import pytest
 import typer
 
-from app.cli import completion
-from app.cli.client import client_app
-from app.settings import child_environment
+from kotoba_server.cli import completion
+from kotoba_server.cli.client import client_app
+from kotoba_server.settings import child_environment
 
 MEMBERS: Final = {
     "members": [{"node_id": f"node{number}"} for number in (1, 2)],

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from app.cli import run
-from app.cli.client import client_app
-from tests.app.bulk.fake_node import FakeNode
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from tests.app.bulk_io.fake_node import FakeNode
 
 STEPS: list[dict[str, Any]] = [
     {"nodes": 1_000, "edges": 2_400, "left": 200, "cursor": "200.next"},

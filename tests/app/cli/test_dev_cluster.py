@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from app.dev_cluster import ClusterFailed, LocalCluster, free_ports, node_command
+from kotoba_server.daemon.dev_cluster import ClusterFailed, LocalCluster, free_ports, node_command
 
 SLEEPER = "import sys; sys.stdin.read()"
 """A stand-in for a node: it ends when its parent does."""
@@ -92,7 +92,7 @@ def test_nodes_end_when_their_parent_is_killed(tmp_path: Path) -> None:
     parent = f"""
 import sys, time
 from pathlib import Path
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 cluster = LocalCluster(1, folder=Path({str(tmp_path)!r}))
 cluster.nodes["node1"].command = [sys.executable, "-c", {SLEEPER!r} + "; print('ended')"]
 cluster.start()

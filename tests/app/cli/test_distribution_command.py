@@ -7,8 +7,8 @@ import json
 import pytest
 import respx
 
-from app.cli import run
-from app.cli.client import client_app
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
 
 URL = "http://127.0.0.1:8080"
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app.commands.certs import NodeSpec, make_certificates
-from app.commands.exposure import is_exposed, missing_defences, way_past_keys
-from app.dev_cluster import LocalCluster, free_ports
-from app.settings import NodeSettings, load_settings
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
+from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past_keys
+from kotoba_server.settings import NodeSettings, load_settings
 
 SECRET = "sixteen letters!"
 TLS = {"tls_cert": "a.crt", "tls_key": "a.key"}
@@ -70,7 +70,7 @@ def test_listening_everywhere_is_no_loopback_whatever_is_advertised(
     options = {"--address": f"127.0.0.1:{other}", option: f"0.0.0.0:{port}"}
     ended = subprocess.run(
         [
-            *(sys.executable, "-m", "app", f"--data-dir={tmp_path}"),
+            *(sys.executable, "-m", "kotoba_server", f"--data-dir={tmp_path}"),
             f"--advertise=127.0.0.1:{port}",
             *(f"{name}={value}" for name, value in options.items()),
         ],
@@ -117,7 +117,7 @@ def test_a_node_says_that_there_is_a_way_past_its_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As soon as there are any."""
-    monkeypatch.setattr("app.dev_cluster._lasting_secret", lambda folder: "")
+    monkeypatch.setattr("kotoba_server.daemon.dev_cluster._lasting_secret", lambda folder: "")
     with LocalCluster(2, folder=tmp_path, options={"partition_count": 4}) as cluster:
         cluster.wait_ready()
         status = f"{cluster.urls[0]}/v1/status"
@@ -148,7 +148,7 @@ def test_a_cluster_speaks_tls_with_its_clients_and_among_its_nodes(tmp_path: Pat
 
 def kotoba(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-c", "from app.cli import client; client()", *arguments],
+        [sys.executable, "-c", "from kotoba_server.cli import client; client()", *arguments],
         capture_output=True,
         text=True,
         timeout=60.0,

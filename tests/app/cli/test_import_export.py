@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from app.bulk.ledger import Ledger
-from app.cli import run
-from app.cli.client import client_app
-from tests.app.bulk.fake_node import FakeNode
+from kotoba_server.cli import run
+from kotoba_server.cli.bulk_io.ledger import Ledger
+from kotoba_server.cli.client import client_app
+from tests.app.bulk_io.fake_node import FakeNode
 
 
 def kotoba(node: FakeNode, *arguments: str) -> int:

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import respx
 
-from app.cli import run
-from app.cli.client import client_app
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
 
 URL = "http://127.0.0.1:8080"
 
@@ -54,7 +54,7 @@ def test_no_index_is_said_in_words(capsys: pytest.CaptureFixture[str]) -> None:
 def test_one_is_declared_and_waited_for(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("app.commands.indexes._POLL_S", 0)
+    monkeypatch.setattr("kotoba_server.cli.commands.indexes._POLL_S", 0)
     declared = respx.post(f"{URL}/v1/indexes").respond(201, json=index("building"))
     respx.get(f"{URL}/v1/indexes").side_effect = [
         respx.MockResponse(json={"indexes": [index("building", 3)]}),

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import respx
 
-from app.cli import run
-from app.cli.client import client_app
-from app.client.key import use_key
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.cli.connection.api_key import use_key
 
 URL = "http://127.0.0.1:8080"
 MINE = "0123456789abcdef" * 4

@@ -13,8 +13,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster
-from app.settings import child_environment
+from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.settings import child_environment
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]
 
@@ -33,7 +33,14 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
 
 def kotoba(url: str, key: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-c", "from app.cli import client; client()", "--url", url, *arguments],
+        [
+            sys.executable,
+            "-c",
+            "from kotoba_server.cli import client; client()",
+            "--url",
+            url,
+            *arguments,
+        ],
         env={**child_environment(), "KOTOBA_API_KEY": key, "PATH": os.environ["PATH"]},
         capture_output=True,
         text=True,

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 import respx
 
-import cluster_core.life
-from app.cli import run
-from app.cli.client import client_app
-from app.commands import members, views
+from cluster_core.server.lifecycle import REMOVED
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.cli.commands import members, views
 
 URL = "http://127.0.0.1:8080"
 AT_REST: dict[str, Any] = {
@@ -102,7 +102,7 @@ def test_the_removal_of_the_server_that_is_asked_is_not_that_of_another(monkeypa
     monkeypatch.setattr(members, "_POLL_S", 0)
     moving()
     respx.delete(f"{URL}/v1/members/node3").respond(202, json=member("node3", state="draining"))
-    refusal = {"code": "unavailable", "detail": cluster_core.life.REMOVED}
+    refusal = {"code": "unavailable", "detail": REMOVED}
     respx.get(f"{URL}/v1/members").respond(503, json=refusal)
     respx.get(f"{URL}/v1/status").respond(json={"node_id": "node1"})
     assert kotoba("members", "remove", "node3", "--wait-s=60") == 1
@@ -247,7 +247,7 @@ def test_one_can_wait_until_a_node_may_be_switched_off(
     leaving, gone = (member("node3", state=state) for state in ("draining", "removed"))
     respx.delete(f"{URL}/v1/members/node3").respond(202, json=leaving)
     respx.get(f"{URL}/v1/status").respond(json={"node_id": "node3"})
-    detail = cluster_core.life.REMOVED
+    detail = REMOVED
     refusal = respx.MockResponse(503, json={"code": "unavailable", "detail": detail})
     respx.get(f"{URL}/v1/members").side_effect = [
         respx.MockResponse(json=listed(leaving)),

@@ -11,8 +11,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster
-from app.settings import child_environment
+from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.settings import child_environment
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]
 
@@ -31,7 +31,14 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 
 def kotoba(url: str, *arguments: str) -> str:
     done = subprocess.run(
-        [sys.executable, "-c", "from app.cli import client; client()", "--url", url, *arguments],
+        [
+            sys.executable,
+            "-c",
+            "from kotoba_server.cli import client; client()",
+            "--url",
+            url,
+            *arguments,
+        ],
         env=child_environment(),
         capture_output=True,
         text=True,

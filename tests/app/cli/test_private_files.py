@@ -10,12 +10,12 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app.cli import run
-from app.cli.client import client_app
-from app.dev_cluster import LocalCluster
-from app.private_files import close_to_others, give_to_owner
-from tests.app.bulk.fake_node import FakeNode
-from tests.app.bulk.test_exporter import page
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.daemon.dev_cluster import LocalCluster
+from kotoba_server.private_files import close_to_others, give_to_owner
+from tests.app.bulk_io.fake_node import FakeNode
+from tests.app.bulk_io.test_exporter import page
 
 START_S = 30.0
 

@@ -13,11 +13,11 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app.dev_cluster import LocalCluster, free_ports
+from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]
 
-SERVER = [sys.executable, "-m", "app"]
+SERVER = [sys.executable, "-m", "kotoba_server"]
 START_S = 30.0
 
 

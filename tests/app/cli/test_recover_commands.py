@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from app.cli import run
-from app.cli.server import server_app
-from cluster_core.hlc import first_of_ms, rfc3339
-from cluster_core.refounding import FORMAT, inspect
-from tests.cluster_core.refounding.stores import Store, found
+from cluster_core.common.hlc import first_of_ms, rfc3339
+from cluster_core.jobs.disaster_recovery import FORMAT, inspect
+from kotoba_server.cli import run
+from kotoba_server.cli.server import server_app
+from tests.cluster_core.jobs.disaster_recovery.stores import Store, found
 
 NAMES = ("node1", "node2", "node3", "node4", "node5")
 WRITTEN_AT = first_of_ms(1795506704872)

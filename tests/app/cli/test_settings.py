@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from app.client_settings import ClientSettings
-from app.settings import (
+from kotoba_server.client_settings import ClientSettings
+from kotoba_server.settings import (
     VARIABLES_ONLY,
     NodeSettings,
     SettingError,
@@ -42,7 +42,7 @@ def test_every_setting_is_described_and_documented() -> None:
 
 def test_the_document_is_what_the_settings_generate() -> None:
     assert DOCUMENT.read_text(encoding="utf-8") == configuration_markdown(), (
-        "say: python -m app.settings > docs/configuration.md"
+        "say: python -m kotoba_server.settings > docs/configuration.md"
     )
 
 

@@ -8,10 +8,10 @@ from typing import Final
 
 import pytest
 
-from app.settings import child_environment
+from kotoba_server.settings import child_environment
 
 HEAVY: Final = {
-    "app.settings": "models of all settings of a node; `app.client_settings` has those of a client",
+    "kotoba_server.settings": "models of all settings of a node; `kotoba_server.client_settings` has those of a client",
     "cluster_core.cluster": "a whole node",
     "cluster_core.graph": "what reads entities and CIDs",
     "cryptography": "certificates",
@@ -34,7 +34,7 @@ COMMANDS: Final = ["--version", "--help", "status", "issues", "members", "partit
 @pytest.mark.parametrize("command", COMMANDS)
 def test_nothing_heavy_is_imported(command: str) -> None:
     program = (
-        "import sys; from app.cli import client\n"
+        "import sys; from kotoba_server.cli import client\n"
         "try: client()\n"
         f"finally: print('HEAVY', *(m for m in {sorted(HEAVY)} if sys.modules.get(m)))"
     )
@@ -50,5 +50,5 @@ def test_nothing_heavy_is_imported(command: str) -> None:
 
 
 def test_a_node_loads_numpy_only_for_a_restore() -> None:
-    program = "import sys, cluster_core.cluster, app.gateway.main; sys.exit('numpy' in sys.modules)"
+    program = "import sys, cluster_core.cluster, kotoba_server.gateway.main; sys.exit('numpy' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], env=child_environment(), check=True)

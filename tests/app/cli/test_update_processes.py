@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from app.dev_cluster import LocalCluster
 from kotoba_client import ByKey, Change, Client, Resolved
+from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]
@@ -23,7 +23,7 @@ READY_S = 60.0
 COMMAND_S = 100.0
 DOCUMENT = ROOT / "docs" / "bulk.md"
 ROWS = 600
-KOTOBA = [sys.executable, "-c", "from app.cli import client; client()"]
+KOTOBA = [sys.executable, "-c", "from kotoba_server.cli import client; client()"]
 
 Rows = list[list[object]]
 

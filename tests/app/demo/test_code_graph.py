@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from app.demo.code_graph import CodeGraph, read_code_graph
+from kotoba_server.cli.demo.code_graph import CodeGraph, read_code_graph
 
 SOURCES = {
     "shop/__init__.py": "from .stock import *\nfrom . import till\n",

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from app.demo.failover import Acknowledged, measure_outage
-from app.demo.questions import longest_chain
+from kotoba_server.cli.demo.failover import Acknowledged, measure_outage
+from kotoba_server.cli.demo.queries import longest_chain
 
 
 def acknowledged(partition: int, sent: float, done: float) -> Acknowledged:

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from app.demo.failover import Writers, measure_outage, missing_cids, partitions_led
-from app.dev_cluster import LocalCluster
 from kotoba_client import Client
+from kotoba_server.cli.demo.failover import Writers, measure_outage, missing_cids, partitions_led
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 pytestmark = [pytest.mark.process, pytest.mark.operations]
 

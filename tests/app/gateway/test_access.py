@@ -14,13 +14,13 @@ import pytest
 from fastapi import APIRouter
 from starlette.routing import compile_path
 
-from app import audit
-from app.gateway import access, sockets
-from app.gateway.access import ROLES, digest_of
-from app.gateway.browsers import Browsers
-from app.gateway.main import Gateway, create_api, create_app
-from cluster_core.config import LimitConfig
-from cluster_core.node.meta.api_keys import ApiKey, Role
+from cluster_core.catalog.api_keys import ApiKey, Role
+from cluster_core.common.config import LimitConfig
+from kotoba_server import audit
+from kotoba_server.gateway import access, websockets
+from kotoba_server.gateway.access import ROLES, digest_of
+from kotoba_server.gateway.main import Gateway, create_api, create_app
+from kotoba_server.gateway.origin_checks import Browsers
 from tests.app.asgi import Socket, http_scope, send_http
 from tests.app.conftest import SMALL
 from tests.app.fake_database import FakeDatabase
@@ -461,7 +461,7 @@ async def test_a_first_message_without_a_good_key_is_the_last(
 async def test_who_says_nothing_is_closed(
     gateway: Gateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sockets, "FIRST_MESSAGE_S", 0.01)
+    monkeypatch.setattr(websockets, "FIRST_MESSAGE_S", 0.01)
     socket = Socket(gateway)
     await socket.next()
     assert (await socket.next())["code"] == 4401

@@ -7,11 +7,11 @@ import orjson
 import pytest
 from openapi_schema_validator import OAS31Validator
 
-from app.gateway.asyncapi import asyncapi_document
-from app.gateway.openapi_export import ASYNCAPI_PATH, asyncapi_text
-from app.gateway.routes.events import event_json
-from app.gateway.schemas.values import CID_EXAMPLE
-from cluster_core.events import Change, ClusterEvent, Event, EventType, Resolved
+from cluster_core.graph.events import Change, ClusterEvent, Event, EventType, Resolved
+from kotoba_server.gateway.asyncapi import asyncapi_document
+from kotoba_server.gateway.openapi_export import ASYNCAPI_PATH, asyncapi_text
+from kotoba_server.gateway.routes.events import event_json
+from kotoba_server.gateway.schemas.values import CID_EXAMPLE
 
 EVENTS: list[Event] = [
     *(ClusterEvent(type=one, node_id="n", at="", id="1", term=2) for one in EventType),

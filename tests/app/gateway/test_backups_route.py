@@ -7,7 +7,7 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway.schemas.backups import BackupJob, BackupJobsAnswer, PinsAnswer
+from kotoba_server.gateway.schemas.backups import BackupJob, BackupJobsAnswer, PinsAnswer
 from tests.app.fake_database import FakeDatabase
 
 

@@ -8,8 +8,11 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway import batch
-from app.gateway.batch import (
+from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.operations import BatchOperation, CreateEdge, CreateNode, OperationResult
+from kotoba_server.gateway import batch
+from kotoba_server.gateway.batch import (
     BYTES_PER_TURN,
     SHORT_BYTES,
     VALUES_MAX,
@@ -20,15 +23,12 @@ from app.gateway.batch import (
     refuse_repeated_keys,
     refuse_very_many_values,
 )
-from app.gateway.main import create_app
-from app.gateway.pace import Pace
-from app.gateway.rendering import batch_answer
-from app.gateway.schemas.operations import BatchCreateNode
-from app.gateway.schemas.values import LIMITS
-from app.gateway.transactions import read_transaction
-from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
-from cluster_core.graph.cid import cid_text
-from cluster_core.graph.operations import BatchOperation, CreateEdge, CreateNode, OperationResult
+from kotoba_server.gateway.main import create_app
+from kotoba_server.gateway.rendering import batch_answer
+from kotoba_server.gateway.schemas.operations import BatchCreateNode
+from kotoba_server.gateway.schemas.values import LIMITS
+from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.transactions import read_transaction
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
 

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 
 import pytest
 
-from app.gateway import batch
-from app.gateway.batch import Line, Malformed, read_json_batch
-from app.gateway.pace import Pace
-from app.gateway.schemas.operations import BATCH
 from cluster_core.errors import InvalidRequest, TooLarge
+from kotoba_server.gateway import batch
+from kotoba_server.gateway.batch import Line, Malformed, read_json_batch
+from kotoba_server.gateway.schemas.operations import BATCH
+from kotoba_server.gateway.time_slice import Pace
 
 COUNT = 3_000
 

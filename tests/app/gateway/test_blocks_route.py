@@ -12,7 +12,7 @@ import pytest
 from cluster_core.graph.blocks import encode_content
 from cluster_core.graph.car import archived_blocks
 from cluster_core.graph.cid import cid_bytes, cid_text
-from cluster_core.query.plan import Blocks
+from cluster_core.scan.plan import Blocks
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase
 
 BLOCKS = [encode_content({"n": n, "text": "x" * n}) for n in (1, 20, 300)]

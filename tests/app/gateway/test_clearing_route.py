@@ -3,7 +3,7 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from app.gateway.schemas.clearing import Cleared
+from kotoba_server.gateway.schemas.delete_all import Cleared
 from tests.app.fake_database import FakeDatabase
 
 

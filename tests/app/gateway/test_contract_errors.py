@@ -7,8 +7,8 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway.main import create_app
 from cluster_core.graph.cid import cid_text
+from kotoba_server.gateway.main import create_app
 from tests.app.fake_database import FakeDatabase, digest_of
 
 ALICE = cid_text(digest_of("alice"))

@@ -9,16 +9,16 @@ from typing import Any
 import httpx
 import pytest
 
-from app.audit import AUDIT_LOG
-from app.gateway import nested
-from app.gateway.cypher_answers import cypher_answer
-from app.gateway.main import Gateway, create_app
-from app.gateway.pace import Pace
-from app.gateway.schemas.cypher import DEPTH_MAX, CypherAnswer
-from app.gateway.schemas.values import CID_EXAMPLE
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import TooLarge
+from kotoba_server.audit import AUDIT_LOG
+from kotoba_server.gateway import nested_json
+from kotoba_server.gateway.cypher_results import cypher_answer
+from kotoba_server.gateway.main import Gateway, create_app
+from kotoba_server.gateway.schemas.cypher import DEPTH_MAX, CypherAnswer
+from kotoba_server.gateway.schemas.values import CID_EXAMPLE
+from kotoba_server.gateway.time_slice import Pace
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import FakeDatabase
 from tests.app.gateway.test_access import ROLES_OF_KEYS, add_key, bearer
@@ -119,6 +119,6 @@ async def test_an_answer_is_written_in_pauses_and_has_an_end(
     for _ in range(1_000):
         doubled = [doubled, doubled]
     result = CypherResult(columns=["a"], rows=[[doubled]], access="read", timestamp=1)
-    monkeypatch.setattr(nested, "ANSWER_BYTES_MAX", 200_000)
+    monkeypatch.setattr(nested_json, "ANSWER_BYTES_MAX", 200_000)
     with pytest.raises(TooLarge, match="was executed"):
         await while_others_run(cypher_answer(result, Pace(gateway.turns), as_lines=False))

@@ -8,7 +8,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app.gateway import dashboard
+from kotoba_server.gateway import dashboard
 
 
 @pytest.fixture(autouse=True)

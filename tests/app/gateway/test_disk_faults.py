@@ -11,12 +11,12 @@ from typing import Any, Final
 import httpx
 import pytest
 
-from app.gateway.main import create_app
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, LimitConfig, StorageConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig, StorageConfig
+from cluster_core.common.ports import Engine
 from cluster_core.errors import StorageFull
-from cluster_core.ports import Engine
 from cluster_core.storage import RocksEngine
+from kotoba_server.gateway.main import create_app
 
 CREATE: Final = {"op": "create_node", "labels": [], "properties": {}}
 ASKED: Final = ("/v1/status", "/v1/health", "/readyz", "/metrics", "/v1/partitions")

@@ -5,7 +5,7 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway.schemas.distribution import Distribution
+from kotoba_server.gateway.schemas.distribution import Distribution
 from tests.app.fake_database import FakeDatabase
 
 

@@ -4,8 +4,8 @@ import httpx
 import pytest
 
 from cluster_core.graph.cid import cid_text
-from cluster_core.query.plan import Blocks, Get, History, Neighbours
-from cluster_core.query.results import VersionRow
+from cluster_core.scan.plan import Blocks, Get, History, Neighbours
+from cluster_core.scan.results import VersionRow
 from tests.app.fake_database import (
     TIMESTAMP,
     TIMESTAMP_TEXT,

@@ -12,7 +12,7 @@ import httpx
 import pytest
 import websockets
 
-from app.dev_cluster import LocalCluster
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 pytestmark = pytest.mark.process
 

@@ -7,9 +7,9 @@ import logging
 import httpx
 import pytest
 
-from app.audit import AUDIT_LOG
-from app.following import FOLLOWERS_PATH, QUESTION_TYPE
-from app.gateway.schemas.follow import Follow
+from kotoba_server.audit import AUDIT_LOG
+from kotoba_server.gateway.schemas.standby import Follow
+from kotoba_server.peers.standby_client import FOLLOWERS_PATH, QUESTION_TYPE
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,9 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway.schemas.indexes import Index, IndexesAnswer
-from app.gateway.schemas.queries import PlanAnswer
 from cluster_core.errors import NoLeader
+from kotoba_server.gateway.schemas.indexes import Index, IndexesAnswer
+from kotoba_server.gateway.schemas.queries import PlanAnswer
 from tests.app.fake_database import FakeDatabase
 
 BY_NAME = {"label": "Person", "property": "name"}

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import httpx
 
-from app.gateway.schemas.issues import IssuesAnswer
-from cluster_core.issues import issues_in
+from cluster_core.server.diagnostics import issues_in
+from kotoba_server.gateway.schemas.issues import IssuesAnswer
 from tests.app.fake_database import FakeDatabase
-from tests.cluster_core.test_issues import CASES
+from tests.cluster_core.server.test_diagnostics import CASES
 
 
 async def test_nothing_is_wrong(client: httpx.AsyncClient) -> None:

@@ -5,8 +5,8 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway.schemas.members import ListedMember, MembersAnswer, Rebalancing
 from cluster_core.errors import AlreadyExists, InvalidRequest, NoLeader
+from kotoba_server.gateway.schemas.members import ListedMember, MembersAnswer, Rebalancing
 from tests.app.fake_database import FakeDatabase
 
 

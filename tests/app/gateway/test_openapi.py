@@ -11,20 +11,20 @@ import pytest
 from openapi_schema_validator import OAS31Validator
 from openapi_spec_validator import validate
 
-from app.gateway.main import Gateway
-from app.gateway.openapi_export import PATH, openapi_text
-from app.gateway.problems import ERRORS_BY_CODE, problem_document
-from app.gateway.routes.events import event_json
-from app.gateway.schemas.values import CID_EXAMPLE
 from cluster_core.errors import InvalidRequest, KotobaError, NotLeader, PreconditionFailed, TooLarge
-from cluster_core.events import Change, ClusterEvent, Event, EventType, Resolved
+from cluster_core.graph.events import Change, ClusterEvent, Event, EventType, Resolved
+from kotoba_server.gateway.main import Gateway
+from kotoba_server.gateway.openapi_export import PATH, openapi_text
+from kotoba_server.gateway.problems import ERRORS_BY_CODE, problem_document
+from kotoba_server.gateway.routes.events import event_json
+from kotoba_server.gateway.schemas.values import CID_EXAMPLE
 
 METHODS = ("get", "post", "put", "patch", "delete")
 
 
 @pytest.fixture(scope="module")
 def document() -> dict[str, Any]:
-    from app.gateway.main import create_api
+    from kotoba_server.gateway.main import create_api
 
     return create_api().openapi()
 

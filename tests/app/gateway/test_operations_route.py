@@ -5,7 +5,6 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway.main import create_app
 from cluster_core.errors import (
     Conflict,
     HasEdges,
@@ -30,6 +29,7 @@ from cluster_core.graph.operations import (
     UpdateNode,
 )
 from cluster_core.graph.values import Link
+from kotoba_server.gateway.main import create_app
 from tests.app.fake_database import TIMESTAMP_TEXT, FakeDatabase, digest_of
 
 ALICE, BOB = digest_of("alice"), digest_of("bob")

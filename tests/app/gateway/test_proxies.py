@@ -7,9 +7,9 @@ import pytest
 from pydantic import ValidationError
 from starlette.responses import Response
 
-from app.gateway.main import create_api, create_app
-from app.gateway.proxies import ReverseProxy
-from app.settings import NodeSettings
+from kotoba_server.gateway.main import create_api, create_app
+from kotoba_server.gateway.proxies import ReverseProxy
+from kotoba_server.settings import NodeSettings
 from tests.app.asgi import http_scope
 
 

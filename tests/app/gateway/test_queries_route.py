@@ -9,17 +9,12 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway import bodies, rendering
-from app.gateway.main import create_app
-from app.gateway.pace import Pace
-from app.gateway.rendering import query_answer
-from app.gateway.schemas.queries import QUERY_REQUEST
+from cluster_core.common.hlc import format_timestamp
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.values import Link
-from cluster_core.hlc import format_timestamp
-from cluster_core.query.plan import (
+from cluster_core.scan.plan import (
     AllOf,
     AnyOf,
     Comparison,
@@ -33,7 +28,7 @@ from cluster_core.query.plan import (
     ShortestPath,
     Traverse,
 )
-from cluster_core.query.results import (
+from cluster_core.scan.results import (
     CountRow,
     GraphRow,
     PathRow,
@@ -41,6 +36,11 @@ from cluster_core.query.results import (
     TraversedEdge,
     TraversedVertex,
 )
+from kotoba_server.gateway import bodies, rendering
+from kotoba_server.gateway.main import create_app
+from kotoba_server.gateway.rendering import query_answer
+from kotoba_server.gateway.schemas.queries import QUERY_REQUEST
+from kotoba_server.gateway.time_slice import Pace
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import (
     TIMESTAMP,

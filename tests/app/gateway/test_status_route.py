@@ -5,11 +5,11 @@ from typing import Any
 import httpx
 import pytest
 
-from app.gateway.main import Gateway
-from app.gateway.schemas import status as schemas
-from app.gateway.schemas.values import AnswerModel
 from cluster_core.errors import Unavailable
 from cluster_core.graph.cid import cid_text
+from kotoba_server.gateway.main import Gateway
+from kotoba_server.gateway.schemas import status as schemas
+from kotoba_server.gateway.schemas.values import AnswerModel
 from tests.app.asgi import http_scope, send_http
 from tests.app.fake_database import FakeDatabase, digest_of
 

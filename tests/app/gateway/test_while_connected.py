@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from app.gateway.problems import ClientGone
-from app.gateway.requests import UNWATCHED_S, while_connected
+from kotoba_server.gateway.problems import ClientGone
+from kotoba_server.gateway.requests import UNWATCHED_S, while_connected
 
 
 async def test_a_read_is_given_up_when_its_client_goes() -> None:

@@ -8,11 +8,11 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
-from app.dev_cluster import free_ports
-from app.peers.transport import HttpTransport
-from cluster_core.config import RaftConfig
-from cluster_core.membership.hello import SPOKEN, judge
-from cluster_core.ports import Hello, Peer, Protocols
+from cluster_core.common.config import RaftConfig
+from cluster_core.common.ports import Hello, Peer, Protocols
+from cluster_core.topology.membership.handshake import SPOKEN, judge
+from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.peers.transport import HttpTransport
 
 SECRET = "known to all of us"
 

@@ -12,15 +12,15 @@ import httpx
 import msgspec
 import pytest
 
-from app.peers.calls import Calls
-from app.peers.framing import FRAME_BYTES_MAX, frame_header
-from app.peers.handshake import NODE_HEADER
-from app.peers.links import HELLO, STREAM
-from app.peers.proofs import CHALLENGE_HEADER, PROOF_HEADER, ClusterSecret
-from app.peers.server import Receive, Scope, Send
+from cluster_core.common.ports import Hello, Protocols
 from cluster_core.errors import InvalidRequest, Refused
-from cluster_core.membership.hello import SPOKEN, Welcome
-from cluster_core.ports import Hello, Protocols
+from cluster_core.topology.membership.handshake import SPOKEN, Welcome
+from kotoba_server.http.server import Receive, Scope, Send
+from kotoba_server.peers.authentication import CHALLENGE_HEADER, PROOF_HEADER, ClusterSecret
+from kotoba_server.peers.calls import Calls
+from kotoba_server.peers.framing import FRAME_BYTES_MAX, frame_header
+from kotoba_server.peers.handshake import NODE_HEADER
+from kotoba_server.peers.links import HELLO, STREAM
 from tests.app.peers.nodes import SECRET, Node, closing, exchange, known, pair, until
 
 pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])

@@ -11,16 +11,16 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from app.commands.certs import NodeSpec, make_certificates
-from app.dev_cluster import free_ports
-from app.gateway.main import create_app
-from app.peers import connections
-from app.peers.connections import GRACE_S, HEAD_S_MAX, IDLE_S_MAX, Connections, Pace
-from app.peers.http_protocol import HEAD_BYTES_MAX, PIPELINED_MAX, BoundedHttp
-from app.peers.server import ASGIApp, EmbeddedServer, Receive, Scope, Send
-from app.tls import NodeTls, TlsFiles
-from cluster_core import descriptors
-from cluster_core.events import Change
+from cluster_core.common import descriptors
+from cluster_core.graph.events import Change
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.gateway.main import create_app
+from kotoba_server.http import connections
+from kotoba_server.http.connections import GRACE_S, HEAD_S_MAX, IDLE_S_MAX, Connections, Pace
+from kotoba_server.http.protocol import HEAD_BYTES_MAX, PIPELINED_MAX, BoundedHttp
+from kotoba_server.http.server import ASGIApp, EmbeddedServer, Receive, Scope, Send
+from kotoba_server.tls import NodeTls, TlsFiles
 from tests.app.fake_database import FakeDatabase
 
 PLACES = 4

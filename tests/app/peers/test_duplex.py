@@ -5,7 +5,7 @@ from __future__ import annotations
 import httpx
 import pytest
 
-from app.peers.duplex import port_of
+from kotoba_server.peers.duplex import port_of
 
 
 @pytest.mark.parametrize(

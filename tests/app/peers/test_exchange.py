@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from app.peers import exchange
-from app.peers.exchange import Exchange, read_whole
-from app.peers.server import Receive, Scope, Send
+from kotoba_server.http import exchange
+from kotoba_server.http.exchange import Exchange, read_whole
+from kotoba_server.http.server import Receive, Scope, Send
 from tests.app.peers.test_http_protocol import connected
 
 FIRST = b"GET /first HTTP/1.1\r\nHost: x\r\n\r\n"

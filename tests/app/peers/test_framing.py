@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from app.peers.framing import FRAME_BYTES_MAX, KEEP_ALIVE, FrameReader, frame_header
 from cluster_core.errors import TooLarge
+from kotoba_server.peers.framing import FRAME_BYTES_MAX, KEEP_ALIVE, FrameReader, frame_header
 
 
 def stream_of(frames: list[bytes]) -> bytes:

@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from app.dev_cluster import free_ports
-from app.peers.server import ASGIApp, EmbeddedServer, Receive, Scope, Send
+from kotoba_server.daemon.dev_cluster import free_ports
+from kotoba_server.http.server import ASGIApp, EmbeddedServer, Receive, Scope, Send
 
 UPGRADE = (
     "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"

@@ -6,18 +6,18 @@ import asyncio
 import random
 from pathlib import Path
 
-from app.peers.transport import HttpTransport
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
-from cluster_core.deadlines import within
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import within
+from cluster_core.common.ports import DATA, RAFT
+from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import OutcomeUnknown, RetryError, StorageFull
 from cluster_core.graph.operations import CreateNode
-from cluster_core.node.placing.residence import read_resident
-from cluster_core.ports import DATA, RAFT
-from cluster_core.query.plan import Count
-from cluster_core.query.results import CountRow
+from cluster_core.jobs.rebalance.local_replicas import read_resident
+from cluster_core.scan.plan import Count
+from cluster_core.scan.results import CountRow
 from cluster_core.storage import keys
-from cluster_core.types import META_GROUP, GroupId
+from kotoba_server.peers.transport import HttpTransport
 from tests.app.peers.nodes import SECRET, free_addresses
 
 CONFIG = ClusterConfig(partition_count=6)

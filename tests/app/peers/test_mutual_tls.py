@@ -13,13 +13,13 @@ import httpx
 import pytest
 from cryptography import x509
 
-from app.commands.certs import Authority, NodeSpec, make_certificates
-from app.peers.server import Receive, Scope, Send
-from app.peers.transport import HttpTransport
-from app.tls import NodeTls, TlsFiles
-from cluster_core import descriptors
-from cluster_core.membership.hello import SPOKEN
-from cluster_core.ports import Hello, Peer, Protocols
+from cluster_core.common import descriptors
+from cluster_core.common.ports import Hello, Peer, Protocols
+from cluster_core.topology.membership.handshake import SPOKEN
+from kotoba_server.cli.commands.certs import Authority, NodeSpec, make_certificates
+from kotoba_server.http.server import Receive, Scope, Send
+from kotoba_server.peers.transport import HttpTransport
+from kotoba_server.tls import NodeTls, TlsFiles
 from tests.app.peers.nodes import PATIENT, Node, closing, exchange, free_address, until
 
 pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 import uvloop
 
-from app.dev_cluster import HOST, free_ports
-from app.peers.server import EmbeddedServer, Receive, Scope, Send
+from kotoba_server.daemon.dev_cluster import HOST, free_ports
+from kotoba_server.http.server import EmbeddedServer, Receive, Scope, Send
 
 
 async def nothing(scope: Scope, receive: Receive, send: Send) -> None:

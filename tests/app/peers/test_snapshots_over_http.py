@@ -7,11 +7,11 @@ import random
 from dataclasses import replace
 from pathlib import Path
 
-from app.peers.transport import HttpTransport
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, RaftConfig, ReplicationConfig
+from cluster_core.common.config import ClusterConfig, RaftConfig, ReplicationConfig
 from cluster_core.graph.operations import BatchOperation, CreateNode
-from cluster_core.query.plan import Get
+from cluster_core.scan.plan import Get
+from kotoba_server.peers.transport import HttpTransport
 from tests.app.peers.nodes import SECRET, free_addresses, until
 
 CONFIG = ClusterConfig(

@@ -10,9 +10,7 @@ import time
 import httpx
 import pytest
 
-from app.peers.framing import frame_header
-from app.peers.links import QUEUE_BYTES_MAX, RESERVE_BYTES, SMALL_BYTES, Outbox
-from app.peers.server import ASGIApp, Receive, Scope, Send
+from cluster_core.common.ports import Hello
 from cluster_core.errors import (
     CannotListen,
     InternalError,
@@ -20,8 +18,10 @@ from cluster_core.errors import (
     PreconditionFailed,
     Unreachable,
 )
-from cluster_core.membership.hello import SPOKEN
-from cluster_core.ports import Hello
+from cluster_core.topology.membership.handshake import SPOKEN
+from kotoba_server.http.server import ASGIApp, Receive, Scope, Send
+from kotoba_server.peers.framing import frame_header
+from kotoba_server.peers.links import QUEUE_BYTES_MAX, RESERVE_BYTES, SMALL_BYTES, Outbox
 from tests.app.peers.nodes import (
     PATIENT,
     QUICK,

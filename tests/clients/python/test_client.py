@@ -7,7 +7,6 @@ from itertools import takewhile
 
 import pytest
 
-from app.dev_cluster import LocalCluster, free_ports
 from kotoba_client import (
     ByKey,
     Change,
@@ -26,6 +25,7 @@ from kotoba_client import (
     prop,
 )
 from kotoba_client.operations import DeleteNode, UpdateNode
+from kotoba_server.daemon.dev_cluster import LocalCluster, free_ports
 
 START_S = 60.0
 LINE = 5

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from app.dev_cluster import LocalCluster
 from kotoba_client import (
     AsyncClient,
     ByKey,
@@ -21,6 +20,7 @@ from kotoba_client import (
     OperationAnswer,
     Resolved,
 )
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 NODES = 6_000
 MERGED_EVERY = 10

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from app.commands.certs import NodeSpec, make_certificates
-from app.dev_cluster import LocalCluster
 from kotoba_client import Change, Client, Forbidden, Resolved, Unauthorized, Unreachable
+from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
+from kotoba_server.daemon.dev_cluster import LocalCluster
 
 KEY = "a" * 64
 START_S = 60.0

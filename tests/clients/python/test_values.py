@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from cluster_core.graph import values as database
+from cluster_core.graph import values
 from kotoba_client import Condition, CreateEdge, CreateNode, Link, Node, Temporal, UpdateNode, prop
 from kotoba_client.values import Value, properties_from_json, to_json, value_from_json
 
@@ -98,8 +98,8 @@ def test_models_are_made_as_they_are_read() -> None:
     ],
 )
 def test_pythons_own_times_come_back_from_the_database_as_they_were(native: object) -> None:
-    stored = database.value_from_json(json.loads(to_json(native)))
-    assert str(value_from_json(database.value_to_json(stored)).to_native()) == str(native)
+    stored = values.value_from_json(json.loads(to_json(native)))
+    assert str(value_from_json(values.value_to_json(stored)).to_native()) == str(native)
 
 
 def test_months_are_no_timedelta() -> None:

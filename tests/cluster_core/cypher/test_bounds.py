@@ -8,10 +8,10 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.engine import STATEMENT_CHARACTERS_MAX
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.syntax.reader import NESTING_MAX
+from cluster_core.cypher.parser.token_stream import NESTING_MAX
 from cluster_core.errors import OutcomeUnknown, TooLarge
 from tests.cluster_core.cypher.town import plan_of, rows_of, value_of
 from tests.cluster_core.single_node import single_node

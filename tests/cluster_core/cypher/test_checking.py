@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.config import LimitConfig
-from cluster_core.cypher.checking import projections
+from cluster_core.common.config import LimitConfig
+from cluster_core.cypher.binder import projections
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
 from tests.documents import ROOT, blocks_of

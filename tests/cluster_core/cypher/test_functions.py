@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.cypher import operators, regular
+from cluster_core.cypher import operators, regex_match
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Signature, World
 from cluster_core.cypher.sizes import DEPTH_MAX, bounded
@@ -180,10 +180,10 @@ def test_no_value_grows_without_bound(grow: Callable[[Datum], Datum]) -> None:
 
 def test_no_regular_expression_backtracks() -> None:
     work: list[int] = []
-    assert not regular.matches("a" * 10_000, "(a+)+b", work.append)
-    assert regular.matches("ÄRGER", "(?iu)är.*", work.append)
+    assert not regex_match.matches("a" * 10_000, "(a+)+b", work.append)
+    assert regex_match.matches("ÄRGER", "(?iu)är.*", work.append)
     assert work[0] > work[1]
     with pytest.raises(CypherError, match="none can look around"):
-        regular.matches("a", "(?=a)a", work.append)
+        regex_match.matches("a", "(?=a)a", work.append)
     with pytest.raises(TooLarge):
-        regular.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append)
+        regex_match.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append)

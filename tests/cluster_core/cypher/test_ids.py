@@ -7,10 +7,10 @@ import random
 import pytest
 import pytest_asyncio
 
+from cluster_core.common.types import partition_of
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id, integer_id_of
 from cluster_core.errors import Conflict
-from cluster_core.types import partition_of
 from tests.fuzz.runs import serving
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

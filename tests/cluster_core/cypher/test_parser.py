@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.syntax import expressions as tree
-from cluster_core.cypher.syntax.clauses import CreateIndex, DropIndex, Projection, Query
-from cluster_core.cypher.syntax.lexer import TOKENS_MAX
-from cluster_core.cypher.syntax.parser import parse
+from cluster_core.cypher.parser import expressions
+from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex, Projection, Query
+from cluster_core.cypher.parser.lexer import TOKENS_MAX
+from cluster_core.cypher.parser.parser import parse
 from cluster_core.errors import TooLarge
 
 
-def expression(text: str) -> tree.Expression:
+def expression(text: str) -> expressions.Expression:
     query = parse(f"RETURN {text}").body
     assert isinstance(query, Query)
     (clause,) = query.branches[0]

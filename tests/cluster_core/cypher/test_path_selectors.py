@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 import pytest
 import pytest_asyncio
 
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from tests.cluster_core.cypher.town import rows_of
 from tests.cluster_core.single_node import single_node
 

@@ -10,7 +10,7 @@ import pytest
 import pytest_asyncio
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.procedures import Procedure, register, unregister
 from cluster_core.cypher.store import Store

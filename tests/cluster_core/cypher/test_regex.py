@@ -2,12 +2,12 @@
 
 import pytest
 
-from cluster_core.cypher import regular
+from cluster_core.cypher import regex_match
 from cluster_core.cypher.errors import CypherError
 
 
 def matches(text, pattern):
-    return regular.matches(text, pattern, lambda work: None)
+    return regex_match.matches(text, pattern, lambda work: None)
 
 
 # A pattern, strings that match it, and strings that do not.

@@ -10,11 +10,11 @@ from unittest.mock import patch
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.coordinator.statements import write_buffer
+from cluster_core.coordinator.statements.write_overlay import Finding
 from cluster_core.cypher.sizes import weight
 from cluster_core.errors import TooLarge
-from cluster_core.node.statements import changes
-from cluster_core.node.statements.finding import Finding
 from tests.cluster_core.cypher.town import rows_of, value_of
 from tests.cluster_core.single_node import single_node
 
@@ -66,7 +66,7 @@ async def test_what_a_join_finds_is_bounded(node: KotobaCluster) -> None:
 async def test_a_node_that_was_changed_often_is_looked_at_once(node: KotobaCluster) -> None:
     statement = """CREATE (:B) MERGE (n:A {k: 0}) FOREACH (i IN range(1, 50) | SET n.k = i)
         WITH n UNWIND [0, 49, 50] AS k MATCH (m:A {k: k}) RETURN collect(k)"""
-    with spy(changes, "values_key") as keyed:
+    with spy(write_buffer, "values_key") as keyed:
         assert await value_of(node, statement) == [50]
     assert keyed.call_count == 1
 
@@ -76,12 +76,12 @@ async def test_a_node_that_was_changed_often_is_looked_at_once(node: KotobaClust
     [
         (
             "CREATE (n {list: range(1, 2000)}) WITH n UNWIND range(1, 100) AS i SET n.i = i",
-            changes.Changes,
+            write_buffer.Changes,
             "set_properties",
         ),
         (
             "UNWIND range(1, 20) AS i CREATE (:A {k: $k}) WITH max(i) AS i MERGE (:A {k: i})",
-            changes,
+            write_buffer,
             "values_key",
         ),
     ],

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher import sizes
 from cluster_core.cypher.arithmetic import add
 from cluster_core.cypher.functions import FUNCTIONS

@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import AlreadyExists
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.temporal import from_text
-from cluster_core.query.plan import Comparison, FindNodes, OrderBy
+from cluster_core.scan.plan import Comparison, FindNodes, OrderBy
 from tests.cluster_core.single_node import single_node
 
 TIMES = ["1969-07-20T20:17Z", "2024-01-01T13:00+02:00", "2024-01-01T08:00-05:00[America/New_York]"]

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import TooLarge
 from tests.cluster_core.single_node import single_node
 

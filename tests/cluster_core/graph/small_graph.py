@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import (
+    Digest,
+    EntityId,
+    GroupId,
+    Timestamp,
+    group_of,
+    id_of,
+    partition_of,
+)
 from cluster_core.graph.decompose import decompose
 from cluster_core.graph.entities import Entity
 from cluster_core.graph.evaluate import evaluate
@@ -21,7 +30,6 @@ from cluster_core.graph.records import decode_record, record_entity
 from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes
 from cluster_core.graph.values import Value, encode_message, message_decoder
 from cluster_core.storage import keys
-from cluster_core.types import Digest, EntityId, GroupId, Timestamp, group_of, id_of, partition_of
 
 _decode_part = message_decoder(Part)
 

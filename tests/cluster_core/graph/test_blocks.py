@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster_core.common.types import partition_of
 from cluster_core.graph.blocks import (
     NODE_NONCE,
     decode_block,
@@ -23,7 +24,6 @@ from cluster_core.graph.blocks import (
 from cluster_core.graph.cid import cid_bytes
 from cluster_core.graph.operations import CreateEdge, CreateNode, fingerprint
 from cluster_core.graph.values import INT_MAX, INT_MIN, Link, Value
-from cluster_core.types import partition_of
 from tests.cluster_core.graph.strategies import digests, exact, labels, names, properties
 
 NONCE = bytes(range(16))

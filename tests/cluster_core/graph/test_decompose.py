@@ -2,7 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest, id_of, partition_of
 from cluster_core.errors import InternalError, TooLarge
 from cluster_core.graph.decompose import decompose
 from cluster_core.graph.operations import (
@@ -25,7 +26,6 @@ from cluster_core.graph.parts import (
     PutVertex,
 )
 from cluster_core.graph.values import Value
-from cluster_core.types import Digest, id_of, partition_of
 from tests.cluster_core.graph.small_graph import SmallGraph
 
 

@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest, id_of, partition_of
 from cluster_core.errors import (
     Conflict,
     HasEdges,
@@ -33,7 +34,6 @@ from cluster_core.graph.parts import Answer, Change, Outcome, PutEdge
 from cluster_core.graph.records import record_block
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
-from cluster_core.types import Digest, id_of, partition_of
 from tests.cluster_core.graph.small_graph import SmallGraph
 
 NONCE = bytes(range(16))

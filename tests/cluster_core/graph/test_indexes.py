@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster_core.common.types import Digest
 from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.graph.indexes import (
     VALUE_BYTES_MAX,
@@ -26,7 +27,6 @@ from cluster_core.graph.operations import (
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import Value
 from cluster_core.storage import keys
-from cluster_core.types import Digest
 from tests.cluster_core.graph.small_graph import SmallGraph
 
 INDEXES = {"A": (("p", 1), ("q", 2)), "K": (("p", 3),)}

@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import partition_of
 from cluster_core.errors import DependencyFailed, InvalidRequest, TooLarge
 from cluster_core.graph.blocks import digest_of
 from cluster_core.graph.operations import (
@@ -33,7 +34,6 @@ from cluster_core.graph.operations import (
     work_of,
 )
 from cluster_core.graph.values import Link, encode_message, message_decoder
-from cluster_core.types import partition_of
 from tests.cluster_core.graph.strategies import creations, exact, operations
 
 LIMITS = LimitConfig(

@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 from hypothesis import given
 
+from cluster_core.common.types import id_of
 from cluster_core.graph.parts import (
     LARGE_DETACH,
     Change,
@@ -23,7 +24,6 @@ from cluster_core.graph.parts import (
     locks_of,
 )
 from cluster_core.graph.values import Value, encode_message, message_decoder
-from cluster_core.types import id_of
 from tests.cluster_core.graph.small_graph import SmallGraph
 from tests.cluster_core.graph.strategies import digests, exact, labels, properties
 

@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster_core.common.types import id_of
 from cluster_core.errors import StorageFailed
 from cluster_core.graph.blocks import (
     decode_block,
@@ -28,7 +29,6 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.graph.values import Value, encode_message, message_decoder
-from cluster_core.types import id_of
 from tests.cluster_core.graph.strategies import digests, exact, labels, names, properties
 
 timestamps = st.integers(1, (1 << 64) - 1)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import partition_of
 from cluster_core.errors import AlreadyExists, Conflict, InvalidRequest, KeyMoved
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.graph.merging import (
+from cluster_core.graph.keyed_operations import (
     FindingOperation,
     MergeEdge,
     MergeNode,
@@ -18,12 +19,11 @@ from cluster_core.graph.merging import (
     node_creation,
     node_update,
 )
+from cluster_core.graph.multi_op import PlacedOperation, Shown, decompose_several
 from cluster_core.graph.operations import CreateNode, DeleteNode, UpdateNode
 from cluster_core.graph.parts import ChangeKey, KeepKey
-from cluster_core.graph.several import PlacedOperation, Shown, decompose_several
 from cluster_core.graph.unique import partition_of_key, unique_indexes, unique_key, unique_keys
 from cluster_core.graph.values import Value
-from cluster_core.types import partition_of
 from tests.cluster_core.graph.small_graph import SmallGraph
 
 LIMITS = LimitConfig()

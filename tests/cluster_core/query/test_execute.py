@@ -10,7 +10,8 @@ from typing import Literal, cast
 import pytest
 from msgspec import structs
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest
 from cluster_core.errors import (
     HistoryCollected,
     InvalidRequest,
@@ -23,10 +24,10 @@ from cluster_core.errors import (
 from cluster_core.graph.blocks import digest_of
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.query import gather
-from cluster_core.query.cursor import cursor_timestamp
-from cluster_core.query.host import ReadAgain, ReadPoint
-from cluster_core.query.plan import (
+from cluster_core.scan import scatter_gather
+from cluster_core.scan.cursor import cursor_timestamp
+from cluster_core.scan.host import ReadAgain, ReadPoint
+from cluster_core.scan.plan import (
     Blocks,
     Comparison,
     Count,
@@ -41,7 +42,7 @@ from cluster_core.query.plan import (
     ShortestPath,
     Traverse,
 )
-from cluster_core.query.results import (
+from cluster_core.scan.results import (
     BlockRow,
     CountRow,
     GraphRow,
@@ -51,8 +52,7 @@ from cluster_core.query.results import (
     TraversedVertex,
     VersionRow,
 )
-from cluster_core.query.work import PAUSE_AFTER
-from cluster_core.types import Digest
+from cluster_core.scan.task_context import PAUSE_AFTER
 from tests.cluster_core.query.two_nodes import PARTITIONS, TwoNodes
 
 SMALL_ANSWERS = LimitConfig(query_bytes_max=6_000)
@@ -161,7 +161,7 @@ async def test_a_block_that_is_newer_than_the_read_is_not_there(cluster: TwoNode
 async def test_blocks_that_fill_an_answer_leave_the_rest_for_the_next(
     cluster: TwoNodes, is_hinted: bool
 ) -> None:
-    hub, edges = star(cluster, 5 * gather.LOCATED_MAX)
+    hub, edges = star(cluster, 5 * scatter_gather.LOCATED_MAX)
     asked = (*edges, hub, b"?" * 32)
     told: list[Digest] = []
     answers = 0
@@ -180,7 +180,7 @@ async def test_blocks_that_fill_an_answer_leave_the_rest_for_the_next(
 async def test_entities_that_are_looked_for_everywhere_fill_an_answer_too(
     cluster: TwoNodes,
 ) -> None:
-    _, edges = star(cluster, 8 * gather.LOCATED_MAX)
+    _, edges = star(cluster, 8 * scatter_gather.LOCATED_MAX)
     result = await cluster.ask(Get(cids=tuple(edges)), limits=SMALL_ANSWERS)
     assert (result.truncated, result.bound) == (True, "bytes")
     assert [cast("Edge", row).digest for row in result.rows] == edges[: len(result.rows)]
@@ -792,8 +792,8 @@ async def test_hubs_and_wide_frontiers_are_read_in_pieces(
         Traverse(start=(hub,), direction="both", max_depth=2, limit=200, where_edge=where_edge),
     ]
     whole = [(await cluster.ask(each)).rows for each in queries]
-    monkeypatch.setattr(gather, "CHUNK", 7)
-    monkeypatch.setattr(gather, "ENTRIES_MAX", 1)
+    monkeypatch.setattr(scatter_gather, "CHUNK", 7)
+    monkeypatch.setattr(scatter_gather, "ENTRIES_MAX", 1)
     assert [(await cluster.ask(each)).rows for each in queries] == whole
     assert [len(rows) for rows in whole] == [60, 80, 55]
 

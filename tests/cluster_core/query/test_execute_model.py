@@ -17,14 +17,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
 
+from cluster_core.common.types import Digest
 from cluster_core.errors import NotFound
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.graph.values import Value
 from cluster_core.query import paths, traverse
-from cluster_core.query.ordering import order_key
-from cluster_core.query.plan import (
+from cluster_core.scan.ordering import order_key
+from cluster_core.scan.plan import (
     GROUP_BY_LABEL,
     GROUP_BY_SOURCE,
     GROUP_BY_TARGET,
@@ -45,8 +46,8 @@ from cluster_core.query.plan import (
     Traverse,
     Where,
 )
-from cluster_core.query.predicates import compile_where
-from cluster_core.query.results import (
+from cluster_core.scan.predicates import compile_where
+from cluster_core.scan.results import (
     CountRow,
     GraphRow,
     PathRow,
@@ -54,7 +55,6 @@ from cluster_core.query.results import (
     TraversedVertex,
     VersionRow,
 )
-from cluster_core.types import Digest
 from tests.cluster_core.query.two_nodes import Snapshot, TwoNodes
 
 LABELS = ["A", "B", "C"]

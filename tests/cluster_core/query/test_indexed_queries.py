@@ -8,12 +8,12 @@ from typing import cast
 import pytest
 from msgspec import structs
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
 from cluster_core.errors import TooLarge
 from cluster_core.graph.values import Value
-from cluster_core.query import local_index
-from cluster_core.query.host import ReadPoint
-from cluster_core.query.plan import (
+from cluster_core.scan import local_index
+from cluster_core.scan.host import ReadPoint
+from cluster_core.scan.plan import (
     GROUP_BY_LABEL,
     AllOf,
     AnyOf,
@@ -25,7 +25,7 @@ from cluster_core.query.plan import (
     OrderBy,
     Where,
 )
-from cluster_core.query.results import CountRow, QueryResult
+from cluster_core.scan.results import CountRow, QueryResult
 from tests.cluster_core.query.two_nodes import PARTITIONS, TwoNodes
 
 LONG = "y" * 600

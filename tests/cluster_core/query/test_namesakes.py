@@ -7,11 +7,11 @@ from typing import Any, cast
 
 import pytest
 
+from cluster_core.common.types import ID_BYTES, Digest, id_of
 from cluster_core.graph import blocks
 from cluster_core.graph.entities import Edge
-from cluster_core.query.plan import FindEdges, OrderBy, ShortestPath, Traverse
-from cluster_core.query.results import GraphRow, PathRow, TraversedEdge
-from cluster_core.types import ID_BYTES, Digest, id_of
+from cluster_core.scan.plan import FindEdges, OrderBy, ShortestPath, Traverse
+from cluster_core.scan.results import GraphRow, PathRow, TraversedEdge
 from tests.cluster_core.query.two_nodes import TwoNodes
 
 EDGES = 12

@@ -12,7 +12,19 @@ from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
-from cluster_core.config import LimitConfig
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.ports import DATA
+from cluster_core.common.types import (
+    Digest,
+    EntityId,
+    Name,
+    NodeId,
+    ReplicaId,
+    Timestamp,
+    group_of,
+    id_of,
+    partition_of,
+)
 from cluster_core.errors import HistoryCollected
 from cluster_core.graph.blocks import (
     decode_block,
@@ -43,28 +55,16 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.graph.values import Value
-from cluster_core.ports import DATA
 from cluster_core.query.execute import execute
-from cluster_core.query.host import ReadPoint
-from cluster_core.query.local import run_task_bytes
-from cluster_core.query.plan import Query
-from cluster_core.query.results import QueryResult
-from cluster_core.replication import history
+from cluster_core.replication import mvcc_gc
+from cluster_core.scan.host import ReadPoint
+from cluster_core.scan.local import run_task_bytes
+from cluster_core.scan.plan import Query
+from cluster_core.scan.results import QueryResult
 from cluster_core.storage import keys
+from cluster_core.storage.cache import Warm
 from cluster_core.storage.memory import MemoryEngine
 from cluster_core.storage.mvcc import newest
-from cluster_core.storage.warm import Warm
-from cluster_core.types import (
-    Digest,
-    EntityId,
-    Name,
-    NodeId,
-    ReplicaId,
-    Timestamp,
-    group_of,
-    id_of,
-    partition_of,
-)
 
 PARTITIONS = 6
 
@@ -261,7 +261,7 @@ class TwoNodes:
         self.move_horizon(horizon)
         for partition in range(PARTITIONS):
             group = group_of(partition)
-            collection = history.Collection(self._engine(group), group, horizon)
+            collection = mvcc_gc.Collection(self._engine(group), group, horizon)
             while collection.step():
                 pass
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from random import Random
 
-from cluster_core.config import RaftConfig
+from cluster_core.common.config import RaftConfig
 from cluster_core.raft import (
     Change,
     Configuration,
@@ -20,7 +20,7 @@ from cluster_core.raft import (
     Role,
     decode_configuration,
 )
-from cluster_core.wire.messages import CONFIGURATION, AppendReply, Entry, Message, VoteReply
+from cluster_core.raft.messages import CONFIGURATION, AppendReply, Entry, Message, VoteReply
 from tests.cluster_core.raft.replicas import Group, Replica, Snapshot, Transfer
 
 MEMBERS_MAX = 6

@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
-from cluster_core.config import RaftConfig
-from cluster_core.ports import Random
+from cluster_core.common.config import RaftConfig
+from cluster_core.common.ports import Random
 from cluster_core.raft import (
     Configuration,
     NotLeading,
@@ -22,7 +22,7 @@ from cluster_core.raft import (
     SnapshotNeeded,
     decode_configuration,
 )
-from cluster_core.wire.messages import CONFIGURATION, Entry, HardState, Message, SnapshotOffer
+from cluster_core.raft.messages import CONFIGURATION, Entry, HardState, Message, SnapshotOffer
 
 GROUP = 7
 CONFIG = RaftConfig(heartbeat_ticks=1, election_ticks=10)

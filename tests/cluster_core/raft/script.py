@@ -36,7 +36,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from cluster_core.config import RaftConfig
+from cluster_core.common.config import RaftConfig
 from cluster_core.raft import (
     Change,
     Configuration,
@@ -45,7 +45,7 @@ from cluster_core.raft import (
     Ready,
     decode_configuration,
 )
-from cluster_core.wire.messages import (
+from cluster_core.raft.messages import (
     CONFIGURATION,
     Append,
     AppendReply,

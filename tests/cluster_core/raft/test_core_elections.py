@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
-from cluster_core.config import RaftConfig
+from cluster_core.common.config import RaftConfig
 from cluster_core.raft import NOBODY, Raft, Role
 from cluster_core.raft.core import TERMS_AT_ONCE
-from cluster_core.wire.messages import (
+from cluster_core.raft.messages import (
     Append,
     AppendReply,
     Entry,

@@ -14,8 +14,8 @@ from cluster_core.raft import (
     Refusal,
     Role,
 )
+from cluster_core.raft.messages import Append, HeartbeatReply, TimeoutNow, VoteReply
 from cluster_core.raft.peers import PROMOTION_LAG_MAX
-from cluster_core.wire.messages import Append, HeartbeatReply, TimeoutNow, VoteReply
 from tests.cluster_core.raft.replicas import CONFIG, GROUP, Group, data_of, role_of
 
 

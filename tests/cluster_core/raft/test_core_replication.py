@@ -4,16 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.config import RaftConfig
+from cluster_core.common.config import RaftConfig
 from cluster_core.raft import Raft, Role
-from cluster_core.wire.messages import (
-    CHECKPOINT,
-    Append,
-    AppendReply,
-    Entry,
-    TimeoutNow,
-    VoteReply,
-)
+from cluster_core.raft.messages import CHECKPOINT, Append, AppendReply, Entry, TimeoutNow, VoteReply
 from tests.cluster_core.raft.replicas import (
     GROUP,
     Disk,

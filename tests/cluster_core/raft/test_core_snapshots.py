@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.raft import Change, Configuration, NotLeading, Raft, Role, SnapshotNeeded
-from cluster_core.wire.messages import (
+from cluster_core.raft.messages import (
     Append,
     AppendReply,
     Entry,

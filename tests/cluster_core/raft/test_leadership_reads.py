@@ -5,13 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.raft import NotLeading, ReadState, Role
-from cluster_core.wire.messages import (
-    AppendReply,
-    Heartbeat,
-    HeartbeatReply,
-    TimeoutNow,
-    VoteReply,
-)
+from cluster_core.raft.messages import AppendReply, Heartbeat, HeartbeatReply, TimeoutNow, VoteReply
 from tests.cluster_core.raft.replicas import GROUP, Group
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.config import RaftConfig
+from cluster_core.common.config import RaftConfig
 from cluster_core.raft import ProposalRefused, Raft, Refusal
 from cluster_core.raft.log import entry_bytes
-from cluster_core.wire.messages import (
+from cluster_core.raft.messages import (
     Append,
     AppendReply,
     Commit,

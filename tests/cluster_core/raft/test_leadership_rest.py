@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.raft import Change, Raft, Role
-from cluster_core.wire.messages import Heartbeat, Message
+from cluster_core.raft.messages import Heartbeat, Message
 from tests.cluster_core.raft.replicas import CONFIG, Group, role_of
 
 OTHERS = (2, 3)

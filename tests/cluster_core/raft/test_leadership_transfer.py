@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.raft import NOBODY, ProposalRefused, Refusal, Role
-from cluster_core.wire.messages import TimeoutNow
+from cluster_core.raft.messages import TimeoutNow
 from tests.cluster_core.raft.replicas import CONFIG, GROUP, Group, data_of
 
 

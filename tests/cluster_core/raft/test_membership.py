@@ -18,7 +18,7 @@ from cluster_core.raft.membership import (
     left,
     unfit,
 )
-from cluster_core.wire.messages import CONFIGURATION, Entry
+from cluster_core.raft.messages import CONFIGURATION, Entry
 
 OLD = Configuration.of([1, 2, 3], [4, 5])
 IDS = st.sets(st.integers(1, 8), max_size=3).map(lambda ids: tuple(sorted(ids)))

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster_core.raft import NOBODY, Ready, Role
-from cluster_core.raft.outbox import Outbox
-from cluster_core.wire.messages import (
+from cluster_core.raft.messages import (
     Append,
     AppendReply,
     Commit,
@@ -18,6 +17,7 @@ from cluster_core.wire.messages import (
     Vote,
     VoteReply,
 )
+from cluster_core.raft.outbox import Outbox
 
 GROUP = 7
 

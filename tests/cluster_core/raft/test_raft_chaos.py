@@ -15,8 +15,8 @@ from cluster_core.raft import Change, Configuration, Raft, Refusal, core, leader
 from cluster_core.raft.leadership import Leadership
 from cluster_core.raft.log import RaftLog
 from cluster_core.raft.membership import ConfigurationLog, changed, left, unfit
+from cluster_core.raft.messages import Append, Heartbeat, SnapshotOffer, Vote
 from cluster_core.raft.peers import Peers
-from cluster_core.wire.messages import Append, Heartbeat, SnapshotOffer, Vote
 from tests.cluster_core.raft.chaos import Chaos
 from tests.cluster_core.raft.replicas import Outstanding, Replica, Snapshot, Write
 

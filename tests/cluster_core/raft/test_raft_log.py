@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.raft.log import RaftLog, entry_bytes
-from cluster_core.wire.messages import Entry
+from cluster_core.raft.messages import Entry
 from tests.cluster_core.raft.replicas import Disk, Write, log_of
 
 

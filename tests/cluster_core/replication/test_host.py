@@ -9,12 +9,12 @@ from typing import Any, cast
 
 import pytest
 
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import RAFT
 from cluster_core.errors import KotobaError, StorageFailed, Unavailable
-from cluster_core.hlc import HybridClock
-from cluster_core.node.local import SystemClock
-from cluster_core.ports import RAFT
 from cluster_core.replication.host import ReplicationHost
+from cluster_core.server.local_ports import SystemClock
 from cluster_core.storage import MemoryDisk, MemoryEngine
 from tests.simulation.harness.loop import SimLoop
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from cluster_core.raft.messages import CONFIGURATION, Entry, HardState
 from cluster_core.replication.log_store import LogStore
 from cluster_core.storage.memory import MemoryEngine
-from cluster_core.wire.messages import CONFIGURATION, Entry, HardState
 
 GROUP = 3
 

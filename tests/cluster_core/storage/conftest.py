@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster_core.ports import Engine
+from cluster_core.common.ports import Engine
 from cluster_core.storage import MemoryDisk, MemoryEngine, RocksEngine
 
 OpenEngine = Callable[[], Engine]

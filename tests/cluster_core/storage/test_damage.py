@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster_core.common.ports import DATA, RAFT
 from cluster_core.errors import StorageDamaged, StorageFailed
-from cluster_core.ports import DATA, RAFT
 from cluster_core.storage import MemoryEngine, RocksEngine, sidecar
 from cluster_core.storage.salvage import copy_readable
 from cluster_core.storage.scrub import Scrub
@@ -309,7 +309,7 @@ async def test_the_scrub_keeps_to_its_rate_and_pauses_between_passes(tmp_path):
 
 CHURN = """
 import asyncio, os, sys
-from cluster_core.ports import DATA, RAFT
+from cluster_core.common.ports import DATA, RAFT
 from cluster_core.storage import RocksEngine, scrub
 
 async def main():

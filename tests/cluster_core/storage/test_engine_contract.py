@@ -8,8 +8,8 @@ from itertools import pairwise
 
 import pytest
 
+from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.errors import StorageFailed
-from cluster_core.ports import DATA, RAFT, Engine
 from cluster_core.storage import RocksEngine
 
 Pairs = list[tuple[bytes, bytes]]

@@ -3,8 +3,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster_core.common.types import id_of
 from cluster_core.storage import keys
-from cluster_core.types import id_of
 
 groups = st.integers(0, 1024)
 digests = st.binary(min_size=32, max_size=32)

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster_core.common.ports import DATA
 from cluster_core.errors import StorageFailed, StorageFull
-from cluster_core.ports import DATA
 from cluster_core.storage import MemoryDisk, MemoryEngine
 
 

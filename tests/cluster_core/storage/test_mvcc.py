@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster_core.ports import DATA, Engine, Scan
+from cluster_core.common.ports import DATA, Engine, Scan
 from cluster_core.storage import MemoryEngine, RocksEngine, keys, mvcc
 
 GROUP = 1

@@ -13,15 +13,15 @@ import pytest
 import uvloop
 from rocksdict import ReadOptions
 
+from cluster_core.common.ports import DATA, RAFT
 from cluster_core.errors import StorageFailed, StorageFull
-from cluster_core.ports import DATA, RAFT
 from cluster_core.storage import RocksEngine, rocks
 
 ROOT = Path(__file__).parents[3]
 
 WRITER = """
 import asyncio, sys
-from cluster_core.ports import DATA, RAFT
+from cluster_core.common.ports import DATA, RAFT
 from cluster_core.storage import RocksEngine
 
 async def main():
@@ -95,7 +95,7 @@ def test_kill_9_loses_nothing_that_was_synced(tmp_path: Path) -> None:
 DISK_FILLER = """
 import asyncio, os, resource, signal, sys
 from cluster_core.errors import KotobaError
-from cluster_core.ports import DATA
+from cluster_core.common.ports import DATA
 from cluster_core.storage import RocksEngine
 
 async def fill(engine):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cluster_core.common.types import group_of
 from cluster_core.errors import (
     Conflict,
     KotobaError,
@@ -15,7 +16,6 @@ from cluster_core.errors import (
 from cluster_core.graph.parts import Answer, DropVertex
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.records import RecordState, TransactionRecord, decode_transaction
-from cluster_core.types import group_of
 
 HOME, OTHER = 3, 9
 VERTEX = bytes(32)

@@ -10,10 +10,12 @@ from typing import cast
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.types import partition_of
+from cluster_core.coordinator.write import writes
 from cluster_core.errors import IdempotencyKeyReused, KotobaError, NotFound, Overloaded
 from cluster_core.graph.entities import Vertex
-from cluster_core.graph.merging import FindingOperation, NodeKey
+from cluster_core.graph.keyed_operations import FindingOperation, NodeKey
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -24,11 +26,9 @@ from cluster_core.graph.operations import (
     UpdateNode,
     request_name,
 )
-from cluster_core.node.writing import writes
-from cluster_core.query.plan import Get
+from cluster_core.scan.plan import Get
 from cluster_core.storage import keys
-from cluster_core.txn.memory import owner_of
-from cluster_core.types import partition_of
+from cluster_core.txn.idempotency import owner_of
 from tests.cluster_core.single_node import count, digests, single_node
 
 PARTITIONS = 4

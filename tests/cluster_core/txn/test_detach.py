@@ -10,7 +10,8 @@ from typing import cast
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, LimitConfig
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.types import Digest, group_of, id_of, partition_of
 from cluster_core.errors import NotFound, PreconditionFailed, TooLarge
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.operations import (
@@ -20,18 +21,17 @@ from cluster_core.graph.operations import (
     DeleteEdge,
     DeleteNode,
 )
-from cluster_core.query.plan import Count, FindNodes, Get, Traverse
-from cluster_core.query.results import CountRow
+from cluster_core.raft.messages import CONFIGURATION
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.intents import Intent
 from cluster_core.replication.replica import Replica
+from cluster_core.scan.plan import Count, FindNodes, Get, Traverse
+from cluster_core.scan.results import CountRow
 from cluster_core.storage import keys
 from cluster_core.txn import detach, executor
 from cluster_core.txn.detach import EdgeDeletion, EdgesRequest
 from cluster_core.txn.records import RecordState, decode_transaction
-from cluster_core.txn.settlement import Settlement
-from cluster_core.types import Digest, group_of, id_of, partition_of
-from cluster_core.wire.messages import CONFIGURATION
+from cluster_core.txn.resolution import Settlement
 from tests.cluster_core.single_node import count, execute, single_node
 from tests.held import hold_back
 

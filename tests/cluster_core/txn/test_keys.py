@@ -10,8 +10,9 @@ from typing import cast
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
-from cluster_core.deadlines import within
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import Digest, partition_of
 from cluster_core.errors import (
     AlreadyExists,
     HasEdges,
@@ -20,7 +21,7 @@ from cluster_core.errors import (
     NotFound,
 )
 from cluster_core.graph.entities import Vertex
-from cluster_core.graph.merging import MergeNode
+from cluster_core.graph.keyed_operations import MergeNode
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -32,11 +33,10 @@ from cluster_core.graph.operations import (
     fingerprint,
     request_name,
 )
-from cluster_core.query.plan import Get
+from cluster_core.scan.plan import Get
 from cluster_core.storage import keys
 from cluster_core.txn.items import Item
-from cluster_core.txn.transactions import Transactions
-from cluster_core.types import Digest, partition_of
+from cluster_core.txn.two_phase_commit import Transactions
 from tests.cluster_core.single_node import execute, single_node
 
 CONFIG = replace(ClusterConfig(), partition_count=4)

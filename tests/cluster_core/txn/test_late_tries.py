@@ -8,15 +8,15 @@ from collections.abc import AsyncIterator
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.types import Digest, partition_of
 from cluster_core.graph.operations import (
     CreateEdge,
     CreateNode,
     DeleteEdge,
     OperationResult,
 )
-from cluster_core.query.plan import Get, Neighbours
-from cluster_core.types import Digest, partition_of
+from cluster_core.scan.plan import Get, Neighbours
 from tests.cluster_core.single_node import single_node
 
 PARTITIONS = 4

@@ -8,7 +8,8 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, ReplicationConfig
+from cluster_core.common.config import ClusterConfig, ReplicationConfig
+from cluster_core.common.types import Digest, GroupId, NodeId, partition_of
 from cluster_core.errors import NoLeader, NotFound
 from cluster_core.graph.operations import BatchOperation, CreateNode, DeleteNode
 from cluster_core.replication.intents import Intent
@@ -16,7 +17,6 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 from cluster_core.txn.recovery import RECOVER_AT_ONCE, RECOVERIES_MAX, Recovery
-from cluster_core.types import Digest, GroupId, NodeId, partition_of
 from tests.cluster_core.single_node import count, single_node
 
 PARTITIONS = 8

@@ -8,11 +8,12 @@ from collections.abc import AsyncIterator
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import ClusterConfig, ReplicationConfig
+from cluster_core.common.config import ClusterConfig, ReplicationConfig
+from cluster_core.common.types import Timestamp
 from cluster_core.replication.command import decode_command
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
-from cluster_core.txn.memory import (
+from cluster_core.txn.idempotency import (
     Remembered,
     encode_remembered,
     owner_of,
@@ -24,7 +25,6 @@ from cluster_core.txn.participant import begin_floor
 from cluster_core.txn.records import RecordState, TransactionRecord, encode_transaction
 from cluster_core.txn.recovery import PAUSE_AFTER
 from cluster_core.txn.sweep import FORGET_MAX
-from cluster_core.types import Timestamp
 from tests.cluster_core.single_node import single_node
 
 ENTRIES = 900

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cluster_core.archive.chains import Chain, stretches, sums_of
-from cluster_core.archive.manifests import Manifest
-from cluster_core.archive.rows import Row, added
-from cluster_core.archive.shelf import Shelf
-from cluster_core.archive.verifying import verify
+from cluster_core.common.ports import Target
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged
-from cluster_core.ports import Target
-from cluster_core.types import Digest, Timestamp
+from cluster_core.jobs.archive.chains import Chain, stretches, sums_of
+from cluster_core.jobs.archive.manifests import Manifest
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.rows import Row, added
+from cluster_core.jobs.archive.verify import verify
 
 __all__ = ["Versions", "compare_backups", "rows_of"]
 

@@ -7,10 +7,10 @@ import random
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.types import Timestamp
 from cluster_core.errors import HistoryCollected
 from cluster_core.graph.operations import OperationResult
-from cluster_core.query.plan import Get
-from cluster_core.types import Timestamp
+from cluster_core.scan.plan import Get
 from tests.simulation.checks import models
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SimNode, World

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from cluster_core.types import Timestamp
+from cluster_core.common.types import Timestamp
 
 __all__ = ["Happened", "replay"]
 

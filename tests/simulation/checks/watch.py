@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from cluster_core.common.types import GroupId
 from cluster_core.graph.indexes import IndexState
-from cluster_core.node.node import ClusterNode
-from cluster_core.placement.table import GroupTable
-from cluster_core.types import GroupId
+from cluster_core.server.server import ClusterNode
+from cluster_core.topology.placement.table import GroupTable
+from tests.simulation.checks.invariants.cache_coherence import WarmVertices
 from tests.simulation.checks.invariants.clock_bounds import ClockBounds
 from tests.simulation.checks.invariants.clock_monotonicity import ClockMonotonicity
 from tests.simulation.checks.invariants.closed_timestamps import ClosedTimestampsHold
@@ -30,7 +31,6 @@ from tests.simulation.checks.invariants.transaction_atomicity import Transaction
 from tests.simulation.checks.invariants.unique_ownership import UniqueOwnership
 from tests.simulation.checks.invariants.view import Invariant, Life, ReplicaView, Views
 from tests.simulation.checks.invariants.voters_remember import VotersRemember
-from tests.simulation.checks.invariants.warm_vertices import WarmVertices
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import World
 

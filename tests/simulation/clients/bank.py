@@ -18,6 +18,7 @@ import contextlib
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import HistoryCollected, InvalidRequest, PreconditionFailed
 from cluster_core.graph.entities import Vertex
 from cluster_core.graph.operations import (
@@ -28,9 +29,8 @@ from cluster_core.graph.operations import (
     TransactionResult,
     UpdateNode,
 )
-from cluster_core.query.plan import Get
-from cluster_core.query.results import QueryResult
-from cluster_core.types import Digest, Timestamp
+from cluster_core.scan.plan import Get
+from cluster_core.scan.results import QueryResult
 from tests.simulation.checks.serializability import INITIAL, Transaction, check
 from tests.simulation.clients.workload import Client, History, NotExecuted, Unsure
 from tests.simulation.harness.world import SimNode, World

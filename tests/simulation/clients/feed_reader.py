@@ -13,10 +13,10 @@ import random
 from typing import Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import HistoryCollected, KotobaError
-from cluster_core.events import Change, Event, Resolved, SlowReader
 from cluster_core.graph.cid import cid_text
-from cluster_core.types import Digest, Timestamp
+from cluster_core.graph.events import Change, Event, Resolved, SlowReader
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import World
 

@@ -34,7 +34,7 @@ from cluster_core.errors import (
     Unreachable,
 )
 from cluster_core.graph.entities import Edge, Vertex
-from cluster_core.graph.merging import FindingOperation
+from cluster_core.graph.keyed_operations import FindingOperation
 from cluster_core.graph.operations import (
     CreateEdge,
     CreateNode,
@@ -45,7 +45,7 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.query.plan import Get
+from cluster_core.scan.plan import Get
 from tests.simulation.checks import models
 from tests.simulation.checks.linearizability import UNKNOWN
 from tests.simulation.checks.linearizability import Operation as Event

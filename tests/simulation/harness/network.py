@@ -27,13 +27,13 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from cluster_core.common.ports import Hello, Peer, Receiver
 from cluster_core.errors import (
     KotobaError,
     Unreachable,
     error_from_fields,
 )
-from cluster_core.ports import Hello, Peer, Receiver
-from cluster_core.replication.mesh import RAFT
+from cluster_core.replication.rpc import RAFT
 from tests.simulation.harness.loop import Process, ProcessDied, SimLoop
 
 __all__ = ["NetworkFaults", "SimNetwork", "SimTransport"]

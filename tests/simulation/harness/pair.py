@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import Unreachable
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import World

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from cluster_core.common.ports import Hello, Peer
 from cluster_core.errors import Refused, Unreachable
-from cluster_core.membership.hello import SPOKEN, judge
-from cluster_core.ports import Hello, Peer
-from cluster_core.replication.mesh import RAFT, REQUEST
+from cluster_core.replication.rpc import RAFT, REQUEST
+from cluster_core.topology.membership.handshake import SPOKEN, judge
 from tests.simulation.harness.loop import Process, SimLoop
 from tests.simulation.harness.network import NetworkFaults, SimNetwork, SimTransport
 

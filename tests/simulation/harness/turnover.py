@@ -15,11 +15,11 @@ from random import Random
 from typing import Any, Final, TypeVar
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.deadlines import within
+from cluster_core.common.deadlines import within
+from cluster_core.common.ports import DATA, RAFT
+from cluster_core.common.types import NodeId, NodeName, name_of
 from cluster_core.errors import KotobaError, Unavailable
-from cluster_core.ports import DATA, RAFT
 from cluster_core.storage import keys
-from cluster_core.types import NodeId, NodeName, name_of
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.volume import BadBlock
 from tests.simulation.harness.world import SimNode, World

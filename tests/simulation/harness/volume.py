@@ -30,7 +30,7 @@ class BadBlock(NamedTuple):
 
 
 class SimVolume:
-    """A :class:`~cluster_core.ports.Volume` on one simulated disk."""
+    """A :class:`~cluster_core.common.ports.Volume` on one simulated disk."""
 
     location = "data"
     scrubbed_bytes = 0

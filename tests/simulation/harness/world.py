@@ -16,21 +16,21 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from cluster_core.archive.memory import MemoryTarget
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import (
+from cluster_core.common.config import (
     ClusterConfig,
     MembershipConfig,
     RaftConfig,
     ReplicationConfig,
     StorageConfig,
 )
+from cluster_core.common.ports import OtherCluster
 from cluster_core.errors import StorageFailed
-from cluster_core.membership.hello import FIRST_CLUSTER_VERSION, SPOKEN
-from cluster_core.node.node import ClusterNode
-from cluster_core.node.observe import readiness_of
-from cluster_core.ports import OtherCluster
+from cluster_core.jobs.archive.memory import MemoryTarget
+from cluster_core.server.health import readiness_of
+from cluster_core.server.server import ClusterNode
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
+from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION, SPOKEN
 from tests.simulation.harness.clock import SimClock
 from tests.simulation.harness.loop import Process, ProcessDied, SimLoop
 from tests.simulation.harness.network import NetworkFaults, SimNetwork, SimTransport

@@ -19,7 +19,7 @@ from typing import Any, Final, Protocol
 
 import pytest
 
-from cluster_core.config import ClusterConfig
+from cluster_core.common.config import ClusterConfig
 from tests.simulation.harness.world import SIM_CONFIG, World, play
 from tests.simulation.runs import Plan, run
 

@@ -8,22 +8,22 @@ from typing import Any, Final
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.archive import shelf
-from cluster_core.archive.manifests import Manifest, encode_manifest
-from cluster_core.archive.rows import row_of
-from cluster_core.config import ClusterConfig
-from cluster_core.node.backups import reading, running, scanning
-from cluster_core.node.backups.copying import Copying
-from cluster_core.node.backups.job_table import JobTable
-from cluster_core.node.backups.jobs import Job
-from cluster_core.node.backups.pins import Pins
-from cluster_core.replication import history
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.types import group_of
+from cluster_core.jobs.archive import repository
+from cluster_core.jobs.archive.manifests import Manifest, encode_manifest
+from cluster_core.jobs.archive.rows import row_of
+from cluster_core.jobs.backup import runner, scanner, segment_reader
+from cluster_core.jobs.backup.copier import Copying
+from cluster_core.jobs.backup.job_table import JobTable
+from cluster_core.jobs.backup.jobs import Job
+from cluster_core.jobs.backup.pins import Pins
+from cluster_core.replication import mvcc_gc
 from cluster_core.replication.replica import Replica
 from cluster_core.txn.detach import EdgeDeletion
-from cluster_core.types import group_of
 from tests.simulation.harness.world import World
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
-from tests.simulation.schedules import backups as schedules
+from tests.simulation.schedules import backups
 
 __all__ = ["MUTANTS"]
 
@@ -34,7 +34,7 @@ async def _nothing(*_: object) -> None:
 
 def collects_what_is_pinned(patch: pytest.MonkeyPatch) -> None:
     """A leader moves its horizon whatever its log says of pins."""
-    patch.setattr(history, "pinned", lambda _: history.Pinned())
+    patch.setattr(mvcc_gc, "pinned", lambda _: mvcc_gc.Pinned())
 
 
 def pins_only_while_it_copies(patch: pytest.MonkeyPatch) -> None:
@@ -49,7 +49,7 @@ def pins_only_while_it_copies(patch: pytest.MonkeyPatch) -> None:
 
 def trusts_its_pin(patch: pytest.MonkeyPatch) -> None:
     """Nobody looks at the horizon after a page."""
-    patch.setattr(reading, "_require_kept", lambda *_: None)
+    patch.setattr(segment_reader, "_require_kept", lambda *_: None)
 
 
 def keeps_pins_for_ever(patch: pytest.MonkeyPatch) -> None:
@@ -60,15 +60,15 @@ def keeps_pins_for_ever(patch: pytest.MonkeyPatch) -> None:
 def copies_what_is_not_closed(patch: pytest.MonkeyPatch) -> None:
     """A replica is read as it is."""
 
-    async def at_once(self: reading.PageReading, step: reading.Step) -> Replica:
+    async def at_once(self: segment_reader.PageReading, step: segment_reader.Step) -> Replica:
         return self._router.host.replicas[group_of(step.partition)]
 
-    patch.setattr(reading.PageReading, "_closed_replica", at_once)
+    patch.setattr(segment_reader.PageReading, "_closed_replica", at_once)
 
 
 def archives_rot(patch: pytest.MonkeyPatch) -> None:
     """Blocks are not hashed on their way into a page."""
-    patch.setattr(scanning, "_checked", row_of)
+    patch.setattr(scanner, "_checked", row_of)
 
 
 def believes_one_replica(patch: pytest.MonkeyPatch) -> None:
@@ -88,16 +88,16 @@ def goes_on_without_its_pages(patch: pytest.MonkeyPatch) -> None:
 
 def takes_any_folder_of_that_name(patch: pytest.MonkeyPatch) -> None:
     """No node looks for job.json."""
-    patch.setattr(shelf.Shelf, "require_shared", _nothing)
+    patch.setattr(repository.Shelf, "require_shared", _nothing)
 
 
 def finishes_without_a_look(patch: pytest.MonkeyPatch) -> None:
     """backup.json is written whether or not the pages are still there."""
 
-    async def blindly(self: shelf.Shelf, manifest: Manifest) -> None:
-        await self._create(manifest.span, shelf.MANIFEST, encode_manifest(manifest))
+    async def blindly(self: repository.Shelf, manifest: Manifest) -> None:
+        await self._create(manifest.span, repository.MANIFEST, encode_manifest(manifest))
 
-    patch.setattr(shelf.Shelf, "finish", blindly)
+    patch.setattr(repository.Shelf, "finish", blindly)
 
 
 def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
@@ -106,7 +106,7 @@ def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
     async def always(*_: object) -> bool:
         return True
 
-    patch.setattr(running, "_has", always)
+    patch.setattr(runner, "_has", always)
 
 
 def builds_over_a_restore(patch: pytest.MonkeyPatch) -> None:
@@ -124,12 +124,12 @@ def compares_no_sums(patch: pytest.MonkeyPatch) -> None:
 
 def archives_no_answers(patch: pytest.MonkeyPatch) -> None:
     """What partitions remember of requests is in no backup."""
-    patch.setattr(scanning.Scanning, "_requests", lambda *_: iter(()))
+    patch.setattr(scanner.Scanning, "_requests", lambda *_: iter(()))
 
 
 def trusts_that_requests_are_timed(patch: pytest.MonkeyPatch) -> None:
     """An increment asks for requests by their time, also of when there was no pin."""
-    patch.setattr(scanning.Scanning, "_is_timed", lambda _: True)
+    patch.setattr(scanner.Scanning, "_is_timed", lambda _: True)
 
 
 def detaches_only_with_room(patch: pytest.MonkeyPatch) -> None:
@@ -141,7 +141,7 @@ def _mutant(
     broken: Break,
     rule: str,
     live: Callable[[World], Coroutine[Any, Any, None]],
-    config: ClusterConfig = schedules.FORGETS_SOON,
+    config: ClusterConfig = backups.FORGETS_SOON,
 ) -> Mutant:
     scenario = Everywhere(live, config)
     return Mutant(broken=broken, area="Backups", rule=rule, scenario=scenario, within=3)
@@ -151,75 +151,73 @@ MUTANTS: Final = [
     _mutant(
         collects_what_is_pinned,
         "no horizon passes the lowest pin in its partition's log",
-        schedules.history_would_be_collected,
+        backups.history_would_be_collected,
     ),
     _mutant(
         pins_only_while_it_copies,
         "a pin moves only behind what is finished",
-        schedules.history_would_be_collected,
+        backups.history_would_be_collected,
     ),
     _mutant(
-        trusts_its_pin, "after each page the horizon is looked at", schedules.a_pin_is_taken_away
+        trusts_its_pin, "after each page the horizon is looked at", backups.a_pin_is_taken_away
     ),
-    _mutant(keeps_pins_for_ever, "a pin without progress ends", schedules.a_pin_is_forgotten),
+    _mutant(keeps_pins_for_ever, "a pin without progress ends", backups.a_pin_is_forgotten),
     _mutant(
         copies_what_is_not_closed,
         "a page is read where the backup's time is closed and applied",
-        schedules.a_transaction_is_undecided,
+        backups.a_transaction_is_undecided,
     ),
-    _mutant(
-        archives_rot, "every block is hashed before it is archived", schedules.a_copy_has_rotted
-    ),
+    _mutant(archives_rot, "every block is hashed before it is archived", backups.a_copy_has_rotted),
     _mutant(
         believes_one_replica,
         "another replica makes the sum of each page",
-        schedules.a_copy_has_lost_rows,
+        backups.a_copy_has_lost_rows,
     ),
     _mutant(
         goes_on_without_its_pages,
         "how far a partition is, and by which pages, is one entry",
-        schedules.a_leader_dies_half_way,
+        backups.a_leader_dies_half_way,
     ),
     _mutant(
         takes_any_folder_of_that_name,
         "each node finds job.json before it writes a page",
-        schedules.each_has_a_folder_of_its_own,
+        backups.each_has_a_folder_of_its_own,
     ),
     _mutant(
         finishes_without_a_look,
         "backup.json is written when all pages are seen to be there",
-        schedules.a_target_loses_its_pages,
+        backups.a_target_loses_its_pages,
     ),
     _mutant(
         builds_on_what_is_gone,
         "an increment is made only where its base is still there",
-        schedules.a_base_is_deleted,
+        backups.a_base_is_deleted,
     ),
     _mutant(
         builds_over_a_restore,
         "the first backup after a restore is a full one",
-        schedules.a_restore_comes_between,
+        backups.a_restore_comes_between,
     ),
     _mutant(
         compares_no_sums,
         "a full backup is compared with the chain that ends at its time",
-        schedules.a_chain_has_a_hole,
+        backups.a_chain_has_a_hole,
     ),
     _mutant(
         archives_no_answers,
         "a backup has the answers to the requests of its time",
-        schedules.requests_are_remembered,
+        backups.requests_are_remembered,
     ),
     _mutant(
         trusts_that_requests_are_timed,
         "requests are looked up by their time only where all of them were noted by it",
-        schedules.a_pin_is_away_for_a_while,
-        schedules.KEEPS_HISTORY,
+        backups.a_pin_is_away_for_a_while,
+        backups.KEEPS_HISTORY,
     ),
     _mutant(
         detaches_only_with_room,
         "a deletion that is committed goes on into the reserve",
-        schedules.the_disks_fill_under_a_detach,
-        schedules.KEEPS_HISTORY,
+        backups.the_disks_fill_under_a_detach,
+        backups.KEEPS_HISTORY,
     ),
 ]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.membership.members import MemberList
-from cluster_core.node.identity import Identity
-from cluster_core.node.repair import Replacements, StoreRepair
+from cluster_core.catalog.identity import Identity
+from cluster_core.server.repair import Replacements, StoreRepair
+from cluster_core.topology.membership.members import MemberList
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules.damage import (
     damage_the_last_two_copies,

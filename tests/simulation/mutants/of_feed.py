@@ -6,16 +6,16 @@ from functools import partial
 
 import pytest
 
-from cluster_core.events import Change
-from cluster_core.node.events import feed
-from cluster_core.node.events.bus import Subscription
-from cluster_core.node.events.feed import Feed, Portion
-from cluster_core.node.events.sources import Sources
-from cluster_core.ports import Engine
-from cluster_core.replication import closed
-from cluster_core.replication.closed import ClosedTimestamps
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import GroupId, Timestamp
+from cluster_core.coordinator.changefeed import feed
+from cluster_core.coordinator.changefeed.bus import Subscription
+from cluster_core.coordinator.changefeed.feed import Feed, Portion
+from cluster_core.coordinator.changefeed.sources import Sources
+from cluster_core.graph.events import Change
+from cluster_core.replication import closed_timestamps
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.replica import Replica
-from cluster_core.types import GroupId, Timestamp
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.runs import FORGETFUL
 from tests.simulation.schedules.feed import (
@@ -37,7 +37,7 @@ def publishes_up_to_its_clock(patch: pytest.MonkeyPatch) -> None:
         return self._clock.latest
 
     patch.setattr(Feed, "_closed_everywhere", now)
-    patch.setattr(ClosedTimestamps, "of", lambda self, group: closed.Point(1 << 63, 0))
+    patch.setattr(ClosedTimestamps, "of", lambda self, group: closed_timestamps.Point(1 << 63, 0))
 
 
 def begins_with_what_it_has_given(patch: pytest.MonkeyPatch) -> None:

@@ -6,13 +6,13 @@ from collections.abc import Iterable
 
 import pytest
 
+from cluster_core.catalog.index_backfill import IndexBuilder
+from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.graph import evaluate, indexes
 from cluster_core.graph.indexes import IndexDefinition, Indexes, IndexState
-from cluster_core.node.placing.index_building import IndexBuilder
 from cluster_core.replication import evaluation
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
-from cluster_core.types import Digest, GroupId, Timestamp
 from tests.simulation.mutants.hunt import Mutant, Whole
 from tests.simulation.runs import Plan
 

@@ -8,27 +8,27 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.deadlines import within
+from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.member_directory import Acquaintances
+from cluster_core.catalog.members import Members
+from cluster_core.common.deadlines import within
+from cluster_core.common.ports import Engine, Hello, Random
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, NodeName
 from cluster_core.errors import KotobaError, Refused
-from cluster_core.membership.forming import Forming, Join, Profile
-from cluster_core.membership.members import MemberList
-from cluster_core.node import entry
-from cluster_core.node.acquaintances import Acquaintances
-from cluster_core.node.arrival import Arrival
-from cluster_core.node.clock_watch import ClockWatch
-from cluster_core.node.identity import Identity
-from cluster_core.node.meta.members import Members
-from cluster_core.node.node import ClusterNode
-from cluster_core.node.placing import rebalancer
-from cluster_core.placement import balance, zones
-from cluster_core.placement.balance import Shortfall
-from cluster_core.placement.layout import Holder
-from cluster_core.placement.mending import _Mending
-from cluster_core.placement.table import GroupTable
-from cluster_core.ports import Engine, Hello, Random
+from cluster_core.jobs.rebalance import rebalancer
+from cluster_core.replication.clock_skew import ClockWatch
 from cluster_core.replication.replica import Replica
-from cluster_core.types import META_GROUP, GroupId, NodeId, NodeName
-from tests.cluster_core.membership.forming_schedules import meet_a_later_version
+from cluster_core.server import bootstrap
+from cluster_core.server.join import Arrival
+from cluster_core.server.server import ClusterNode
+from cluster_core.topology.membership.bootstrap import Forming, Join, Profile
+from cluster_core.topology.membership.members import MemberList
+from cluster_core.topology.placement import balance, zones
+from cluster_core.topology.placement.balance import Shortfall
+from cluster_core.topology.placement.layout import Holder
+from cluster_core.topology.placement.rereplication import _Mending
+from cluster_core.topology.placement.table import GroupTable
+from tests.cluster_core.topology.membership.forming_schedules import meet_a_later_version
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.mutants.of_membership import form_at_random
 from tests.simulation.schedules.members import (
@@ -68,15 +68,15 @@ def knows_members_by_name(patch: pytest.MonkeyPatch) -> None:
 
 def computes_the_founding(patch: pytest.MonkeyPatch) -> None:
     """A newcomer's program would have placed the first replicas otherwise, and goes by that."""
-    decode = entry._decode_admission
+    decode = bootstrap._decode_admission
 
-    def anew(body: bytes) -> entry._Admission:
+    def anew(body: bytes) -> bootstrap._Admission:
         admission = decode(body)
         meta, *partitions = admission.founding.groups
         founding = replace(admission.founding, groups=(meta, *reversed(partitions)))
         return replace(admission, founding=founding)
 
-    patch.setattr(entry, "_decode_admission", anew)
+    patch.setattr(bootstrap, "_decode_admission", anew)
 
 
 def joins_half_upgraded(patch: pytest.MonkeyPatch) -> None:

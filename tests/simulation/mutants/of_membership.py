@@ -9,19 +9,19 @@ from typing import Any
 
 import pytest
 
-from cluster_core.config import ClusterConfig
-from cluster_core.membership import hello
-from cluster_core.membership.forming import Forming, Founding, Profile
-from cluster_core.membership.gossip import Gossip
-from cluster_core.node import acquaintances
-from cluster_core.node.identity import Identity
-from cluster_core.ports import Engine, Hello, Random
+from cluster_core.catalog import member_directory
+from cluster_core.catalog.identity import Identity
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.ports import Engine, Hello, Random
+from cluster_core.common.types import NodeId, NodeName
 from cluster_core.raft import Raft
-from cluster_core.types import NodeId, NodeName
-from tests.cluster_core.membership.forming_schedules import World
+from cluster_core.topology.membership import handshake
+from cluster_core.topology.membership.bootstrap import Forming, Founding, Profile
+from cluster_core.topology.membership.gossip import Gossip
+from tests.cluster_core.topology.membership.forming_schedules import World
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules.elections import fail_over
-from tests.simulation.schedules.hearing import HASTY, be_deaf_to_a_node
+from tests.simulation.schedules.restart_fence import HASTY, be_deaf_to_a_node
 from tests.simulation.schedules.stores import (
     come_back_with_a_new_disk,
     crash_while_others_agree,
@@ -117,15 +117,15 @@ def form_at_random(seed: int) -> None:
 
 def greets_by_name_alone(patch: pytest.MonkeyPatch) -> None:
     """Whoever says the name of a node is taken for it, whatever its store."""
-    judge = hello.judge
+    judge = handshake.judge
 
     def careless(
         theirs: Hello, ours: Hello, store_id: str | None, *, certified: NodeName | None = None
     ) -> int:
         return judge(theirs, ours, store_id and theirs.store_id, certified=certified)
 
-    patch.setattr(acquaintances, "judge", careless)
-    patch.setattr(acquaintances.Acquaintances, "_is_copy", lambda self, node, place: False)
+    patch.setattr(member_directory, "judge", careless)
+    patch.setattr(member_directory.Acquaintances, "_is_copy", lambda self, node, place: False)
 
 
 def believes_its_own_ears(patch: pytest.MonkeyPatch) -> None:

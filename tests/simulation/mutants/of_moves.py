@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.node.meta import placements
-from cluster_core.node.meta.placements import Placements
-from cluster_core.placement.table import observed
+from cluster_core.catalog import placements
+from cluster_core.catalog.placements import Placements
+from cluster_core.common.types import NodeId
 from cluster_core.raft import decode_configuration
+from cluster_core.raft.messages import Message
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.types import NodeId
-from cluster_core.wire.messages import Message
+from cluster_core.topology.placement.table import observed
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.moves import move_by_an_old_table, report_by_an_old_table

@@ -7,19 +7,19 @@ from typing import Any
 
 import pytest
 
+from cluster_core.common.ports import DATA, Batch
+from cluster_core.common.types import ID_BYTES, Digest, Timestamp
+from cluster_core.coordinator.write import assembly, delivery
 from cluster_core.errors import Conflict, NameTaken
-from cluster_core.graph import evaluate, operations, several
+from cluster_core.graph import evaluate, multi_op, operations
 from cluster_core.graph.operations import CreateEdge, CreateNode, Creation, create
 from cluster_core.graph.parts import Lock, Part, PutEdge, locks_of
-from cluster_core.node.writing import assembly, delivery
-from cluster_core.ports import DATA, Batch
 from cluster_core.replication.command import Command
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
-from cluster_core.txn import executor, participant, transactions
+from cluster_core.txn import executor, participant, two_phase_commit
 from cluster_core.txn.participant import LocksHeld
-from cluster_core.types import ID_BYTES, Digest, Timestamp
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.names import create_under_taken_names, name_what_never_was
@@ -51,7 +51,7 @@ def locks_whole_digests(patch: pytest.MonkeyPatch) -> None:
             locks[0] = (part.digest[-ID_BYTES:], locks[0][1])
         return locks
 
-    for module in (executor, participant, several):
+    for module in (executor, participant, multi_op):
         patch.setattr(module, "locks_of", whole)
 
 
@@ -67,7 +67,7 @@ def takes_locks_for_namesakes(patch: pytest.MonkeyPatch) -> None:
                 raise NameTaken("somebody has it, or will") from None
             raise
 
-    for module in (participant, transactions):
+    for module in (participant, two_phase_commit):
         patch.setattr(module, "make_intent", impatient)
 
 

@@ -10,19 +10,19 @@ from typing import Any
 import msgspec
 import pytest
 
+from cluster_core.common.types import ReplicaId
 from cluster_core.raft import Raft, Ready
 from cluster_core.raft.leadership import Leadership
+from cluster_core.raft.messages import Entry, HardState
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import Replica
 from cluster_core.storage.memory import MemoryBatch, MemoryEngine
-from cluster_core.types import ReplicaId
-from cluster_core.wire.messages import Entry, HardState
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.elections import elect_without_a_witness
 from tests.simulation.schedules.figure_eight import EACH_ALONE, figure_eight
-from tests.simulation.schedules.rest import (
+from tests.simulation.schedules.quiescence import (
     give_up_a_leadership_at_rest,
     rest_on_what_one_disk_has,
     write_what_nobody_hears,

@@ -10,8 +10,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from cluster_core.common.ports import DATA
+from cluster_core.common.types import Digest, Timestamp, partition_of
+from cluster_core.coordinator.read.queries import Queries
+from cluster_core.coordinator.write import writes
+from cluster_core.coordinator.write.assembly import Assembler
+from cluster_core.coordinator.write.writes import Writes
 from cluster_core.errors import RequestError
 from cluster_core.graph import decompose, evaluate
+from cluster_core.graph.multi_op import fingerprint_among, fingerprint_several
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -25,22 +32,15 @@ from cluster_core.graph.operations import (
     place_creation,
 )
 from cluster_core.graph.parts import Outcome, PutEdge, PutEdgeIn, View
-from cluster_core.graph.several import fingerprint_among, fingerprint_several
-from cluster_core.node.reading.queries import Queries
-from cluster_core.node.writing import writes
-from cluster_core.node.writing.assembly import Assembler
-from cluster_core.node.writing.writes import Writes
-from cluster_core.ports import DATA
-from cluster_core.query.gather import Gather
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.history import Collection
+from cluster_core.replication.mvcc_gc import Collection
 from cluster_core.replication.replica import Replica
+from cluster_core.scan.scatter_gather import Gather
 from cluster_core.storage import keys
 from cluster_core.txn import executor, sweep
+from cluster_core.txn.idempotency import Remembered, decode_remembered
 from cluster_core.txn.items import Item, TransactionItem
-from cluster_core.txn.memory import Remembered, decode_remembered
 from cluster_core.txn.sweep import Sweep
-from cluster_core.types import Digest, Timestamp, partition_of
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.requests import (

@@ -7,18 +7,18 @@ from typing import Any
 
 import pytest
 
-from cluster_core.archive import shelf
-from cluster_core.node.restoring import pages, partitions, tables
-from cluster_core.node.restoring.checking import Checking
-from cluster_core.node.restoring.gathering import Gathering
-from cluster_core.node.restoring.job import Job, Tally
-from cluster_core.node.restoring.partitions import Partitions
-from cluster_core.node.restoring.restores import Restores
+from cluster_core.common.types import GroupId
+from cluster_core.jobs.archive import repository
+from cluster_core.jobs.ingest import partitions, segment_loader, sst_builder
+from cluster_core.jobs.ingest.job import Job, Tally
+from cluster_core.jobs.ingest.key_buffer import Gathering
+from cluster_core.jobs.ingest.partitions import Partitions
+from cluster_core.jobs.ingest.restores import Restores
+from cluster_core.jobs.ingest.verifier import Checking
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.snapshots import sending
+from cluster_core.replication.snapshots import sender
 from cluster_core.replication.waiters import unheeded
-from cluster_core.types import GroupId
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules import restoring, successors
 
@@ -72,13 +72,13 @@ def keeps_what_was_gathered(patch: pytest.MonkeyPatch) -> None:
 
 def sends_only_what_is_sorted(patch: pytest.MonkeyPatch) -> None:
     """A snapshot is of DATA alone."""
-    chunks = sending._chunks
-    patch.setattr(sending, "_chunks", lambda frozen, bytes_max: chunks(frozen[:1], bytes_max))
+    chunks = sender._chunks
+    patch.setattr(sender, "_chunks", lambda frozen, bytes_max: chunks(frozen[:1], bytes_max))
 
 
 def merges_across_terms(patch: pytest.MonkeyPatch) -> None:
     """A table is proposed by whoever leads when it is written."""
-    patch.setattr(tables, "_require_same", lambda *_: None)
+    patch.setattr(sst_builder, "_require_same", lambda *_: None)
 
 
 def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
@@ -110,7 +110,9 @@ def knows_no_gap(patch: pytest.MonkeyPatch) -> None:
 def expires_by_age_alone(patch: pytest.MonkeyPatch) -> None:
     """A backup goes when it is old, whatever builds on it."""
     patch.setattr(
-        shelf, "expired", lambda backups, before: [one for one in backups if one.span.upto < before]
+        repository,
+        "expired",
+        lambda backups, before: [one for one in backups if one.span.upto < before],
     )
 
 
@@ -126,7 +128,7 @@ def adopts_keys_unasked(patch: pytest.MonkeyPatch) -> None:
 
 def leaves_keys_behind(patch: pytest.MonkeyPatch) -> None:
     """What the old cluster remembered of requests is not loaded."""
-    patch.setattr(pages, "_remembered", lambda key, partition_count: [])
+    patch.setattr(segment_loader, "_remembered", lambda key, partition_count: [])
 
 
 def opens_to_lost_retries(patch: pytest.MonkeyPatch) -> None:

@@ -9,16 +9,16 @@ from typing import Any
 import msgspec
 import pytest
 
-from cluster_core.config import ClusterConfig
-from cluster_core.graph.premises import Premises
-from cluster_core.node.statements import running, statements, transactions
-from cluster_core.node.statements.notes import Notes
-from cluster_core.node.statements.running import Tries
+from cluster_core.common.config import ClusterConfig
+from cluster_core.coordinator.statements import retry, statements, transactions
+from cluster_core.coordinator.statements.read_tracker import Notes
+from cluster_core.coordinator.statements.retry import Tries
+from cluster_core.graph.read_set import Premises
 from cluster_core.replication import evaluation
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import encode_intent
-from cluster_core.txn import atomic, executor, participant, premises
-from tests.simulation.clients.hubs import HUB_LIMITS
+from cluster_core.txn import atomic, executor, participant, read_validation
+from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, World
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant, Whole
 from tests.simulation.runs import FORGETFUL, Plan
@@ -50,17 +50,17 @@ def has_no_premises(patch: pytest.MonkeyPatch) -> None:
 
 def trusts_its_entities(patch: pytest.MonkeyPatch) -> None:
     """Nobody looks whether an entity that was read has a newer version."""
-    patch.setattr(premises, "_has_newer_entry", _nothing)
+    patch.setattr(read_validation, "_has_newer_entry", _nothing)
 
 
 def trusts_its_edges(patch: pytest.MonkeyPatch) -> None:
     """Nobody looks whether a list of edges has a newer entry."""
-    patch.setattr(premises, "_has_newer_list", _nothing)
+    patch.setattr(read_validation, "_has_newer_list", _nothing)
 
 
 def trusts_its_searches(patch: pytest.MonkeyPatch) -> None:
     """Nobody looks at the changes since the snapshot."""
-    patch.setattr(premises, "_has_newer_change", _nothing)
+    patch.setattr(read_validation, "_has_newer_change", _nothing)
 
 
 def sifts_only_the_present(patch: pytest.MonkeyPatch) -> None:
@@ -75,7 +75,7 @@ def notes_no_keys(patch: pytest.MonkeyPatch) -> None:
 
 def compares_what_is_applied(patch: pytest.MonkeyPatch) -> None:
     """Premises are not compared with what is in flight."""
-    patch.setattr(premises, "_has_newer_in_flight", _nothing)
+    patch.setattr(read_validation, "_has_newer_in_flight", _nothing)
 
 
 def compares_what_is_decided(patch: pytest.MonkeyPatch) -> None:
@@ -86,7 +86,7 @@ def compares_what_is_decided(patch: pytest.MonkeyPatch) -> None:
 
 def compares_with_a_lost_past(patch: pytest.MonkeyPatch) -> None:
     """A snapshot below the horizon is as good as any."""
-    require = premises.require_untouched
+    require = read_validation.require_untouched
 
     def careless(view: Evaluation, given: Premises) -> None:
         require(view, msgspec.structs.replace(given, since=max(given.since, view.horizon)))
@@ -117,7 +117,7 @@ def bundles_past_premises(patch: pytest.MonkeyPatch) -> None:
 
 def detaches_past_premises(patch: pytest.MonkeyPatch) -> None:
     """A deletion in chunks touches only what its intents list."""
-    patch.setattr(premises, "_has_edge_of", _nothing)
+    patch.setattr(read_validation, "_has_edge_of", _nothing)
 
 
 def holds_premises_in_memory(patch: pytest.MonkeyPatch) -> None:
@@ -148,7 +148,7 @@ def remembers_where_it_writes(patch: pytest.MonkeyPatch) -> None:
 
 def remembers_no_idle_run(patch: pytest.MonkeyPatch) -> None:
     """A statement that changed nothing leaves nothing under its key."""
-    committed = running.committed
+    committed = retry.committed
 
     def forgetful(tries: Tries, keyed: Any, store: Any, result: Any, operations: Any) -> Any:
         return committed(tries, keyed if operations else None, store, result, operations)

@@ -11,18 +11,18 @@ from unittest import mock
 
 import pytest
 
-from cluster_core.node.reading.moments import Moment
-from cluster_core.node.reading.promptly import PromptReads
-from cluster_core.node.reading.snapshot_rounds import SnapshotRounds
-from cluster_core.query.host import ReadPoint
+from cluster_core.common.types import GroupId, NodeId, Timestamp
+from cluster_core.coordinator.read.point_reads import PromptReads
+from cluster_core.coordinator.read.read_index import Moment
+from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
 from cluster_core.raft import Ready
+from cluster_core.replication.ack_barrier import Holds, Reader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
-from cluster_core.replication.holds import Holds, Reader
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.replica import Replica
-from cluster_core.types import GroupId, NodeId, Timestamp
-from tests.simulation.harness.promptly import Promptly
+from cluster_core.scan.host import ReadPoint
+from tests.simulation.harness.point_reads import Promptly
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.mutants.of_transactions import reads_at_its_moment
 from tests.simulation.runs import Plan

@@ -8,28 +8,28 @@ from typing import Any
 import msgspec
 import pytest
 
-from cluster_core.hlc import COUNTER_BITS, TIMESTAMP_MAX, HybridClock
-from cluster_core.node.clock_watch import ClockWatch, Reading
-from cluster_core.node.identity import Identity
-from cluster_core.node.reading.ages import Ages
-from cluster_core.node.reading.reads import Reads
-from cluster_core.node.reading.snapshot_rounds import SnapshotRounds
-from cluster_core.ports import Clock
-from cluster_core.query import gather, local
-from cluster_core.query.host import QueryHost, ReadPoint
-from cluster_core.query.tasks import Budget, Result, Task
-from cluster_core.query.work import Work
-from cluster_core.replication import closed, confirmed_leaders, history
-from cluster_core.replication.beats import Beats
-from cluster_core.replication.closed import ClosedTimestamps
+from cluster_core.catalog.identity import Identity
+from cluster_core.common.hlc import COUNTER_BITS, TIMESTAMP_MAX, HybridClock
+from cluster_core.common.ports import Clock
+from cluster_core.common.types import GroupId, Timestamp
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
+from cluster_core.coordinator.read.staleness import Ages
+from cluster_core.replication import closed_timestamps, confirmed_leaders, mvcc_gc
+from cluster_core.replication.ack_barrier import Reader
+from cluster_core.replication.clock_skew import ClockWatch, Reading
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.holds import Reader
-from cluster_core.replication.mesh import RAFT, Mesh
+from cluster_core.replication.heartbeats import Beats
 from cluster_core.replication.replica import Replica
-from cluster_core.types import GroupId, Timestamp
+from cluster_core.replication.rpc import RAFT, Mesh
+from cluster_core.scan import local, scatter_gather
+from cluster_core.scan.host import QueryHost, ReadPoint
+from cluster_core.scan.task_context import Work
+from cluster_core.scan.tasks import Budget, Result, Task
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import FORGETFUL, Plan
-from tests.simulation.schedules.ages import restart_while_cut_off
+from tests.simulation.schedules.staleness import restart_while_cut_off
 from tests.simulation.schedules.steps import FIVE_PARTITIONS, IDLE, TWO_PARTITIONS
 from tests.simulation.schedules.strict_reads import read_by_an_old_leader
 from tests.simulation.schedules.timestamps import (
@@ -151,7 +151,7 @@ def closes_before_it_is_committed(patch: pytest.MonkeyPatch) -> None:
 def takes_closed_for_applied(patch: pytest.MonkeyPatch) -> None:
     """A replica serves what is closed without having the entries."""
 
-    def of(self: ClosedTimestamps, group: GroupId) -> closed.Point:
+    def of(self: ClosedTimestamps, group: GroupId) -> closed_timestamps.Point:
         return self.newest(group)
 
     patch.setattr(ClosedTimestamps, "of", of)
@@ -187,7 +187,7 @@ def looks_at_the_horizon_once(patch: pytest.MonkeyPatch) -> None:
         return await local._run(task, Work(host, point, budget, local.partitions_of(task)))
 
     patch.setattr(local, "run_task", run_task)
-    patch.setattr(gather, "run_task", run_task)
+    patch.setattr(scatter_gather, "run_task", run_task)
 
 
 def reads_what_is_to_come(patch: pytest.MonkeyPatch) -> None:
@@ -217,35 +217,35 @@ def merges_whatever_it_hears(patch: pytest.MonkeyPatch) -> None:
 
 def collects_above_the_horizon(patch: pytest.MonkeyPatch) -> None:
     """Each replica up to its own clock, not up to a horizon of the log."""
-    collection = history.Collection
+    collection = mvcc_gc.Collection
 
     def greedy(engine: Any, group: GroupId, horizon: Timestamp) -> Any:
         return collection(engine, group, horizon + (60_000 << 16))
 
-    patch.setattr(history, "Collection", greedy)
+    patch.setattr(mvcc_gc, "Collection", greedy)
 
 
 def keeps_a_horizon_of_its_own(patch: pytest.MonkeyPatch) -> None:
     """It is no entry of the log: each replica gives up what is old enough by its own clock."""
 
-    def by_itself(self: history.Retention, replica: Replica) -> None:
+    def by_itself(self: mvcc_gc.Retention, replica: Replica) -> None:
         closed_here = self._closed.of(replica.group).timestamp
         wanted = min(self._clock.latest - self._retention, closed_here)
-        if wanted > replica.horizon + self._retention // history.ADVANCES:
+        if wanted > replica.horizon + self._retention // mvcc_gc.ADVANCES:
             replica.horizon = wanted
 
-    patch.setattr(history.Retention, "_advance", by_itself)
+    patch.setattr(mvcc_gc.Retention, "_advance", by_itself)
 
 
 def keeps_every_version_but_the_newest(patch: pytest.MonkeyPatch) -> None:
     """The newest version below the horizon is given up with the others."""
-    keeps = history.Sieve.keeps
+    keeps = mvcc_gc.Sieve.keeps
 
-    def drops(self: history.Sieve, key: bytes, value: bytes) -> bool:
+    def drops(self: mvcc_gc.Sieve, key: bytes, value: bytes) -> bool:
         first = key[:-8] != self._done
         return keeps(self, key, value) and not (first and key[:-8] == self._done)
 
-    patch.setattr(history.Sieve, "keeps", drops)
+    patch.setattr(mvcc_gc.Sieve, "keeps", drops)
 
 
 MUTANTS = [

@@ -9,25 +9,25 @@ from typing import Any
 
 import pytest
 
+from cluster_core.common.hlc import TIMESTAMP_MAX
+from cluster_core.common.types import Digest, Timestamp
+from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.graph import evaluate as evaluation
+from cluster_core.graph.multi_op import locks_of_several
 from cluster_core.graph.parts import ChangeVertex, Lock, LockKind, Part, locks_of
-from cluster_core.graph.several import locks_of_several
-from cluster_core.hlc import TIMESTAMP_MAX
-from cluster_core.node.reading.reads import Reads
-from cluster_core.query.host import ReadPoint
 from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.locks import LockTable
 from cluster_core.replication.replica import Replica
+from cluster_core.scan.host import ReadPoint
 from cluster_core.storage import keys
-from cluster_core.storage.warm import Warm
-from cluster_core.txn import executor, participant, recovery, transactions
+from cluster_core.storage.cache import Warm
+from cluster_core.txn import executor, participant, recovery, two_phase_commit
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.records import TransactionRecord, decode_transaction
 from cluster_core.txn.recovery import Recovery
-from cluster_core.txn.settlement import Committed, Settlement, _delete_record
-from cluster_core.txn.transactions import Transactions
-from cluster_core.types import Digest, Timestamp
+from cluster_core.txn.resolution import Committed, Settlement, _delete_record
+from cluster_core.txn.two_phase_commit import Transactions
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.steps import FIVE_PARTITIONS
@@ -119,7 +119,7 @@ def forgets_intents_in_a_restart(patch: pytest.MonkeyPatch) -> None:
 
 def commits_before_all_are_prepared(patch: pytest.MonkeyPatch) -> None:
     """A prepare counts when it is proposed, not when it is applied."""
-    patch.setattr(transactions, "_prepared", lambda transaction: True)
+    patch.setattr(two_phase_commit, "_prepared", lambda transaction: True)
     staged = Transactions._staged
 
     async def hasty(self: Transactions, ones: Any, *rest: Any) -> None:
@@ -155,7 +155,7 @@ def leaves_no_trace_of_an_abort(patch: pytest.MonkeyPatch) -> None:
 def goes_on_after_its_abort_is_forgotten(patch: pytest.MonkeyPatch) -> None:
     """Refusals and ABORTED records go at a horizon; what began before it is prepared and staged all
     the same."""
-    patch.setattr(transactions, "begin_floor", lambda evaluation: 0)
+    patch.setattr(two_phase_commit, "begin_floor", lambda evaluation: 0)
     patch.setattr(participant, "begin_floor", lambda evaluation: 0)
     patch.setattr(recovery, "begin_floor", lambda evaluation: 0)
 
@@ -190,7 +190,7 @@ def waits_in_a_circle(patch: pytest.MonkeyPatch) -> None:
         return intent, answers
 
     patch.setattr(participant, "make_intent", patient)
-    patch.setattr(transactions, "make_intent", patient)
+    patch.setattr(two_phase_commit, "make_intent", patient)
     patch.setattr(participant, "LOCK_WAIT_S", 60.0)
 
 

@@ -8,10 +8,14 @@ from typing import Any
 
 import pytest
 
-from cluster_core.config import ClusterConfig
+from cluster_core.catalog.index_backfill import IndexBuilder
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.types import GroupId, id_of
+from cluster_core.coordinator.write import delivery, merges
 from cluster_core.errors import OutcomeUnknown, RetryError
-from cluster_core.graph import evaluate, ownership, parts, several, unique
+from cluster_core.graph import evaluate, key_ownership, multi_op, parts, unique
 from cluster_core.graph.indexes import value_key
+from cluster_core.graph.multi_op import PlacedOperation, Wanted
 from cluster_core.graph.parts import (
     ChangeKey,
     ChangeVertex,
@@ -22,16 +26,12 @@ from cluster_core.graph.parts import (
     PutVertex,
     View,
 )
-from cluster_core.graph.several import PlacedOperation, Wanted
 from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes, UniqueKey
-from cluster_core.node.placing.index_building import IndexBuilder
-from cluster_core.node.writing import delivery, merges
 from cluster_core.replication.evaluation import Draft
 from cluster_core.storage import keys
-from cluster_core.txn import atomic, executor, owners
-from cluster_core.txn.settlement import Settlement
-from cluster_core.types import GroupId, id_of
-from tests.simulation.clients.hubs import HUB_LIMITS
+from cluster_core.txn import atomic, executor, key_owners
+from cluster_core.txn.resolution import Settlement
+from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, World
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
 from tests.simulation.runs import FORGETFUL
@@ -77,14 +77,14 @@ def cuts_long_keys(patch: pytest.MonkeyPatch) -> None:
 
 def frees_what_others_own(patch: pytest.MonkeyPatch) -> None:
     """Whoever had the value gives its key away, also one that was another's."""
-    change = ownership._change_key
+    change = key_ownership._change_key
 
     def generous(part: ChangeKey, view: View) -> Outcome:
         if part.givers and not part.taker:
             return Outcome(writes=[(keys.unique(view.group, part.key), b"")])
         return change(part, view)
 
-    patch.setattr(ownership, "_change_key", generous)
+    patch.setattr(key_ownership, "_change_key", generous)
 
 
 def enters_what_is_gone(patch: pytest.MonkeyPatch) -> None:
@@ -108,7 +108,7 @@ def forgives_twins(patch: pytest.MonkeyPatch) -> None:
 
 def knows_only_its_own_indexes(patch: pytest.MonkeyPatch) -> None:
     """After a conflict a transaction's home asks nobody which indexes there are."""
-    wanted = several.wanted
+    wanted = multi_op.wanted
 
     def incurious(
         operations: Iterable[PlacedOperation],
@@ -124,7 +124,7 @@ def knows_only_its_own_indexes(patch: pytest.MonkeyPatch) -> None:
 
 def asks_by_any_index(patch: pytest.MonkeyPatch) -> None:
     """That nobody has a key is said of a dropped index too."""
-    patch.setattr(owners, "_owner", ownership.owner_of)
+    patch.setattr(key_owners, "_owner", key_ownership.owner_of)
 
 
 def believes_the_entry(patch: pytest.MonkeyPatch) -> None:
@@ -134,12 +134,12 @@ def believes_the_entry(patch: pytest.MonkeyPatch) -> None:
 
 def looks_past_intents(patch: pytest.MonkeyPatch) -> None:
     """A key that an undecided transaction moves is still where it was."""
-    patch.setattr(owners, "_holder", lambda *_: None)
+    patch.setattr(key_owners, "_holder", lambda *_: None)
 
 
 def keys_what_was_made_before(patch: pytest.MonkeyPatch) -> None:
     """A creation takes its keys, also where an earlier try made the vertex."""
-    check_moves = ownership.check_moves
+    check_moves = key_ownership.check_moves
 
     def generous(part: PutVertex | ChangeVertex | DropVertex, moves: set[UniqueKey]) -> None:
         if moves or not isinstance(part, PutVertex):
@@ -165,7 +165,7 @@ def refuses_what_still_waits(patch: pytest.MonkeyPatch) -> None:
 
 def checks_keys_in_between(patch: pytest.MonkeyPatch) -> None:
     """Each operation of a transaction has to find its keys free."""
-    patch.setattr(several, "_with_keys_as_left", lambda parts: parts)
+    patch.setattr(multi_op, "_with_keys_as_left", lambda parts: parts)
 
 
 def links_again(patch: pytest.MonkeyPatch) -> None:
@@ -200,7 +200,7 @@ def clears_what_the_leader_has(patch: pytest.MonkeyPatch) -> None:
 
 def _only_lock(patch: pytest.MonkeyPatch, kind: type[KeepKey | KeepVertex]) -> None:
     """What such a part is to keep is held as it is by now."""
-    evaluate_ownership = ownership.evaluate_ownership
+    evaluate_ownership = key_ownership.evaluate_ownership
 
     def trusting(part: ChangeKey | KeepKey | KeepVertex, view: View) -> Outcome:
         if isinstance(part, kind):

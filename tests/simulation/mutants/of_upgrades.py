@@ -1,12 +1,12 @@
-"""Mutants of the cluster version (``node/meta/cluster_version.py``)."""
+"""Mutants of the cluster version (``catalog/cluster_version.py``)."""
 
 from __future__ import annotations
 
 import pytest
 
-from cluster_core.membership.members import MemberList
-from cluster_core.node.meta.cluster_version import ClusterVersion
-from cluster_core.types import NodeId
+from cluster_core.catalog.cluster_version import ClusterVersion
+from cluster_core.common.types import NodeId
+from cluster_core.topology.membership.members import MemberList
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules.upgrades import roll_back_while_down
 

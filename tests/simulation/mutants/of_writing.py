@@ -9,17 +9,17 @@ from typing import Any
 import msgspec
 import pytest
 
+from cluster_core.common.types import group_of
 from cluster_core.errors import KotobaError, NoLeader
 from cluster_core.graph.parts import Outcome
-from cluster_core.replication import mesh, replica
+from cluster_core.raft.messages import Entry
+from cluster_core.replication import replica, rpc
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
-from cluster_core.txn import memory
+from cluster_core.txn import idempotency
 from cluster_core.txn.executor import Executor, _Begun, _Job
-from cluster_core.txn.memory import Remembered
-from cluster_core.types import group_of
-from cluster_core.wire.messages import Entry
+from cluster_core.txn.idempotency import Remembered
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.requests import (
@@ -74,7 +74,7 @@ def answers_what_writes_nothing_at_once(patch: pytest.MonkeyPatch) -> None:
 
 def takes_unknown_for_not_executed(patch: pytest.MonkeyPatch) -> None:
     """What was asked over a connection that broke, or not decided in time, is asked again."""
-    patch.setattr(mesh, "OutcomeUnknown", NoLeader)
+    patch.setattr(rpc, "OutcomeUnknown", NoLeader)
     patch.setattr(replica, "OutcomeUnknown", NoLeader)
 
 
@@ -103,7 +103,7 @@ def remembers_requests_later(patch: pytest.MonkeyPatch) -> None:
             draft.advance(self._clock.now())
         except KotobaError:
             return
-        memory.remember(leading, draft, item.dedupe, entry)
+        idempotency.remember(leading, draft, item.dedupe, entry)
         leading.propose(draft, asyncio.get_running_loop().time() + 1).add_done_callback(
             lambda future: future.cancelled() or future.exception()
         )

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
+from cluster_core.common.types import Digest
+from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.graph.parts import Lock, Part, View
-from cluster_core.node.reading.reads import Reads
 from cluster_core.txn import executor, participant
 from cluster_core.txn.detach import EdgeDeletion
-from cluster_core.txn.settlement import Committed, Settlement
-from cluster_core.txn.transactions import Transactions
-from cluster_core.types import Digest
+from cluster_core.txn.resolution import Committed, Settlement
+from cluster_core.txn.two_phase_commit import Transactions
 from tests.simulation.harness.broken import BROKEN_RUNS
 from tests.simulation.runs import run
 

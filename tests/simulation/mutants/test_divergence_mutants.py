@@ -6,12 +6,12 @@ from functools import partial
 
 import pytest
 
-from cluster_core.ports import Batch
+from cluster_core.common.ports import Batch
+from cluster_core.common.types import ReplicaId, Timestamp
 from cluster_core.raft import Raft
-from cluster_core.replication.comparison import Comparison, _Verdict
-from cluster_core.replication.history import KeptSieve
+from cluster_core.replication.consistency_check import Comparison, _Verdict
+from cluster_core.replication.mvcc_gc import KeptSieve
 from cluster_core.replication.replica import Replica
-from cluster_core.types import ReplicaId, Timestamp
 from tests.simulation.harness.broken import BROKEN_RUNS, assert_found
 from tests.simulation.schedules.divergence import (
     COLLECTING,

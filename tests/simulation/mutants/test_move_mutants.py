@@ -8,15 +8,15 @@ from collections.abc import Iterable
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.node.meta import placements
-from cluster_core.node.placing import mover, residence
-from cluster_core.node.placing.residence import Residence, Resident, read_resident
-from cluster_core.placement.table import GroupTable, next_change, observed, with_voters
-from cluster_core.ports import Engine
+from cluster_core.catalog import placements
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import GroupId, NodeId, ReplicaId
+from cluster_core.jobs.rebalance import local_replicas, replica_mover
+from cluster_core.jobs.rebalance.local_replicas import Residence, Resident, read_resident
 from cluster_core.raft import Change, Configuration, leadership
 from cluster_core.raft.membership import changed
 from cluster_core.raft.peers import Peers
-from cluster_core.types import GroupId, NodeId, ReplicaId
+from cluster_core.topology.placement.table import GroupTable, next_change, observed, with_voters
 from tests.simulation.harness.broken import BROKEN_RUNS
 from tests.simulation.harness.world import play
 from tests.simulation.runs import Run, run
@@ -78,10 +78,12 @@ def test_a_replica_that_came_back_without_its_votes_is_found(
         return replace(read_resident(engine, group), removed=0)
 
     monkeypatch.setattr(placements, "with_voters", with_old_ids)
-    monkeypatch.setattr(residence, "read_resident", unremembered)
+    monkeypatch.setattr(local_replicas, "read_resident", unremembered)
     monkeypatch.setattr(placements, "observed", lambda table, now, _: observed(table, now, 0))
-    monkeypatch.setattr(mover, "observed", lambda table, now, _: observed(table, now, 0))
-    monkeypatch.setattr(mover, "next_change", lambda table, now, _: next_change(table, now, 0))
+    monkeypatch.setattr(replica_mover, "observed", lambda table, now, _: observed(table, now, 0))
+    monkeypatch.setattr(
+        replica_mover, "next_change", lambda table, now, _: next_change(table, now, 0)
+    )
     with pytest.raises(AssertionError, match=r"came back|went back"):
         play(2, leave_and_come_back, nodes=5)
 

@@ -6,11 +6,11 @@ from functools import partial
 
 import pytest
 
+from cluster_core.common.ports import DATA, Batch
 from cluster_core.errors import Conflict
-from cluster_core.ports import DATA, Batch
 from cluster_core.raft.peers import Peers
 from cluster_core.raft.progress import ProgressState
-from cluster_core.replication.snapshots import Receiver, receiving, staging
+from cluster_core.replication.snapshots import Receiver, receiver, staging
 from cluster_core.replication.snapshots.messages import Chunk, Position
 from cluster_core.replication.snapshots.staging import Staging
 from cluster_core.storage import keys
@@ -39,7 +39,7 @@ def test_a_snapshot_that_nobody_verifies_is_found(monkeypatch: pytest.MonkeyPatc
     async def whatever(self: Staging, chunks: int, digest: bytes) -> bool:
         return True
 
-    monkeypatch.setattr(receiving, "is_intact", lambda pairs, checksum: True)
+    monkeypatch.setattr(receiver, "is_intact", lambda pairs, checksum: True)
     monkeypatch.setattr(staging, "is_intact", lambda pairs, checksum: True)
     monkeypatch.setattr(Staging, "verify", whatever)
     assert_found(5, lambda seed: play_trial(seed, damage_a_chunk))
@@ -63,7 +63,7 @@ def test_chunks_that_are_answered_before_they_are_durable_are_found(
 ) -> None:
     """The sender has let go of what the crash of the receiver takes away."""
 
-    async def hasty(self: Receiver, transfer: receiving._Transfer, chunk: Chunk) -> Position:
+    async def hasty(self: Receiver, transfer: receiver._Transfer, chunk: Chunk) -> Position:
         if chunk.number > transfer.staging.next:
             raise Conflict("a part of the snapshot is missing")
         if chunk.number == transfer.staging.next:

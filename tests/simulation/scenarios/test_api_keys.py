@@ -14,14 +14,14 @@ from typing import Any
 
 import pytest
 
+from cluster_core.catalog.api_keys import ANYBODY, OPEN_AFTER_S, ApiKey, ApiKeys
 from cluster_core.cluster import KotobaCluster
-from cluster_core.config import KeyConfig
+from cluster_core.common.config import KeyConfig
+from cluster_core.common.ports import RAFT
+from cluster_core.common.types import META_GROUP
 from cluster_core.errors import InvalidRequest, KotobaError, Unavailable
-from cluster_core.node.meta.api_keys import ANYBODY, OPEN_AFTER_S, ApiKey, ApiKeys
-from cluster_core.ports import RAFT
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
-from cluster_core.types import META_GROUP
 from tests.simulation.harness.broken import BROKEN_RUNS, assert_found
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World, play
 from tests.simulation.schedules.steps import leading, set_links, settle

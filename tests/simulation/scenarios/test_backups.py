@@ -9,11 +9,9 @@ from typing import Any
 
 import pytest
 
-from cluster_core.archive.pages import decode_page
-from cluster_core.archive.rows import Row
-from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
-from cluster_core.deadlines import within
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import parse_timestamp
 from cluster_core.errors import (
     AlreadyExists,
     HistoryCollected,
@@ -24,18 +22,20 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.graph.operations import CreateNode
-from cluster_core.hlc import parse_timestamp
-from cluster_core.node.backups import copying
-from cluster_core.node.backups.job_table import JOBS_MAX
-from cluster_core.node.backups.pins import PINS_MAX, Pin, PinTable
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.rows import Row
+from cluster_core.jobs.archive.segments import decode_page
+from cluster_core.jobs.backup import copier
+from cluster_core.jobs.backup.job_table import JOBS_MAX
+from cluster_core.jobs.backup.pins import PINS_MAX, Pin, PinTable
 from cluster_core.storage import keys
 from tests.simulation.checks.backups import rows_of
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import World, play, simulate
 from tests.simulation.runs import run
-from tests.simulation.schedules import backups as schedules
+from tests.simulation.schedules import backups
 from tests.simulation.schedules.backups import FORGETS_SOON, FORGOTTEN_S, STEPS, Archive
-from tests.simulation.schedules.refounding import refound
+from tests.simulation.schedules.disaster_recovery import refound
 from tests.simulation.schedules.steps import (
     CLOSED_S,
     Events,
@@ -56,7 +56,7 @@ Live = Callable[[World], Coroutine[Any, Any, None]]
 @pytest.mark.parametrize("step", range(STEPS))
 def test_nodes_may_die_at_every_step(step: int) -> None:
     """In turn who is at it, who leads, and all."""
-    play(step + step % 3 * STEPS, schedules.a_node_dies_at_a_step, config=FORGETS_SOON)
+    play(step + step % 3 * STEPS, backups.a_node_dies_at_a_step, config=FORGETS_SOON)
 
 
 @pytest.mark.operations
@@ -230,7 +230,7 @@ async def an_increment_passes_no_older_request(world: World) -> None:
     archive.damage(node, keys.DEDUPE, lambda entry: b"\xc1")
     made = await execute(node, CreateNode(), idempotency_key="new")
     await archive.back_up()
-    assert await schedules.answers_in(archive.target, (await archive.compare())[1]) == [[made]]
+    assert await backups.answers_in(archive.target, (await archive.compare())[1]) == [[made]]
 
 
 async def all_is_bounded(world: World) -> None:
@@ -263,11 +263,11 @@ async def all_is_bounded(world: World) -> None:
         (a_target_is_misspelt, 1),
         (an_increment_passes_no_older_request, 1),
         (a_majority_is_lost, 3),
-        (schedules.history_would_be_collected, 1),
-        (schedules.a_transaction_is_undecided, 3),
-        (schedules.a_leader_dies_half_way, 3),
-        (schedules.a_copy_has_rotted, 3),
-        (schedules.requests_are_remembered, 3),
+        (backups.history_would_be_collected, 1),
+        (backups.a_transaction_is_undecided, 3),
+        (backups.a_leader_dies_half_way, 3),
+        (backups.a_copy_has_rotted, 3),
+        (backups.requests_are_remembered, 3),
         pytest.param(a_schedule_is_kept, 3, marks=pytest.mark.operations),
     ],
     ids=lambda value: getattr(value, "__name__", value),
@@ -316,6 +316,6 @@ def test_a_backup_to_a_target_that_hangs_fails(monkeypatch):
         async with asyncio.timeout(60):
             await require_reported_failure(archive, "could not write a page within 2 s")
 
-    monkeypatch.setattr(copying, "STEP_S", 1.0)
-    monkeypatch.setattr(copying, "STEP_S_MAX", 2.0)
+    monkeypatch.setattr(copier, "STEP_S", 1.0)
+    monkeypatch.setattr(copier, "STEP_S_MAX", 2.0)
     play(0, scenario, config=FORGETS_SOON)

@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.events import Change
-from cluster_core.hlc import AHEAD_MS_MAX, COUNTER_BITS, wall_of
-from cluster_core.node.observe import health_of, readiness_of
-from cluster_core.query.plan import Count
+from cluster_core.common.hlc import AHEAD_MS_MAX, COUNTER_BITS, wall_of
+from cluster_core.graph.events import Change
+from cluster_core.scan.plan import Count
+from cluster_core.server.health import health_of, readiness_of
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.clock import EPOCH_MS

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from cluster_core.life import Life
-from cluster_core.node.observe import health_of, readiness_of
-from cluster_core.node.placing.rebalancer import Rebalancer
-from cluster_core.supervision import STABLE_S
+from cluster_core.common.supervision import STABLE_S
+from cluster_core.jobs.rebalance.rebalancer import Rebalancer
+from cluster_core.server.health import health_of, readiness_of
+from cluster_core.server.lifecycle import Life
 from tests.simulation.harness.world import play, simulate
 from tests.simulation.schedules.steps import at_home, create, leading, read, settle, update
 

@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from cluster_core.errors import StorageDamaged, StorageFailed, Unavailable
-from cluster_core.membership.members import MemberList
-from cluster_core.node.observe import health_of, readiness_of, status_of
+from cluster_core.server.health import health_of, readiness_of, status_of
+from cluster_core.topology.membership.members import MemberList
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import play
 from tests.simulation.runs import run

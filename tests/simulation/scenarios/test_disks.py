@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import pytest
 
+from cluster_core.common.types import GroupId
 from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, StorageFailed, StorageFull
 from cluster_core.graph.operations import CreateNode, OperationResult
-from cluster_core.types import GroupId
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import (

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from cluster_core.common.types import group_of, partition_of
 from cluster_core.replication.evaluation import Draft
-from cluster_core.types import group_of, partition_of
 from tests.simulation.harness.world import World, simulate
 from tests.simulation.schedules.steps import at_home, leading, read, update
 

@@ -8,9 +8,9 @@ from collections import Counter
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.node.placing.leaderships import PREFER_AFTER_S
-from cluster_core.types import GroupId
-from cluster_core.wire.messages import Heartbeat
+from cluster_core.common.types import GroupId
+from cluster_core.jobs.rebalance.leader_balancer import PREFER_AFTER_S
+from cluster_core.raft.messages import Heartbeat
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.elections import SIXTEEN_PARTITIONS, fail_over, terms

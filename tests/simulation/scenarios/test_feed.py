@@ -11,10 +11,12 @@ from typing import Any
 import pytest
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.changefeed import feed
 from cluster_core.errors import HistoryCollected, InvalidRequest
-from cluster_core.events import Change, Event, Resolved, SlowReader
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.events import Change, Event, Resolved, SlowReader
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -23,9 +25,7 @@ from cluster_core.graph.operations import (
     OperationResult,
     UpdateNode,
 )
-from cluster_core.node.events import feed
-from cluster_core.types import Timestamp
-from tests.simulation.clients.hubs import HUB_LIMITS
+from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World, play
 from tests.simulation.runs import FORGETFUL
 from tests.simulation.schedules.feed import follow_through_trouble

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cluster_core import CreateNode
-from cluster_core.node.examination import ANSWERS_S
+from cluster_core.server.diagnose import ANSWERS_S
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.steps import settle
 

@@ -7,6 +7,7 @@ import asyncio
 
 import pytest
 
+from cluster_core.common.status import ListedMember
 from cluster_core.errors import (
     InvalidRequest,
     NoLeader,
@@ -14,9 +15,8 @@ from cluster_core.errors import (
     OutcomeUnknown,
     Unavailable,
 )
-from cluster_core.events import ClusterEvent, EventType
+from cluster_core.graph.events import ClusterEvent, EventType
 from cluster_core.graph.operations import BatchOperation, CreateNode
-from cluster_core.status import ListedMember
 from tests.simulation.harness.world import SimNode, World, play
 
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(300)]

@@ -13,11 +13,11 @@ from typing import Final
 
 import pytest
 
+from cluster_core.common.types import META_GROUP
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Refused, Unavailable
 from cluster_core.graph.operations import CreateNode
-from cluster_core.membership.members import Member
-from cluster_core.node.placing.mover import MOVES_MAX
-from cluster_core.types import META_GROUP
+from cluster_core.jobs.rebalance.replica_mover import MOVES_MAX
+from cluster_core.topology.membership.members import Member
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.director import Director

@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
+from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.cluster import KotobaCluster
-from cluster_core.deadlines import within
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.errors import ClockCeiling, NoLeader, OutcomeUnknown
-from cluster_core.node.meta.group import MetaGroup
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
-from cluster_core.types import META_GROUP, NodeId
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules.steps import leading, set_links, settle
 

@@ -8,15 +8,15 @@ import msgspec
 import pytest
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.deadlines import within
+from cluster_core.common.deadlines import within
+from cluster_core.common.ports import RAFT
+from cluster_core.common.types import META_GROUP
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
-from cluster_core.events import ClusterEvent
-from cluster_core.membership.members import Member
-from cluster_core.node.placing.residence import Resident, read_resident
-from cluster_core.ports import RAFT
+from cluster_core.graph.events import ClusterEvent
+from cluster_core.jobs.rebalance.local_replicas import Resident, read_resident
 from cluster_core.replication.snapshots.staging import Manifest
 from cluster_core.storage import keys
-from cluster_core.types import META_GROUP
+from cluster_core.topology.membership.members import Member
 from tests.simulation.harness.world import World, play
 from tests.simulation.runs import run
 from tests.simulation.schedules.moves import (

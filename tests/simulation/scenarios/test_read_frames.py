@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import pytest
 
-from cluster_core.query.plan import Count
-from cluster_core.replication.mesh import Mesh
-from cluster_core.types import NodeId
+from cluster_core.common.types import NodeId
+from cluster_core.replication.rpc import Mesh
+from cluster_core.scan.plan import Count
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules.steps import (
     IDLE,

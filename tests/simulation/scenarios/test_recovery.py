@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.storage import keys
 from cluster_core.txn.recovery import Recovery
-from cluster_core.txn.settlement import Settlement
+from cluster_core.txn.resolution import Settlement
 from tests.held import hold_back
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.steps import (

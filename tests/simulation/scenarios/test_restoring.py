@@ -10,18 +10,18 @@ from typing import Any
 
 import pytest
 
-from cluster_core.archive.manifests import ArchivedKey
-from cluster_core.archive.rows import Row
-from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.hlc import first_of_ms
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, NotFound
 from cluster_core.graph.blocks import first_node_block
-from cluster_core.hlc import first_of_ms
-from cluster_core.node.restoring import runs, tables
-from tests.cluster_core.archive.examples import created
+from cluster_core.jobs.archive.manifests import ArchivedKey
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.rows import Row
+from cluster_core.jobs.ingest import external_sort, sst_builder
+from tests.cluster_core.jobs.archive.examples import created
 from tests.simulation.harness.world import SIM_CONFIG, World, play
 from tests.simulation.schedules import restoring, successors
-from tests.simulation.schedules.pasts import shelve
+from tests.simulation.schedules.past_reads import shelve
 from tests.simulation.schedules.restoring import (
     FORGETFUL,
     backed_up,
@@ -89,10 +89,10 @@ def test_a_snapshot_has_what_was_gathered() -> None:
 def test_tables_go_on_behind_the_last_whoever_leads(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(runs, "CHUNK_BYTES_MAX", 200)
-    monkeypatch.setattr(tables, "TURNS_MAX", 3)
-    monkeypatch.setattr(runs, "TURN_BYTES", 60)
-    monkeypatch.setattr(tables, "TABLE_BYTES", 100)
+    monkeypatch.setattr(external_sort, "CHUNK_BYTES_MAX", 200)
+    monkeypatch.setattr(sst_builder, "TURNS_MAX", 3)
+    monkeypatch.setattr(external_sort, "TURN_BYTES", 60)
+    monkeypatch.setattr(sst_builder, "TABLE_BYTES", 100)
     play(seed, restoring.crash_between_tables)
 
 

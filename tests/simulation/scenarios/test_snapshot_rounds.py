@@ -9,12 +9,12 @@ import msgspec
 import pytest
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.hlc import wall_of
+from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
 from cluster_core.errors import OutcomeUnknown
-from cluster_core.hlc import wall_of
-from cluster_core.node.reading.snapshot_rounds import SnapshotRounds
 from cluster_core.raft import Configuration
-from cluster_core.replication.holds import Reader
-from cluster_core.wire.messages import Heartbeat
+from cluster_core.raft.messages import Heartbeat
+from cluster_core.replication.ack_barrier import Reader
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules.steps import (
     AT_HOME_S,

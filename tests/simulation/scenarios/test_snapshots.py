@@ -9,10 +9,10 @@ from functools import partial
 
 import pytest
 
-from cluster_core.config import ReplicationConfig
-from cluster_core.life import Life
+from cluster_core.common.config import ReplicationConfig
+from cluster_core.common.types import NodeId
 from cluster_core.replication.snapshots import SNAPSHOT
-from cluster_core.types import NodeId
+from cluster_core.server.lifecycle import Life
 from tests.simulation.schedules.steps import set_links, settle
 from tests.simulation.schedules.transfers import (
     CONFIG,

@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import pytest
 
+from cluster_core.common.types import Digest, group_of, partition_of
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine
-from cluster_core.types import Digest, group_of, partition_of
 from tests.simulation.harness.world import SIM_CONFIG, World, play
 from tests.simulation.schedules.steps import are_there, create, settle
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.simulation.clients.hubs import HUB_LIMITS
+from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.runs import FORGETFUL, run
 from tests.simulation.schedules import statements

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from cluster_core.replication.holds import Holds, Reader
-from cluster_core.types import Timestamp
+from cluster_core.common.types import Timestamp
+from cluster_core.replication.ack_barrier import Holds, Reader
 from tests.simulation.strict import run_strict
 
 pytestmark = [

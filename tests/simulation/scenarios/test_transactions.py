@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.types import Digest
 from cluster_core.errors import (
     HasEdges,
     IdempotencyKeyReused,
@@ -30,8 +31,7 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.query.plan import Get, History
-from cluster_core.types import Digest
+from cluster_core.scan.plan import Get, History
 from tests.simulation.harness.world import World, play
 from tests.simulation.runs import run
 from tests.simulation.schedules.steps import settle

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.node.meta.placements import Placements
-from cluster_core.node.observe import health_of, status_of
+from cluster_core.catalog.placements import Placements
+from cluster_core.server.health import health_of, status_of
 from tests.simulation.checks.invariants.truthful_status import TruthfulStatus
 from tests.simulation.checks.invariants.view import Views
 from tests.simulation.harness.world import SIM_CONFIG, play

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from cluster_core.node.placing import index_building
-from tests.simulation.clients.hubs import HUB_LIMITS
+from cluster_core.catalog import index_backfill
+from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, play
 from tests.simulation.runs import FORGETFUL, run
 from tests.simulation.schedules import keyed_writes
@@ -40,11 +40,11 @@ def test_a_dropped_index_does_not_say_that_nobody_has_a_key() -> None:
     play(1, ask_by_a_dropped_index, nodes=5)
 
 
-@pytest.mark.parametrize("at_once", [1, index_building.CLEAR_MAX])
+@pytest.mark.parametrize("at_once", [1, index_backfill.CLEAR_MAX])
 def test_a_dropped_index_leaves_replicas_equal(
     at_once: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(index_building, "CLEAR_MAX", at_once)
+    monkeypatch.setattr(index_backfill, "CLEAR_MAX", at_once)
     play(1, drop_what_some_have_collected, config=FORGETFUL)
 
 

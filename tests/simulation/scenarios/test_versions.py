@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from cluster_core.membership.hello import SPOKEN
-from cluster_core.ports import Protocols
+from cluster_core.common.ports import Protocols
+from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules import upgrades

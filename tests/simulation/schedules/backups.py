@@ -11,20 +11,20 @@ from typing import Any, Final
 
 import pytest
 
-from cluster_core.archive.manifests import Manifest
-from cluster_core.archive.memory import MemoryTarget
-from cluster_core.archive.shelf import Shelf
+from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.ports import DATA
+from cluster_core.common.status import BackupJobStatus, BackupStatus
+from cluster_core.common.types import META_GROUP, Digest
 from cluster_core.errors import KotobaError, StorageFull, Unavailable
 from cluster_core.graph.operations import CreateEdge, DeleteNode, OperationResult
 from cluster_core.graph.records import VERTEX, record_kind
-from cluster_core.hlc import parse_timestamp
-from cluster_core.ports import DATA
-from cluster_core.status import BackupJobStatus, BackupStatus
+from cluster_core.jobs.archive.manifests import Manifest
+from cluster_core.jobs.archive.memory import MemoryTarget
+from cluster_core.jobs.archive.repository import Shelf
 from cluster_core.storage import keys
-from cluster_core.txn.memory import decode_remembered
-from cluster_core.types import META_GROUP, Digest
-from tests.cluster_core.archive.examples import shelve
-from tests.cluster_core.archive.examples import vertex as vertex_row
+from cluster_core.txn.idempotency import decode_remembered
+from tests.cluster_core.jobs.archive.examples import shelve
+from tests.cluster_core.jobs.archive.examples import vertex as vertex_row
 from tests.simulation.checks.backups import compare_backups
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.loop import Process, ProcessDied

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from cluster_core.node.observe import health_of
-from cluster_core.ports import DATA
+from cluster_core.common.ports import DATA
+from cluster_core.common.types import Digest, GroupId
+from cluster_core.server.health import health_of
 from cluster_core.storage import keys
-from cluster_core.types import Digest, GroupId
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.volume import BadBlock
 from tests.simulation.harness.world import SimNode, World

@@ -13,11 +13,11 @@ from typing import Any, Final
 
 import pytest
 
-from cluster_core.config import ClusterConfig
-from cluster_core.ports import DATA, Engine
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.types import group_of, partition_of
 from cluster_core.storage import keys
-from cluster_core.txn.settlement import Settlement
-from cluster_core.types import group_of, partition_of
+from cluster_core.txn.resolution import Settlement
 from tests.held import hold_back
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import Client, History

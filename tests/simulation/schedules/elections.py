@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from cluster_core.types import GroupId
+from cluster_core.common.types import GroupId
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.loop import ProcessDied

@@ -11,9 +11,9 @@ from dataclasses import replace
 from typing import Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.types import GroupId
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
-from cluster_core.types import GroupId
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World

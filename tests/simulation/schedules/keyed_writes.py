@@ -10,8 +10,9 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
+from cluster_core.common.types import group_of
 from cluster_core.errors import AlreadyExists, NotFound, OutcomeUnknown
-from cluster_core.graph.merging import FindingOperation, MergeEdge, NodeKey
+from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, NodeKey
 from cluster_core.graph.operations import (
     CreateEdge,
     CreateNode,
@@ -23,8 +24,7 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.graph.unique import partition_of_key, unique_key
 from cluster_core.graph.values import Value
-from cluster_core.query.plan import FindEdges
-from cluster_core.types import group_of
+from cluster_core.scan.plan import FindEdges
 from tests.simulation.checks.invariants.unique_ownership import ONLY
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History

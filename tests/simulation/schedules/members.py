@@ -12,9 +12,9 @@ from functools import partial
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.deadlines import within
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import META_GROUP
 from cluster_core.errors import InvalidRequest, KotobaError, OutcomeUnknown, RetryError
-from cluster_core.types import META_GROUP
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.director import Director

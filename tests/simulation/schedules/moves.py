@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.deadlines import within
-from cluster_core.query.plan import Count
-from cluster_core.query.results import CountRow
-from cluster_core.types import META_GROUP, GroupId, NodeId
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import META_GROUP, GroupId, NodeId
+from cluster_core.scan.plan import Count
+from cluster_core.scan.results import CountRow
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.world import SimNode, World

@@ -1,6 +1,6 @@
 """Schedules of names: CIDs that begin like another one's, and never were.
 
-Where only few ids exist (``harness/namesakes.py``) ordinary runs meet namesakes all the time. These
+Where only few ids exist (``harness/id_collisions.py``) ordinary runs meet namesakes all the time. These
 are about what they seldom do: to name what is not there.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from cluster_core.common.types import ID_BYTES, Digest
 from cluster_core.errors import Conflict, KotobaError, NotFound, OutcomeUnknown
 from cluster_core.graph.operations import (
     BatchOperation,
@@ -21,11 +22,10 @@ from cluster_core.graph.operations import (
     UpdateEdge,
     UpdateNode,
 )
-from cluster_core.query.plan import Neighbours, ShortestPath, Traverse
-from cluster_core.types import ID_BYTES, Digest
+from cluster_core.scan.plan import Neighbours, ShortestPath, Traverse
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
-from tests.simulation.harness.namesakes import few_ids
+from tests.simulation.harness.id_collisions import few_ids
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import are_there, ask, at_home, at_rest, execute
 

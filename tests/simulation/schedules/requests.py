@@ -16,6 +16,9 @@ from typing import Final
 import pytest
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.ports import RAFT, Engine
+from cluster_core.common.types import Digest, GroupId, Timestamp, group_of, partition_of
+from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.errors import (
     AlreadyExists,
     IdempotencyKeyReused,
@@ -23,7 +26,7 @@ from cluster_core.errors import (
     NotFound,
     NotLeader,
 )
-from cluster_core.graph.merging import FindingOperation, NodeKey
+from cluster_core.graph.keyed_operations import FindingOperation, NodeKey
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -36,11 +39,8 @@ from cluster_core.graph.operations import (
     UpdateNode,
 )
 from cluster_core.graph.values import Value
-from cluster_core.node.writing.delivery import Delivery
-from cluster_core.ports import RAFT, Engine
-from cluster_core.query.plan import Blocks, FindNodes
+from cluster_core.scan.plan import Blocks, FindNodes
 from cluster_core.storage import keys
-from cluster_core.types import Digest, GroupId, Timestamp, group_of, partition_of
 from tests.held import hold_back
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History

@@ -16,11 +16,10 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
-from cluster_core.archive.manifests import ArchivedKey, encode_manifest
-from cluster_core.archive.pages import Page, encode_page
-from cluster_core.archive.rows import Row, content_of, sum_of_digests
-from cluster_core.archive.shelf import Shelf
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.ports import GATHERED
+from cluster_core.common.types import META_GROUP, Digest, GroupId, Timestamp, group_of
 from cluster_core.errors import (
     HistoryLost,
     KotobaError,
@@ -28,26 +27,27 @@ from cluster_core.errors import (
     RetryError,
     Unavailable,
 )
-from cluster_core.events import Change
 from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.events import Change
 from cluster_core.graph.operations import DeleteEdge
-from cluster_core.hlc import first_of_ms
-from cluster_core.node.restoring import runs, tables
-from cluster_core.node.restoring.job import JOB, Job, decode_job
-from cluster_core.node.restoring.partitions import Partitions
-from cluster_core.node.restoring.runs import STRETCHES
-from cluster_core.ports import GATHERED
-from cluster_core.query.plan import FindEdges, FindNodes, Traverse
-from cluster_core.query.plan import History as Versions
+from cluster_core.jobs.archive.manifests import ArchivedKey, encode_manifest
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.rows import Row, content_of, sum_of_digests
+from cluster_core.jobs.archive.segments import Page, encode_page
+from cluster_core.jobs.ingest import external_sort, sst_builder
+from cluster_core.jobs.ingest.external_sort import STRETCHES
+from cluster_core.jobs.ingest.job import JOB, Job, decode_job
+from cluster_core.jobs.ingest.partitions import Partitions
+from cluster_core.scan.plan import FindEdges, FindNodes, Traverse
+from cluster_core.scan.plan import History as Versions
 from cluster_core.storage import keys
-from cluster_core.types import META_GROUP, Digest, GroupId, Timestamp, group_of
-from tests.cluster_core.archive.examples import edge, vertex
+from tests.cluster_core.jobs.archive.examples import edge, vertex
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
-from tests.simulation.schedules.pasts import Past, shelve
+from tests.simulation.schedules.past_reads import Past, shelve
 from tests.simulation.schedules.steps import (
     AT_HOME_S,
     HeldUp,
@@ -476,8 +476,8 @@ async def bring_a_deletion_first(world: World) -> None:
 
     with (
         patch.object(Partitions, "ask", slowly),
-        patch.object(runs, "TURN_BYTES", 1),
-        patch.object(tables, "TABLE_BYTES", 1),
+        patch.object(external_sort, "TURN_BYTES", 1),
+        patch.object(sst_builder, "TABLE_BYTES", 1),
     ):
         await begin(world.nodes[0])
         job = await come_to(world, "done", "differs")

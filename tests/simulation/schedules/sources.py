@@ -9,17 +9,17 @@ from dataclasses import replace
 from typing import Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.hlc import parse_timestamp
 from cluster_core.errors import InvalidRequest, KotobaError, Unreachable
 from cluster_core.graph.operations import CreateNode
-from cluster_core.hlc import parse_timestamp
-from cluster_core.node.following.hearing import PATIENCE_S
-from cluster_core.node.following.link import decode_asked
-from cluster_core.query.plan import FindNodes
+from cluster_core.jobs.standby.protocol import decode_asked
+from cluster_core.jobs.standby.restart_fence import PATIENCE_S
+from cluster_core.scan.plan import FindNodes
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
-from tests.simulation.schedules.following import Run, caught_up, come_to, insist, tie_of
+from tests.simulation.schedules.standby import Run, caught_up, come_to, insist, tie_of
 from tests.simulation.schedules.steps import ask, create
 
 __all__ = [

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import Conflict
 from cluster_core.graph.cid import cid_text
@@ -24,7 +25,6 @@ from cluster_core.graph.operations import (
     OperationResult,
     UpdateNode,
 )
-from cluster_core.types import Digest, GroupId, Timestamp
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SimNode, World

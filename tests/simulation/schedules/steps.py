@@ -11,8 +11,9 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.events import ClusterEvent
+from cluster_core.common.types import Digest, GroupId, group_of
 from cluster_core.graph.entities import Vertex
+from cluster_core.graph.events import ClusterEvent
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateNode,
@@ -21,12 +22,11 @@ from cluster_core.graph.operations import (
     TransactionResult,
     UpdateNode,
 )
-from cluster_core.placement.table import GroupTable
 from cluster_core.query.by_key import KeyedQuery
-from cluster_core.query.plan import Get, Query
-from cluster_core.query.results import QueryResult
 from cluster_core.replication.replica import Replica
-from cluster_core.types import Digest, GroupId, group_of
+from cluster_core.scan.plan import Get, Query
+from cluster_core.scan.results import QueryResult
+from cluster_core.topology.placement.table import GroupTable
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World

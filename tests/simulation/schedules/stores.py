@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster_core.membership.hello import SPOKEN
-from cluster_core.ports import Hello, Peer
-from cluster_core.types import NodeId, NodeName
+from cluster_core.common.ports import Hello, Peer
+from cluster_core.common.types import NodeId, NodeName
+from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.loop import Process

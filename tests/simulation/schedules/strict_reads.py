@@ -13,11 +13,11 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.hlc import TIMESTAMP_MAX
+from cluster_core.common.types import META_GROUP
+from cluster_core.coordinator.read.snapshot_rounds import QUIET_ROUNDS
 from cluster_core.errors import KotobaError
-from cluster_core.hlc import TIMESTAMP_MAX
-from cluster_core.node.reading.snapshot_rounds import QUIET_ROUNDS
 from cluster_core.raft import Role
-from cluster_core.types import META_GROUP
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.world import World

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.types import Digest
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -17,8 +18,7 @@ from cluster_core.graph.operations import (
     OperationResult,
     UpdateNode,
 )
-from cluster_core.query.plan import FindEdges, FindNodes
-from cluster_core.types import Digest
+from cluster_core.scan.plan import FindEdges, FindNodes
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World

@@ -14,6 +14,8 @@ import msgspec
 import pytest
 
 from cluster_core.cluster import KotobaCluster
+from cluster_core.common.hlc import COUNTER_BITS, TIMESTAMP_MAX, wall_of
+from cluster_core.common.types import META_GROUP, Digest, GroupId
 from cluster_core.errors import (
     ClockCeiling,
     Conflict,
@@ -23,14 +25,12 @@ from cluster_core.errors import (
     Refused,
 )
 from cluster_core.graph.entities import Vertex
-from cluster_core.hlc import COUNTER_BITS, TIMESTAMP_MAX, wall_of
-from cluster_core.query.plan import Count, FindNodes
-from cluster_core.query.work import Work
-from cluster_core.replication.mesh import REQUEST
+from cluster_core.raft.messages import SnapshotOffer
+from cluster_core.replication.rpc import REQUEST
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.replication.snapshots.messages import Begin, Header
-from cluster_core.types import META_GROUP, Digest, GroupId
-from cluster_core.wire.messages import SnapshotOffer
+from cluster_core.scan.plan import Count, FindNodes
+from cluster_core.scan.task_context import Work
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.world import SimNode, World

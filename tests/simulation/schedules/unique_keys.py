@@ -9,10 +9,13 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from cluster_core.common.ports import DATA
+from cluster_core.common.status import IndexStatus
+from cluster_core.common.types import META_GROUP, Digest, Partition, group_of
 from cluster_core.errors import AlreadyExists, Conflict, NotFound, RetryError
 from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.indexes import IndexDefinition
-from cluster_core.graph.merging import FindingOperation, MergeNode, NodeKey
+from cluster_core.graph.keyed_operations import FindingOperation, MergeNode, NodeKey
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -23,13 +26,10 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.graph.unique import partition_of_key, unique_key
 from cluster_core.graph.values import Value
-from cluster_core.ports import DATA
 from cluster_core.query.by_key import KeyedQuery
-from cluster_core.query.plan import Get
 from cluster_core.replication.replica import Replica
-from cluster_core.status import IndexStatus
+from cluster_core.scan.plan import Get
 from cluster_core.storage import keys
-from cluster_core.types import META_GROUP, Digest, Partition, group_of
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import History
 from tests.simulation.harness.world import SimNode, World

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from cluster_core.membership.hello import SPOKEN
-from cluster_core.ports import Protocols
+from cluster_core.common.ports import Protocols
+from cluster_core.topology.membership.handshake import SPOKEN
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.members import serves

@@ -8,9 +8,9 @@ from contextlib import suppress
 from typing import Final
 
 from cluster_core.cluster import KotobaCluster
-from cluster_core.deadlines import within
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import Digest
 from cluster_core.errors import KotobaError
-from cluster_core.types import Digest
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.world import SimNode, World
 from tests.simulation.schedules.steps import (

@@ -5,6 +5,7 @@ from hashlib import sha256
 import msgspec
 import pytest
 
+from cluster_core.raft.messages import SnapshotOffer
 from cluster_core.replication.snapshots.messages import (
     Begin,
     Chunk,
@@ -17,7 +18,6 @@ from cluster_core.replication.snapshots.messages import (
     encode_pairs,
     is_intact,
 )
-from cluster_core.wire.messages import SnapshotOffer
 
 HEADER = Header("cluster", "node1", 7, b"transfer", SnapshotOffer(1, 1, 2, 3, 4, 3))
 

@@ -7,13 +7,13 @@ from hashlib import sha256
 
 import pytest
 
-from cluster_core.ports import DATA, RAFT, Batch
+from cluster_core.common.ports import DATA, RAFT, Batch
+from cluster_core.raft.messages import Entry, SnapshotOffer
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.snapshots.messages import encode_pairs
 from cluster_core.replication.snapshots.staging import Manifest, Staging
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
-from cluster_core.wire.messages import Entry, SnapshotOffer
 
 GROUP = 3
 OFFER = SnapshotOffer(GROUP, 1, 2, 7, 40, 6)

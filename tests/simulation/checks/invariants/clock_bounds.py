@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from cluster_core.hlc import wall_of
+from cluster_core.common.hlc import wall_of
 from tests.simulation.checks.invariants.view import ReplicaView
 from tests.simulation.harness.clock import EPOCH_MS
 

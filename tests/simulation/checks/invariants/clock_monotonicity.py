@@ -5,7 +5,7 @@ A crash may forget what was merged and not yet covered by the durable ceiling, a
 
 from __future__ import annotations
 
-from cluster_core.types import GroupId, Timestamp
+from cluster_core.common.types import GroupId, Timestamp
 from tests.simulation.checks.invariants.view import ReplicaView, command_of
 
 __all__ = ["ClockMonotonicity"]

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from cluster_core.membership.hello import FIRST_CLUSTER_VERSION
-from cluster_core.membership.members import MemberList
-from cluster_core.types import META_GROUP
+from cluster_core.common.types import META_GROUP
+from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION
+from cluster_core.topology.membership.members import MemberList
 from tests.simulation.checks.invariants.view import ReplicaView
 from tests.simulation.harness.world import World
 

@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from itertools import combinations
 
-from cluster_core.node.meta.founding_tables import partition_table
+from cluster_core.catalog.initial_placement import partition_table
+from cluster_core.common.types import META_GROUP, GroupId, ReplicaId
 from cluster_core.raft import Configuration, VoteResult
-from cluster_core.types import META_GROUP, GroupId, ReplicaId
 from tests.simulation.checks.invariants.view import ReplicaView, configuration_of
 
 __all__ = ["ConfigurationChain", "quorums_meet"]

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from cluster_core.common.ports import DATA
+from cluster_core.common.types import Digest, Timestamp
 from cluster_core.graph.blocks import decode_block
 from cluster_core.graph.indexes import (
     IndexDefinition,
@@ -19,9 +21,7 @@ from cluster_core.graph.indexes import (
     value_key,
 )
 from cluster_core.graph.records import record_block, record_kind
-from cluster_core.ports import DATA
 from cluster_core.storage import keys, mvcc
-from cluster_core.types import Digest, Timestamp
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["IndexConsistency"]

@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from cluster_core.types import GroupId
+from cluster_core.common.types import GroupId
 from tests.simulation.checks.invariants.state_machine_safety import StateMachineSafety
 from tests.simulation.checks.invariants.view import ReplicaView
 

@@ -6,7 +6,7 @@ after an entry of the same term.
 
 from __future__ import annotations
 
-from cluster_core.types import GroupId
+from cluster_core.common.types import GroupId
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["LogMatching"]

@@ -4,8 +4,8 @@ one member; and who was removed stays so.
 
 from __future__ import annotations
 
-from cluster_core.membership.members import MemberList
-from cluster_core.types import META_GROUP
+from cluster_core.common.types import META_GROUP
+from cluster_core.topology.membership.members import MemberList
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["MemberLists"]

@@ -5,10 +5,10 @@ Seen by its change, as long as that is kept.
 
 from __future__ import annotations
 
+from cluster_core.common.ports import DATA
+from cluster_core.common.types import group_of
 from cluster_core.graph.operations import OperationResult
-from cluster_core.ports import DATA
 from cluster_core.storage import keys
-from cluster_core.types import group_of
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["NoLostWrite"]

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from cluster_core.node.node import ClusterNode
 from cluster_core.replication.confirmed_leaders import _see
+from cluster_core.server.server import ClusterNode
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["OwnTables"]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 
-from cluster_core.ports import DATA, RAFT
+from cluster_core.common.ports import DATA, RAFT
+from cluster_core.common.types import GroupId
 from cluster_core.replication.replica import APPLIED_STATE
 from cluster_core.storage import keys
-from cluster_core.types import GroupId
 from tests.simulation.harness.world import SimNode, World
 
 __all__ = ["watch_quarantines"]

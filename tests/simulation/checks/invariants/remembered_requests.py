@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.storage import keys
-from cluster_core.txn.memory import decode_remembered
+from cluster_core.txn.idempotency import decode_remembered
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["RememberedRequests"]

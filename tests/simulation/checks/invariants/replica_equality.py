@@ -6,8 +6,8 @@ rest each has collected is its own affair.
 
 from __future__ import annotations
 
-from cluster_core.replication.history import kept_pairs
-from cluster_core.types import GroupId
+from cluster_core.common.types import GroupId
+from cluster_core.replication.mvcc_gc import kept_pairs
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["ReplicaEquality"]

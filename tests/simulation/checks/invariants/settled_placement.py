@@ -6,10 +6,10 @@ from __future__ import annotations
 
 import msgspec
 
-from cluster_core.node.meta.founding_tables import FOUNDING
-from cluster_core.ports import DATA, RAFT
+from cluster_core.catalog.initial_placement import FOUNDING
+from cluster_core.common.ports import DATA, RAFT
+from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.storage import keys
-from cluster_core.types import META_GROUP, GroupId
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["SettledPlacement"]

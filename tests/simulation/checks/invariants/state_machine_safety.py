@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster_core.types import GroupId
+from cluster_core.common.types import GroupId
 from tests.simulation.checks.invariants.view import Life, ReplicaView, term_of
 
 __all__ = ["StateMachineSafety"]

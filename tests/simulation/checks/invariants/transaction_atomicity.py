@@ -7,9 +7,9 @@ at the source and its entry at the target, or none of them; and both its ends ex
 
 from __future__ import annotations
 
+from cluster_core.common.types import EntityId, GroupId, group_of, partition_of
 from cluster_core.graph.records import EDGE, VERTEX, record_kind
 from cluster_core.storage import keys, mvcc
-from cluster_core.types import EntityId, GroupId, group_of, partition_of
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["TransactionAtomicity"]

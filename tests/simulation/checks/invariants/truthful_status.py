@@ -6,9 +6,9 @@ the members that the reporting server knows: news of a member takes a message to
 
 from __future__ import annotations
 
-from cluster_core.node.node import ClusterNode
-from cluster_core.node.observe import Observed, health_of, status_of
-from cluster_core.types import META_GROUP, GroupId, NodeId
+from cluster_core.common.types import META_GROUP, GroupId, NodeId
+from cluster_core.server.health import Observed, health_of, status_of
+from cluster_core.server.server import ClusterNode
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["TruthfulStatus"]

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
+from cluster_core.common.types import Timestamp
 from cluster_core.graph.blocks import decode_block
 from cluster_core.graph.indexes import IndexDefinition, IndexState, decode_definition
 from cluster_core.graph.records import VERTEX, record_block, record_kind
 from cluster_core.graph.unique import unique_key
 from cluster_core.storage import keys, mvcc
-from cluster_core.types import Timestamp
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["ONLY", "UniqueOwnership"]

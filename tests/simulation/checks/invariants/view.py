@@ -6,14 +6,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Protocol
 
-from cluster_core.node.node import ClusterNode
-from cluster_core.ports import DATA, RAFT, Engine
+from cluster_core.common.ports import DATA, RAFT, Engine
+from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.raft import Configuration, decode_configuration
+from cluster_core.raft.messages import CONFIGURATION
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.replica import Replica
+from cluster_core.server.server import ClusterNode
 from cluster_core.storage import keys
-from cluster_core.types import GroupId, NodeId, Timestamp
-from cluster_core.wire.messages import CONFIGURATION
 from tests.simulation.harness.world import SimNode, World
 
 __all__ = [

@@ -4,8 +4,8 @@ counts on, an id lives on one disk, and a replica that was removed does not come
 
 from __future__ import annotations
 
-from cluster_core.node.placing.residence import read_resident
-from cluster_core.types import META_GROUP, GroupId, ReplicaId
+from cluster_core.common.types import META_GROUP, GroupId, ReplicaId
+from cluster_core.jobs.rebalance.local_replicas import read_resident
 from tests.simulation.checks.invariants.configuration_chain import ConfigurationChain
 from tests.simulation.checks.invariants.view import ReplicaView
 

@@ -1,0 +1,7 @@
+"""``python -m app``: the same as ``kotoba-cluster``."""
+
+from __future__ import annotations
+
+from kotoba_server.cli import server
+
+server()

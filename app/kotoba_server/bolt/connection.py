@@ -1,0 +1,286 @@
+"""One socket of Bolt: what comes in is bounded, what goes out is waited for.
+
+It is one of the connections of the node's server (:mod:`kotoba_server.http.connections`), and shares their
+places, their TLS, their least pace and their graceful stop. A stranger gets ten seconds and short
+messages, one at a time. A client that has shown its key may rest in a driver's pool for as long as
+nobody needs the place.
+
+Two rules differ from HTTP. Drivers read rows from the socket only as the application consumes them,
+so an authenticated client may read at any rate above zero. And drivers give up on a silent server,
+so NOOP chunks are sent while a request is being received or executed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections import deque
+from contextlib import suppress
+from typing import Any, Final
+
+from uvicorn.server import ServerState
+
+from cluster_core.common.supervision import spawn
+from cluster_core.errors import KotobaError
+from kotoba_server.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, NOOP, Chunks, agree
+from kotoba_server.bolt.handler import OUT_BYTES, Conversation
+from kotoba_server.bolt.messages import RESET
+from kotoba_server.bolt.session import State
+from kotoba_server.gateway.main import Gateway
+from kotoba_server.http.connections import HEAD_S_MAX, Connections, Pace
+from kotoba_server.http.protocol import Holding
+
+__all__ = ["BoltConnection"]
+
+GREETING_BYTES_MAX: Final = 4 << 10
+"""Of a message of who has shown no key. Those of drivers have some hundred."""
+AHEAD_MAX: Final = 32
+AHEAD_BYTES_MAX: Final = 64 << 10
+"""Messages that wait for their turn; beyond either nothing more is read."""
+HELD_S_MAX: Final = 600.0
+"""How long a client may leave a transaction or result open, or output unread, without progress."""
+KEEP_ALIVE_S: Final = 1.0
+"""Interval of NOOP chunks. Far below ``RECEIVE_TIMEOUT_S``, since a busy event loop runs late."""
+LINGER_S: Final = 1.0
+"""Who is still sending when the connection is closed may never read why."""
+
+_NO_HTTP: Final = (
+    b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n"
+    b"This port is for Bolt, the protocol of Neo4j's drivers. HTTP is at the node's --address.\n"
+)
+
+
+class BoltConnection(asyncio.Protocol):
+    """See the module."""
+
+    transport: Any
+
+    def __init__(self, gateway: Gateway, connections: Connections, server: ServerState) -> None:
+        self._gateway = gateway
+        self._all = connections
+        self._server: Any = server
+        self._loop = asyncio.get_running_loop()
+        self._handshake = b""
+        self._conversation: Conversation | None = None
+        self._chunks = Chunks()
+        self._waiting: deque[bytes] = deque()
+        self._refused: KotobaError | None = None
+        """What is said, in its turn, of the bytes behind those that wait."""
+        self._working: asyncio.Task[None] | None = None
+        self._is_answering = False
+        self._news = asyncio.Event()
+        self._writable = asyncio.Event()
+        self._writable.set()
+        self._since = self._loop.time()
+        """When an authenticated client last got or read output; before that, when it connected."""
+        self._received = 0
+        self._sending = Pace()
+        self._taken: int | None = None
+        """Bytes that the client had read at the last check; None if no output was pending."""
+        self._keep_alive: asyncio.TimerHandle | None = None
+        self._is_stopping = False
+
+    # What the server asks.
+
+    def is_late(self, now: float) -> bool:
+        session = self._conversation and self._conversation.session
+        if not session or not session.is_known:
+            return now - self._since > HEAD_S_MAX
+        taken, unread = self.transport.progress()
+        if unread and taken != self._taken:
+            self._since = now
+        self._taken = taken if unread else None
+        waits_for_client = unread or (session.holds and not self._is_answering)
+        if waits_for_client and now - self._since > HELD_S_MAX:
+            return True
+        # While a request is executed the client waits for the server, whatever it has pipelined.
+        owing = bool(self._chunks) and self._has_room() and not self._is_answering
+        return not self._sending.is_kept(now, self._received, owing=owing)
+
+    def shutdown(self) -> None:
+        """What is begun may come to its end: a transaction too, or its commit would be in doubt."""
+        self._is_stopping = True
+        if self._working is None:
+            self.transport.close()
+
+    # asyncio.Protocol
+
+    def connection_made(self, transport: Any) -> None:
+        self.transport = Holding(transport)
+        if not self._all.has_place():
+            transport.abort()
+            return
+        self._server.connections.add(self)
+        self._all.came(self)
+        if beneath := transport.get_extra_info("socket"):
+            with suppress(OSError, ValueError):  # it is closed already; the latter is uvloop's
+                beneath.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._server.connections.discard(self)
+        self._all.left(self)
+        if self._keep_alive is not None:
+            self._keep_alive.cancel()
+        if self._conversation is not None:
+            self._conversation.interrupt()
+        self._news.set()
+        self._writable.set()
+
+    def pause_writing(self) -> None:
+        self._writable.clear()
+
+    def resume_writing(self) -> None:
+        self._writable.set()
+
+    def data_received(self, data: bytes) -> None:
+        self._received += len(data)
+        if self._conversation is None:
+            data = self._shake_hands(data)
+        if self._conversation is None or self._refused is not None:
+            return
+        self._chunks.feed(data)
+        self._take_in(self._conversation, len(data))
+        if len(data) > GREETING_BYTES_MAX:  # uvloop would read 32 times in a row
+            self.transport.pause_reading()
+            self._loop.call_soon(self._read_on)
+        if self._working is None and (self._waiting or self._refused):
+            self._working = spawn(self._work(self._conversation), self._server.tasks)
+        if self._keep_alive is None:
+            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
+        self._news.set()
+
+    # Coming in.
+
+    def _shake_hands(self, data: bytes) -> bytes:
+        """Returns what is behind the handshake."""
+        said = self._handshake = self._handshake + data
+        if not MAGIC.startswith(said[: len(MAGIC)]):
+            self._hang_up(_NO_HTTP if said[:3].isalpha() else b"")
+        elif len(said) >= HANDSHAKE_BYTES:
+            self._handshake = b""
+            version = agree(said[len(MAGIC) : HANDSHAKE_BYTES])
+            if version is None:
+                self._hang_up(NO_VERSION)
+            else:
+                self.transport.write(bytes(version))
+                client = self.transport.get_extra_info("peername")
+                self._conversation = Conversation(self._gateway, version, client, self._flush)
+        return said[HANDSHAKE_BYTES:]
+
+    def _take_in(self, conversation: Conversation, size: int = 0) -> None:
+        """Make messages of what has come, as far as there is room; ``size`` bytes are new."""
+        is_known = conversation.session.is_known
+        limits = self._gateway.database.config.limits
+        bytes_max = limits.body_bytes_max if is_known else GREETING_BYTES_MAX
+        try:
+            conversation.receives(size, may_refuse=len(self._chunks) > AHEAD_BYTES_MAX)
+            while self._has_room() and (message := self._chunks.next(bytes_max)):
+                self._waiting.append(message)
+                if message == RESET:
+                    conversation.interrupt()
+        except KotobaError as error:
+            self._refused = error
+        self._read_on()
+
+    def _has_room(self) -> bool:
+        if self._refused is not None:
+            return False
+        if self._conversation is None or not self._conversation.session.is_known:
+            return not self._waiting and not self._is_answering
+        return len(self._waiting) < AHEAD_MAX and sum(map(len, self._waiting)) < AHEAD_BYTES_MAX
+
+    def _read_on(self) -> None:
+        if self.transport.is_closing():
+            return
+        if self._has_room() or self._refused is not None:  # then what comes is dropped
+            self.transport.resume_reading()
+        else:
+            self.transport.pause_reading()
+
+    # Going out.
+
+    async def _work(self, conversation: Conversation) -> None:
+        """For as long as the client asks for something, or something is kept for it."""
+        try:
+            while await self._next(conversation):
+                await self._answer(conversation)
+        except BaseException:
+            self.transport.abort()
+            raise
+        finally:
+            self._working = None
+            self._rest(conversation)
+
+    async def _next(self, conversation: Conversation) -> bool:
+        """Whether there is a message to answer."""
+        session = conversation.session
+        while session.state is not State.DEFUNCT and not self.transport.is_closing():
+            if self._waiting:
+                return True
+            if self._refused is not None:
+                conversation.refuse(self._refused)
+                break
+            self._send(conversation)
+            if not session.holds:
+                break
+            self._news.clear()
+            await self._news.wait()
+        return False
+
+    async def _answer(self, conversation: Conversation) -> None:
+        if conversation.session.is_known:
+            self._all.asks(self)
+        self._is_answering = True
+        if len(conversation.out) >= OUT_BYTES:
+            self._send(conversation)
+        await self._writable.wait()
+        message = self._waiting.popleft()
+        self._take_in(conversation)  # a RESET or a disconnect behind a large message must be seen
+        await conversation.answer(message)
+        self._is_answering = False
+        if conversation.session.is_known:
+            self._since = self._loop.time()
+        if self._chunks or not self.transport.is_reading():
+            await asyncio.sleep(0)  # who sends without end gets no turn without end
+        self._take_in(conversation)
+
+    def _send(self, conversation: Conversation) -> None:
+        if conversation.out:
+            self.transport.write(bytes(conversation.out))
+            conversation.out.clear()
+
+    async def _flush(self) -> None:
+        """Send the buffered messages, and wait until the transport accepts more."""
+        assert self._conversation is not None
+        self._send(self._conversation)
+        await asyncio.sleep(0)  # the transport defers a write to the end of the loop iteration
+        await self._writable.wait()
+
+    def _send_keep_alive(self) -> None:
+        """Repeats while a request is pending. Only whole messages are written to the transport, so
+        a NOOP never lands inside one."""
+        self._keep_alive = None
+        is_pending = self._is_answering or self._waiting or self._chunks
+        if is_pending and self._conversation and self._conversation.session.is_known:
+            if self._writable.is_set():
+                self.transport.write(NOOP)
+            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
+
+    def _rest(self, conversation: Conversation) -> None:
+        session = conversation.session
+        if session.state is State.DEFUNCT or self._is_stopping or self.transport.is_closing():
+            conversation.end()
+            self._hang_up(bytes(conversation.out))
+        elif session.is_known:
+            self._all.pools(self)
+        else:
+            self._all.rests(self)
+
+    def _hang_up(self, last: bytes) -> None:
+        self.transport.write(last)
+        if self._refused is None or self.transport.is_closing():
+            self.transport.close()
+            return
+        if self.transport.can_write_eof():
+            self.transport.write_eof()
+        self._loop.call_later(LINGER_S, self.transport.abort)

@@ -1,0 +1,169 @@
+"""Errors of the database by Neo4j's codes, which decide what a driver does. Pure.
+
+A driver runs a transaction again after a ``TransientError``. So that is the class of what is
+certainly not committed and may be another time, and never of what may have been.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from cluster_core.cypher.errors import (
+    CypherError,
+    ErrorType,
+    NeedsImplicitTransaction,
+    SchemaError,
+    StatementTimedOut,
+)
+from cluster_core.errors import (
+    AlreadyExists,
+    Conflict,
+    HasEdges,
+    HistoryLost,
+    InvalidRequest,
+    KotobaError,
+    NoLeader,
+    NotFound,
+    OutcomeUnknown,
+    Overloaded,
+    ReadOnly,
+    RequestError,
+    RetryError,
+    Unreachable,
+)
+from kotoba_server.bolt.framing import Version, Violation
+from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized, problem_document
+
+__all__ = ["BadBookmark", "Interrupted", "NoDatabase", "OnlyReads", "failure_of"]
+
+_WITH_GQL: Final = Version(5, 7)
+_TOLD: Final = ("code", "cypher", "limit", "name", "setting", "existing", "id")
+"""Of the fields of a problem."""
+
+
+class BadBookmark(InvalidRequest):
+    pass
+
+
+class OnlyReads(InvalidRequest):
+    """A statement that writes, where the client has said that it only reads."""
+
+
+class NoDatabase(NotFound):
+    pass
+
+
+class Interrupted(InvalidRequest):
+    """The client did not wait for the answer."""
+
+
+class _Status(NamedTuple):
+    """Of ISO GQL."""
+
+    number: str
+    description: str
+
+
+_CONNECTION: Final = _Status("08000", "connection exception")
+_DATA: Final = _Status("22000", "data exception")
+_ROLLBACK: Final = _Status("40000", "transaction rollback")
+_UNKNOWN: Final = _Status("40003", "transaction rollback - statement completion unknown")
+_RULE: Final = _Status("42000", "syntax error or access rule violation")
+_UNEXPECTED: Final = _Status("50N42", "general processing exception - unexpected error")
+
+
+class _Code(NamedTuple):
+    name: str
+    status: _Status
+
+
+_CONSTRAINT: Final = _Code("ClientError.Schema.ConstraintValidationFailed", _DATA)
+_BOOKMARK: Final = _Code("ClientError.Transaction.InvalidBookmark", _DATA)
+_BUSY: Final = _Code("TransientError.Request.NoThreadsAvailable", _ROLLBACK)
+_ELSEWHERE: Final = _Code("TransientError.General.DatabaseUnavailable", _CONNECTION)
+"""A driver leaves this node out until its next routing table."""
+_MAYBE_COMMITTED: Final = _Code("DatabaseError.Transaction.TransactionCommitFailed", _UNKNOWN)
+
+_OF_STATEMENTS: Final[dict[ErrorType, _Code]] = {
+    "SyntaxError": _Code("ClientError.Statement.SyntaxError", _RULE),
+    "SemanticError": _Code("ClientError.Statement.SemanticError", _RULE),
+    "ParameterMissing": _Code("ClientError.Statement.ParameterMissing", _RULE),
+    "ProcedureError": _Code("ClientError.Procedure.ProcedureNotFound", _RULE),
+    "ConstraintVerificationFailed": _CONSTRAINT,
+    "ConstraintValidationFailed": _CONSTRAINT,
+    "EntityNotFound": _Code("ClientError.Statement.EntityNotFound", _DATA),
+    "TypeError": _Code("ClientError.Statement.TypeError", _DATA),
+    "ArgumentError": _Code("ClientError.Statement.ArgumentError", _DATA),
+    "ArithmeticError": _Code("ClientError.Statement.ArithmeticError", _DATA),
+}
+
+_OF_CLASSES: Final[dict[type, _Code]] = {
+    Violation: _Code("ClientError.Request.Invalid", _CONNECTION),
+    Unauthorized: _Code("ClientError.Security.Unauthorized", _RULE),
+    Forbidden: _Code("ClientError.Security.Forbidden", _RULE),
+    OnlyReads: _Code("ClientError.Statement.AccessMode", _RULE),
+    NoDatabase: _Code("ClientError.Database.DatabaseNotFound", _RULE),
+    Interrupted: _Code("ClientError.Transaction.Terminated", _ROLLBACK),
+    NeedsImplicitTransaction: _Code("DatabaseError.Transaction.TransactionStartFailed", _RULE),
+    BadBookmark: _BOOKMARK,
+    HistoryLost: _BOOKMARK,
+    AlreadyExists: _CONSTRAINT,
+    HasEdges: _CONSTRAINT,
+    RequestError: _Code("ClientError.Request.Invalid", _DATA),
+    Conflict: _Code("TransientError.Transaction.Outdated", _ROLLBACK),
+    NoLeader: _Code("TransientError.Cluster.NoLeaderAvailable", _ROLLBACK),
+    ReadOnly: _Code("ClientError.General.ForbiddenOnReadOnlyDatabase", _RULE),
+    Overloaded: _BUSY,
+    RateLimited: _BUSY,
+    RetryError: _ELSEWHERE,
+    Unreachable: _ELSEWHERE,
+    OutcomeUnknown: _Code("ClientError.Transaction.TransactionTimedOut", _ROLLBACK),
+    KotobaError: _Code("DatabaseError.General.UnknownError", _UNEXPECTED),
+}
+
+
+def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[str, Any]:
+    """What FAILURE says; ``kotoba`` in it is the problem as the HTTP API has it. ``commits``:
+    whether what failed would have committed something."""
+    code, problem = _code_of(error, commits=commits), problem_document(error)
+    message = problem["detail"]
+    if isinstance(error, AlreadyExists) and "existing" in error.extra:
+        message = _unique_violation(error.extra)
+    if code is _MAYBE_COMMITTED:
+        message = f"It is not known whether this was committed: {message}"
+    if "line" in (place := problem.get("cypher", {})):
+        message += f" (line {place['line']}, column {place['column']})"
+    said = {"message": message, "kotoba": {k: problem[k] for k in _TOLD if k in problem}}
+    if version < _WITH_GQL:
+        return {"code": f"Neo.{code.name}", **said}
+    classification = code.name.partition("Error")[0].upper() + "_ERROR"
+    return {
+        "neo4j_code": f"Neo.{code.name}",
+        "gql_status": code.status.number,
+        "description": f"error: {code.status.description}",
+        "diagnostic_record": {"_classification": classification},
+        **said,
+    }
+
+
+def _unique_violation(fields: dict[str, Any]) -> str:
+    """Programs match "already exists with label", and some parse the names that follow."""
+    start = f"Node({fields['existing']}) already exists with label"
+    if "label" not in fields:
+        return f"{start} and properties that must be unique"
+    names = ", ".join(f"`{name}`" for name in fields["properties"])
+    noun = "property" if len(fields["properties"]) == 1 else "properties"
+    return f"{start} `{fields['label']}` and {noun} {names}, which must be unique"
+
+
+def _code_of(error: KotobaError, *, commits: bool) -> _Code:
+    if commits and not isinstance(error, RequestError | RetryError | StatementTimedOut):
+        return _MAYBE_COMMITTED
+    if isinstance(error, SchemaError):
+        blame = "DatabaseError" if error.fault.endswith("Failed") else "ClientError"
+        return _Code(f"{blame}.Schema.{error.fault}", _RULE)
+    if isinstance(error, CypherError):
+        return _OF_STATEMENTS[error.type]
+    if error.extra.get("name") == "timeout_ms":  # a transaction that was open for too long
+        return _OF_CLASSES[OutcomeUnknown]
+    return next(_OF_CLASSES[kind] for kind in type(error).__mro__ if kind in _OF_CLASSES)

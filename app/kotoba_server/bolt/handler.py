@@ -1,0 +1,357 @@
+"""Answers the messages of one client, one after the other, by asking the database.
+
+Who may do what is decided where it is for HTTP (:mod:`kotoba_server.gateway.access`), and anew for each
+message: so a key that is revoked does nothing more, and commits nothing that it has begun.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager
+from secrets import token_hex
+from time import perf_counter
+from typing import TYPE_CHECKING, Any, Final
+
+from msgspec.structs import replace
+
+from cluster_core.errors import KotobaError, TooLarge
+from kotoba_server.bolt import messages
+from kotoba_server.bolt.failures import Interrupted, NoDatabase, OnlyReads, failure_of
+from kotoba_server.bolt.framing import Version, Violation, chunked
+from kotoba_server.bolt.messages import Options, Request, Token
+from kotoba_server.bolt.packstream import Structure, unpack, writer
+from kotoba_server.bolt.session import Session
+from kotoba_server.bolt.summaries import (
+    DATABASE,
+    SYSTEM_DATABASE,
+    bookmark_of,
+    greeting,
+    routing_table,
+    session_in,
+    summary_of,
+)
+from kotoba_server.bolt.values import revive, structure_of
+from kotoba_server.gateway.access import READ
+from kotoba_server.gateway.main import Gateway
+from kotoba_server.gateway.nested_json import write_nested
+from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
+from kotoba_server.gateway.time_slice import Pace
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import CypherResult, CypherTransaction
+
+__all__ = ["OUT_BYTES", "Conversation"]
+
+VALUES_MAX: Final = 200_000
+"""In one message: ten thousand rows of twenty fields."""
+GREETING_VALUES_MAX: Final = 200
+"""The same of who has shown no key."""
+OUT_BYTES: Final = 64 << 10
+"""Responses are buffered until no request is left or the buffer has this size."""
+
+_write: Final = writer(structure_of)
+_COUNTED: Final = ("RUN", "COMMIT")
+"""Among the requests of the metrics; so is whatever fails."""
+
+
+class Conversation:
+    """Executes the requests of one connection and buffers the responses in ``out``.
+
+    ``client`` is its host and port. ``flush`` sends ``out`` and waits for a slow reader.
+    """
+
+    def __init__(
+        self,
+        gateway: Gateway,
+        version: Version,
+        client: tuple[str, int],
+        flush: Callable[[], Awaitable[None]],
+    ) -> None:
+        self.session: Final = Session(version)
+        self.out: Final = bytearray()
+        self._flush = flush
+        self._response_start = 0
+        """Offset in ``out`` of the unsent part of the current response."""
+        self._database = gateway.database
+        self._access = gateway.access
+        self._metrics = gateway.metrics
+        self._pace = Pace(gateway.turns)
+        self._scope: dict[str, Any] = {
+            "type": "bolt",
+            "method": "BOLT",
+            "path": "HELLO",
+            "client": client,
+            "headers": [],
+            "state": {},
+        }
+        """What access and the audit log know of a request of HTTP."""
+        self._is_admitted = False
+        """Then it has one of its key's places for reads: from BEGIN or RUN to the end of that."""
+        self._transaction: CypherTransaction | None = None
+        self._only_reads = False
+        self._commits = False
+        """Whether the message at hand may have committed something by now."""
+        self._has_committed = False
+        """The statement whose rows are being taken: nothing may look as if it had not."""
+        self._patience: asyncio.Timeout | None = None
+
+    async def answer(self, data: bytes) -> None:
+        """Do what the message ``data`` asks for, and say how it went."""
+        started, self._response_start, name = perf_counter(), len(self.out), "UNREAD"
+        was_ignoring, self._commits = self.session.ignores, False
+        try:
+            request = await self._read(data)
+            name = self._scope["path"] = request.name
+            if isinstance(request, messages.Goodbye):
+                self.end()
+            elif self.session.admits(request):
+                metadata = await self._do(request)
+                self.session.succeed(request)
+                self._say(messages.success(metadata))
+                if name in _COUNTED:
+                    self._metrics.observe("bolt", name, 200, perf_counter() - started)
+            else:
+                self._say(messages.IGNORED)
+        except Exception as exception:
+            del self.out[self._response_start :]
+            error = presentable(exception, doing=f"answering {name} of Bolt")
+            self._fail(error, is_ignored=was_ignoring)
+            self._metrics.observe("bolt", name, error.status, perf_counter() - started)
+        if self.session.is_known:
+            self._access.answered(self._scope, len(self.out) - self._response_start)
+        if not self.session.holds:
+            self._let_go()
+
+    def receives(self, size: int, *, may_refuse: bool) -> None:
+        """So many bytes have come. Raises RateLimited, if it may, where the key sends too much."""
+        if not self.session.is_known:
+            return
+        if may_refuse:
+            self._access.require_bytes(self._scope)
+        self._access.answered(self._scope, size)
+
+    def interrupt(self) -> None:
+        """Nobody waits for what is under way any more: give it up, unless it commits."""
+        self.session.interrupt()
+        if self._patience is not None and not self._patience.expired():
+            self._patience.reschedule(0)
+
+    def refuse(self, error: KotobaError) -> None:
+        """Say why the connection ends."""
+        self._access.note_refusal(self._scope, error)
+        self._say(messages.failure(failure_of(error, self.session.version, commits=False)))
+        self.end()
+
+    def end(self) -> None:
+        self.session.fail(for_good=True)
+        self._let_go()
+
+    async def _read(self, data: bytes) -> Request:
+        reading = unpack(data, revive, VALUES_MAX if self.session.is_known else GREETING_VALUES_MAX)
+        try:
+            while True:
+                next(reading)
+                await self._pace.turn()
+        except StopIteration as read:
+            return messages.request_of(read.value)
+
+    async def _do(self, request: Request) -> dict[str, Any]:
+        match request:
+            case messages.Run():
+                return await self._run(request)
+            case messages.Pull(wanted) | messages.Discard(wanted):
+                return await self._take(wanted, sends=isinstance(request, messages.Pull))
+            case messages.Begin(options):
+                self._begin(options)
+                return {"db": DATABASE}
+            case messages.Commit():
+                return await self._commit()
+            case messages.Route():
+                return self._route(request)
+            case messages.Hello(token):
+                if not self.session.has_logon:
+                    self._log_on(token)
+                return greeting(f"bolt-{token_hex(4)}")
+            case messages.Logon(token):
+                self._log_on(token)
+        return {}
+
+    # Who it is.
+
+    def _log_on(self, token: Token) -> None:
+        """The key is the password, whatever the name of the user; or a bearer token."""
+        key = token.credentials
+        self._scope["headers"] = [(b"authorization", f"Bearer {key}".encode())] if key else []
+        self._scope["state"] = {}
+        self._admit()
+
+    def _admit(self) -> None:
+        """One more request of this key."""
+        with self._access.noting_refusals(self._scope):
+            if self._is_admitted:
+                self._access.admit_more(self._scope)
+            else:
+                self._access.admit(self._scope, READ)
+                self._is_admitted = True
+            self._access.require_bytes(self._scope)
+
+    def _check(self) -> None:
+        with self._access.noting_refusals(self._scope):
+            self._access.check(self._scope)
+
+    def _let_go(self) -> None:
+        if self._transaction is not None:
+            self._transaction.rollback()
+            self._transaction = None
+        if self._is_admitted:
+            self._access.leave(self._scope)
+            self._is_admitted = False
+
+    # Statements and transactions.
+
+    def _begin(self, options: Options) -> None:
+        self._admit()
+        self._take_up(options)
+        self._transaction = self._database.begin_cypher(
+            read_only=self._only_reads,
+            session=session_in(options.bookmarks or ()),
+            timeout_ms=self._timeout_of(options),
+            eager_constraints=True,
+            integer_ids=True,
+        )
+
+    async def _run(self, run: messages.Run) -> dict[str, Any]:
+        self._admit()
+        if self._transaction is None:
+            self._take_up(run.options)
+        result = await self._execute(run)
+        if result.bound is not None:
+            raise TooLarge(
+                f"The answer is larger than a node gives at once ({result.bound}): ask for less, "
+                "with WHERE and LIMIT"
+            )
+        summary = summary_of(result, self.session.version)
+        if self._transaction is None:
+            summary["bookmark"] = bookmark_of(result.session)
+        self._has_committed = self._commits and self._transaction is None
+        number = self.session.open(result.rows, summary)
+        took_ms = round(result.elapsed_ms)
+        return {"fields": list(result.columns), "t_first": took_ms, "qid": number, "db": DATABASE}
+
+    async def _execute(self, run: messages.Run) -> CypherResult:
+        kind = await self._database.cypher_access(run.statement)
+        with self._access.stating(self._scope, kind):
+            if kind != "read" and self._only_reads:
+                raise OnlyReads("Writing in read access mode not allowed: use a write transaction")
+            if self._transaction is not None:
+                self._commits = kind == "schema"
+                async with self._while_wanted():
+                    return await self._transaction.run(run.statement, run.parameters)
+            session = session_in(run.options.bookmarks or ())
+            self._commits = kind != "read"
+            async with self._while_wanted():
+                return await self._database.execute_cypher(
+                    run.statement,
+                    run.parameters,
+                    session=session,
+                    timeout_ms=self._timeout_of(run.options),
+                    integer_ids=True,
+                )
+
+    async def _commit(self) -> dict[str, Any]:
+        assert self._transaction is not None
+        self._check()
+        self._commits = not self._only_reads
+        return {"bookmark": bookmark_of(await self._transaction.commit())}
+
+    async def _take(self, wanted: messages.Wanted, *, sends: bool) -> dict[str, Any]:
+        if not self._has_committed:
+            self._check()
+        rows, summary = self.session.take(wanted)
+        if sends:
+            await self._stream(iter(rows))
+        return {"has_more": True} if summary is None else summary
+
+    async def _stream(self, rows: Iterator[object]) -> None:
+        """Encode rows no faster than the client reads them. The request stays admitted meanwhile,
+        so ``key_reads_max`` bounds the results that slow readers keep in memory."""
+        while True:
+            for _ in write_nested(self._framed(self._records(rows)), self.out, _write):
+                await self._pace.turn()
+            if len(self.out) < OUT_BYTES:
+                return
+            self._access.answered(self._scope, len(self.out) - self._response_start)
+            self._response_start = 0
+            await self._flush()
+            await self._pace.turn()
+            if self.session.ignores:
+                raise Interrupted("The remaining rows were discarded, as the client asked")
+
+    def _records(self, rows: Iterator[object]) -> Iterator[Structure]:
+        """The next rows as RECORD messages, until the buffer is full."""
+        for row in rows:
+            yield messages.record(row)
+            if len(self.out) >= OUT_BYTES:
+                return
+
+    def _route(self, route: messages.Route) -> dict[str, Any]:
+        self._admit()
+        options = route.options or Options()
+        is_system = (options.db or "").lower() == SYSTEM_DATABASE
+        self._take_up(replace(options, db=None) if is_system else options)
+        return routing_table(
+            SYSTEM_DATABASE if is_system else DATABASE,
+            self._database.bolt_addresses(),
+            route.context.get("address"),
+        )
+
+    def _take_up(self, options: Options) -> None:
+        if options.db and options.db.lower() != DATABASE:
+            raise NoDatabase(f"Database does not exist. A cluster has one database, {DATABASE}")
+        if options.imp_user:
+            raise Forbidden("Nobody can act as another user here: log on with that one's API key")
+        self._only_reads = options.mode == "r"
+
+    def _timeout_of(self, options: Options) -> int | None:
+        longest = self._database.config.limits.timeout_ms_max
+        return None if options.tx_timeout is None else min(options.tx_timeout or longest, longest)
+
+    @asynccontextmanager
+    async def _while_wanted(self) -> AsyncIterator[None]:
+        """Raises Interrupted after :meth:`interrupt`. What commits is left to come to its end."""
+        if self.session.ignores:
+            raise Interrupted("The statement was not begun, as the client asked")
+        patience = asyncio.timeout(None)
+        try:
+            async with patience:
+                self._patience = None if self._commits else patience
+                yield
+        except TimeoutError:
+            if patience.expired():
+                raise Interrupted("The statement was given up, as the client asked") from None
+            raise
+        finally:
+            self._patience = None
+
+    # Answers.
+
+    def _fail(self, error: KotobaError, *, is_ignored: bool) -> None:
+        is_final = isinstance(error, Violation | Unauthorized)
+        if is_ignored and not is_final:
+            self._say(messages.IGNORED)
+        else:
+            said = failure_of(error, self.session.version, commits=self._commits)
+            self._say(messages.failure(said))
+        self.session.fail(for_good=is_final)
+
+    def _say(self, message: Structure) -> None:
+        for _ in write_nested(self._framed((message,)), self.out, _write):
+            pass  # it is short
+
+    def _framed(self, said: Iterable[Structure]) -> Iterator[Structure]:
+        """Each message, and when it has been written its chunks in its place."""
+        for message in said:
+            start = len(self.out)
+            yield message
+            self.out[start:] = chunked(self.out[start:])

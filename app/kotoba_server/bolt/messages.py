@@ -1,0 +1,180 @@
+"""What a client may say, typed, and what it is answered. Pure.
+
+Fields that this server has no use for are passed over, as the protocol wants it.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+
+from kotoba_server.bolt.framing import Violation
+from kotoba_server.bolt.packstream import Structure
+
+__all__ = [
+    "IGNORED",
+    "RESET",
+    "Begin",
+    "Commit",
+    "Discard",
+    "Goodbye",
+    "Hello",
+    "Logoff",
+    "Logon",
+    "Options",
+    "Pull",
+    "Request",
+    "Reset",
+    "Rollback",
+    "Route",
+    "Run",
+    "Telemetry",
+    "Token",
+    "Wanted",
+    "failure",
+    "record",
+    "request_of",
+    "success",
+]
+
+BOOKMARKS_MAX: Final = 1_000
+"""A driver has one for each of its sessions that wrote at the same time."""
+
+Bookmarks = Annotated[list[str], msgspec.Meta(max_length=BOOKMARKS_MAX)]
+
+
+class Token(msgspec.Struct, frozen=True):
+    """Who the client is: its API key is the password, or the bearer token."""
+
+    scheme: str = "none"
+    credentials: str | None = None
+
+
+class Options(msgspec.Struct, frozen=True):
+    """Of a transaction, or of a statement that is one by itself."""
+
+    bookmarks: Bookmarks | None = None
+    tx_timeout: Annotated[int, msgspec.Meta(ge=0)] | None = None
+    """Milliseconds; 0: as long as may be."""
+    mode: Literal["r", "w"] | None = None
+    db: str | None = None
+    imp_user: str | None = None
+
+
+class Wanted(msgspec.Struct, frozen=True):
+    """``n`` rows, or all (-1), of the result ``qid``, or of the last one (-1)."""
+
+    n: Annotated[int, msgspec.Meta(ge=-1)]
+    qid: int = -1
+
+
+class Request(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_fields=True):
+    """A message of a client."""
+
+    @property
+    def name(self) -> str:
+        return type(self).__name__.upper()
+
+
+class Hello(Request, frozen=True):
+    token: Token
+    """In 5.0; later versions have LOGON for it."""
+
+
+class Logon(Request, frozen=True):
+    token: Token
+
+
+class Logoff(Request, frozen=True):
+    pass
+
+
+class Goodbye(Request, frozen=True):
+    pass
+
+
+class Reset(Request, frozen=True):
+    pass
+
+
+class Run(Request, frozen=True):
+    statement: str
+    parameters: dict[str, Any]
+    options: Options
+
+
+class Pull(Request, frozen=True):
+    wanted: Wanted
+
+
+class Discard(Request, frozen=True):
+    wanted: Wanted
+
+
+class Begin(Request, frozen=True):
+    options: Options
+
+
+class Commit(Request, frozen=True):
+    pass
+
+
+class Rollback(Request, frozen=True):
+    pass
+
+
+class Route(Request, frozen=True):
+    context: dict[str, Any]
+    bookmarks: Bookmarks | None
+    options: Options | None
+
+
+class Telemetry(Request, frozen=True):
+    api: int
+
+
+_REQUESTS: Final[dict[int, type[Request]]] = {
+    0x01: Hello,
+    0x02: Goodbye,
+    0x0F: Reset,
+    0x10: Run,
+    0x11: Begin,
+    0x12: Commit,
+    0x13: Rollback,
+    0x2F: Discard,
+    0x3F: Pull,
+    0x54: Telemetry,
+    0x66: Route,
+    0x6A: Logon,
+    0x6B: Logoff,
+}
+
+RESET: Final = b"\xb0\x0f"
+"""As it comes: it is looked for among the messages that wait."""
+
+
+def request_of(message: Structure) -> Request:
+    """Raises Violation."""
+    kind = _REQUESTS.get(message.tag)
+    if kind is None:
+        raise Violation(f"There is no message {message.tag:02X}")
+    try:
+        return msgspec.convert(message.fields, kind)
+    except msgspec.ValidationError as error:
+        raise Violation(f"This is no {kind.__name__.upper()}: {error}") from None
+
+
+IGNORED: Final = Structure(0x7E, ())
+
+
+def success(metadata: dict[str, Any]) -> Structure:
+    return Structure(0x70, (metadata,))
+
+
+def record(row: object) -> Structure:
+    return Structure(0x71, (row,))
+
+
+def failure(metadata: dict[str, Any]) -> Structure:
+    return Structure(0x7F, (metadata,))

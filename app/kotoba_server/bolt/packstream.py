@@ -1,0 +1,200 @@
+"""PackStream, in which Bolt writes its values. Pure.
+
+Both directions pause whenever they have done a turn's work, and have a stack of their own: neither
+a long value nor a deep one can harm the event loop.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import chain
+from typing import Any, Final, NamedTuple
+
+from cluster_core.errors import TooLarge
+from kotoba_server.bolt.framing import Violation
+from kotoba_server.gateway.nested_json import Write
+
+__all__ = ["DEPTH_MAX", "Structure", "unpack", "writer"]
+
+VALUES_PER_TURN: Final = 2_000
+"""At one to ten microseconds each."""
+DEPTH_MAX: Final = 32
+"""Of lists and maps in each other, in what a client sends."""
+
+_NULL, _FLOAT, _FALSE, _TRUE = 0xC0, 0xC1, 0xC2, 0xC3
+_TINY_STRING, _TINY_LIST, _TINY_MAP, _STRUCTURE = 0x80, 0x90, 0xA0, 0xB0
+_INTEGER, _BYTES, _STRING, _LIST, _MAP = 0xC8, 0xCC, 0xD0, 0xD4, 0xD8
+"""Each of these five is followed by one byte, the next marker by two, the next by four."""
+
+_CONSTANTS: Final = {_NULL: None, _FALSE: False, _TRUE: True}
+_DOUBLE: Final = struct.Struct(">d")
+_NUMBERS: Final = {
+    _FLOAT: _DOUBLE,
+    **{_INTEGER + place: struct.Struct(f">{form}") for place, form in enumerate("bhiq")},
+}
+_SIZES: Final = {
+    kind + place: (kind, struct.Struct(f">{form}"))
+    for kind in (_BYTES, _STRING, _LIST, _MAP)
+    for place, form in enumerate("BHI")
+}
+_TINY: Final = {_TINY_STRING: _STRING, _TINY_LIST: _LIST, _TINY_MAP: _MAP, _STRUCTURE: _STRUCTURE}
+
+
+class Structure(NamedTuple):
+    """A message, or a value that is none of the plain ones."""
+
+    tag: int
+    fields: Sequence[Any]
+
+
+def writer(convert: Callable[[Any], object]) -> Write:
+    """What :func:`~kotoba_server.gateway.nested_json.write_nested` needs. ``convert`` makes what PackStream has of
+    what it has not."""
+    return partial(_write, convert)
+
+
+def _write(convert: Callable[[Any], object], value: Any, out: bytearray) -> Iterator[Any] | None:
+    inner: Iterable[Any] | None = None
+    kind = type(value)
+    if kind is str:
+        text = value.encode(errors="replace")
+        out += _head(_TINY_STRING, _STRING, len(text))
+        out += text
+    elif kind is int:
+        out += _integer(value)
+    elif kind is list or kind is tuple:
+        out += _head(_TINY_LIST, _LIST, len(value))
+        inner = value
+    elif kind is dict:
+        out += _head(_TINY_MAP, _MAP, len(value))
+        inner = chain.from_iterable(value.items())
+    elif kind is Structure:
+        out += bytes((_STRUCTURE + len(value.fields), value.tag))
+        inner = value.fields
+    elif kind is float:
+        out.append(_FLOAT)
+        out += _DOUBLE.pack(value)
+    elif value is None or kind is bool:
+        out.append(_NULL if value is None else _FALSE + value)
+    elif kind is bytes:
+        out += _sized(_BYTES, len(value))
+        out += value
+    else:
+        inner = (convert(value),)
+    return None if inner is None else iter(inner)
+
+
+def _head(tiny: int, marker: int, size: int) -> bytes:
+    return (tiny + size).to_bytes() if size < 16 else _sized(marker, size)
+
+
+def _sized(marker: int, size: int) -> bytes:
+    place = 0 if size < 1 << 8 else 1 if size < 1 << 16 else 2
+    return (marker + place).to_bytes() + size.to_bytes(1 << place)
+
+
+def _integer(value: int) -> bytes:
+    if -16 <= value < 128:
+        return value.to_bytes(signed=True)
+    bits = (~value if value < 0 else value).bit_length()
+    place = 0 if bits < 8 else 1 if bits < 16 else 2 if bits < 32 else 3
+    return (_INTEGER + place).to_bytes() + value.to_bytes(1 << place, signed=True)
+
+
+class _Open(NamedTuple):
+    """A list, a map or a structure of which not all has been read."""
+
+    kind: int
+    tag: int
+    size: int
+    items: list[Any]
+
+
+def unpack(
+    data: bytes, revive: Callable[[Structure], object], values_max: int
+) -> Generator[None, None, Structure]:
+    """The message that ``data`` is; ``revive`` makes values of the structures within.
+
+    Raises Violation, and TooLarge for more than ``values_max`` values or :data:`DEPTH_MAX` levels.
+    """
+    try:
+        return (yield from _unpack(data, revive, values_max))
+    except (IndexError, struct.error):
+        raise Violation("A message ends in the middle of a value") from None
+    except UnicodeDecodeError:
+        raise Violation("A string is not UTF-8") from None
+
+
+def _unpack(
+    data: bytes, revive: Callable[[Structure], object], values_max: int
+) -> Generator[None, None, Structure]:
+    if data[0] & 0xF0 != _STRUCTURE:
+        raise Violation("A message must be a structure")
+    stack: list[_Open] = []
+    at = read = announced = 0
+    while True:
+        read += 1
+        if read % VALUES_PER_TURN == 0:
+            yield
+        value, at = _read(data, at)
+        if type(value) is _Open:
+            announced += value.size // 2 if value.kind == _MAP else value.size
+            _check_bounds(announced, values_max, len(stack))
+            stack.append(value)
+        else:
+            stack[-1].items.append(value)
+        while len(stack[-1].items) == stack[-1].size:
+            whole = stack.pop()
+            if stack:
+                stack[-1].items.append(_closed(whole, revive))
+            elif at == len(data):
+                return Structure(whole.tag, whole.items)
+            else:
+                raise Violation("A message goes on after its end")
+
+
+def _check_bounds(values: int, values_max: int, depth: int) -> None:
+    if values > values_max:
+        raise TooLarge(f"A message may have {values_max} values", limit=values_max)
+    if depth >= DEPTH_MAX:
+        raise TooLarge(f"A message may be nested {DEPTH_MAX} deep", limit=DEPTH_MAX)
+
+
+def _read(data: bytes, at: int) -> tuple[Any, int]:
+    """The value at ``at``, or its beginning, and where the next one is."""
+    marker = data[at]
+    at += 1
+    if marker < 0x80 or marker >= 0xF0:
+        return marker if marker < 0x80 else marker - 0x100, at
+    if marker < _NULL:
+        kind, size = _TINY[marker & 0xF0], marker & 0x0F
+    elif marker in _CONSTANTS:
+        return _CONSTANTS[marker], at
+    elif number := _NUMBERS.get(marker):
+        return number.unpack_from(data, at)[0], at + number.size
+    elif marker in _SIZES:
+        kind, number = _SIZES[marker]
+        size, at = number.unpack_from(data, at)[0], at + number.size
+    else:
+        raise Violation(f"No value begins with the byte {marker:02X}")
+    if kind == _STRUCTURE:
+        return _Open(kind, data[at], size, []), at + 1
+    if kind in (_LIST, _MAP):
+        return _Open(kind, 0, 2 * size if kind == _MAP else size, []), at
+    content = data[at : at + size]
+    if len(content) < size:
+        raise IndexError
+    return content.decode() if kind == _STRING else content, at + size
+
+
+def _closed(whole: _Open, revive: Callable[[Structure], object]) -> object:
+    if whole.kind == _LIST:
+        return whole.items
+    if whole.kind == _STRUCTURE:
+        return revive(Structure(whole.tag, whole.items))
+    keys = whole.items[::2]
+    if not {str}.issuperset(map(type, keys)):
+        raise Violation("The keys of a map must be strings")
+    return dict(zip(keys, whole.items[1::2], strict=True))

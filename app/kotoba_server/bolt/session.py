@@ -1,0 +1,180 @@
+"""The state of one connection: which message may come when, and the results that are open. Pure.
+
+::
+
+                HELLO                   LOGON            RUN
+    NEGOTIATION ─────► AUTHENTICATION ◄───────► READY ◄───────► STREAMING
+                                        LOGOFF   ▲ │    the last PULL or DISCARD
+                                COMMIT, ROLLBACK │ ▼ BEGIN
+                                              TRANSACTION       RUN, PULL, DISCARD
+
+1. What fails leads to FAILED, and ends the transaction: everything is ignored until RESET. So a
+   COMMIT that was sent behind a statement that failed commits nothing.
+2. RESET does not wait for its turn: what was sent before it, and is not begun, is ignored.
+3. A message that has no place in its state ends the connection, and so does whatever fails before
+   the client is known.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any, Final, NamedTuple
+
+from cluster_core.errors import TooLarge
+from kotoba_server.bolt.framing import Version, Violation
+from kotoba_server.bolt.messages import (
+    Begin,
+    Commit,
+    Discard,
+    Hello,
+    Logoff,
+    Logon,
+    Pull,
+    Request,
+    Reset,
+    Rollback,
+    Route,
+    Run,
+    Telemetry,
+    Wanted,
+)
+
+__all__ = ["OPEN_RESULTS_MAX", "Portion", "Session", "State"]
+
+OPEN_RESULTS_MAX: Final = 8
+"""Of one transaction, that have rows left. Each is in memory."""
+
+_WITH_LOGON: Final = Version(5, 1)
+
+
+class State(Enum):
+    NEGOTIATION = auto()
+    AUTHENTICATION = auto()
+    READY = auto()
+    STREAMING = auto()
+    TRANSACTION = auto()
+    FAILED = auto()
+    DEFUNCT = auto()
+
+
+_AFTER: Final[dict[tuple[State, type[Request]], State]] = {
+    (State.NEGOTIATION, Hello): State.AUTHENTICATION,
+    (State.AUTHENTICATION, Logon): State.READY,
+    (State.READY, Logoff): State.AUTHENTICATION,
+    (State.READY, Route): State.READY,
+    (State.READY, Telemetry): State.READY,
+    (State.READY, Run): State.STREAMING,
+    (State.READY, Begin): State.TRANSACTION,
+    (State.STREAMING, Pull): State.STREAMING,
+    (State.STREAMING, Discard): State.STREAMING,
+    (State.TRANSACTION, Run): State.TRANSACTION,
+    (State.TRANSACTION, Pull): State.TRANSACTION,
+    (State.TRANSACTION, Discard): State.TRANSACTION,
+    (State.TRANSACTION, Commit): State.READY,
+    (State.TRANSACTION, Rollback): State.READY,
+    (State.READY, Reset): State.READY,
+    (State.STREAMING, Reset): State.READY,
+    (State.TRANSACTION, Reset): State.READY,
+    (State.FAILED, Reset): State.READY,
+}
+
+
+class Portion(NamedTuple):
+    """Rows of a result; with the last of them comes its ``summary``."""
+
+    rows: Sequence[Any]
+    summary: dict[str, Any] | None
+
+
+@dataclass(slots=True)
+class _Result:
+    rows: Sequence[Any]
+    summary: dict[str, Any]
+    taken: int = 0
+
+
+class Session:
+    """See the module. Ask :meth:`admits` of a request, do it, then say how it went."""
+
+    def __init__(self, version: Version) -> None:
+        self.version: Final = version
+        self.state = State.NEGOTIATION
+        self._resets = 0
+        """That have come, and wait."""
+        self._results: dict[int, _Result] = {}
+        self._last = -1
+
+    @property
+    def has_logon(self) -> bool:
+        """Else HELLO says who the client is."""
+        return self.version >= _WITH_LOGON
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the client has said who it is."""
+        return self.state not in (State.NEGOTIATION, State.AUTHENTICATION, State.DEFUNCT)
+
+    @property
+    def holds(self) -> bool:
+        """Whether a transaction or a result is kept for the client."""
+        return self.state in (State.STREAMING, State.TRANSACTION)
+
+    @property
+    def ignores(self) -> bool:
+        """Whether it waits for RESET."""
+        return self.state is State.FAILED or (self._resets > 0 and self.is_known)
+
+    def interrupt(self) -> None:
+        """A RESET has come, maybe behind other messages."""
+        self._resets += 1
+
+    def admits(self, request: Request) -> bool:
+        """Whether ``request`` is to be done, else ignored. Raises Violation."""
+        kind = type(request)
+        if kind is Reset:
+            self._resets = max(0, self._resets - 1)
+        elif self.ignores:
+            return False
+        if (self.state, kind) not in _AFTER or (kind is Logoff and not self.has_logon):
+            raise Violation(f"{request.name} cannot come in the state {self.state.name}")
+        if kind is Run and len(self._results) >= OPEN_RESULTS_MAX:
+            raise TooLarge(
+                f"A transaction may have {OPEN_RESULTS_MAX} results that are not read to their end",
+                limit=OPEN_RESULTS_MAX,
+            )
+        return True
+
+    def succeed(self, request: Request) -> None:
+        state = _AFTER[self.state, type(request)]
+        is_read = state is State.STREAMING and not self._results
+        is_greeted = type(request) is Hello and not self.has_logon
+        self._enter(State.READY if is_read or is_greeted else state)
+
+    def fail(self, *, for_good: bool = False) -> None:
+        self._enter(State.FAILED if self.is_known and not for_good else State.DEFUNCT)
+
+    def _enter(self, state: State) -> None:
+        self.state = state
+        if not self.holds:
+            self._results.clear()
+            self._last = -1
+
+    def open(self, rows: Sequence[Any], summary: dict[str, Any]) -> int:
+        """Keep the result of a statement until it is taken; its number."""
+        self._last += 1
+        self._results[self._last] = _Result(rows, summary)
+        return self._last
+
+    def take(self, wanted: Wanted) -> Portion:
+        """Raises Violation where no such result is open."""
+        number = self._last if wanted.qid == -1 else wanted.qid
+        result = self._results.get(number)
+        if result is None:
+            raise Violation(f"The result {number} is not open")
+        end = len(result.rows) if wanted.n == -1 else result.taken + wanted.n
+        rows, result.taken = result.rows[result.taken : end], end
+        if end < len(result.rows):
+            return Portion(rows, None)
+        return Portion(rows, self._results.pop(number).summary)

@@ -1,0 +1,119 @@
+"""What SUCCESS says: of this server, of a result, of the cluster. And bookmarks. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from cluster_core.common.hlc import format_timestamp, parse_timestamp
+from cluster_core.common.types import Timestamp
+from cluster_core.errors import InvalidRequest
+from kotoba_server.bolt.failures import BadBookmark
+from kotoba_server.bolt.framing import Version
+from kotoba_server.version import package_version
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import CypherResult, PlanStep
+
+__all__ = [
+    "DATABASE",
+    "SYSTEM_DATABASE",
+    "bookmark_of",
+    "greeting",
+    "routing_table",
+    "session_in",
+    "summary_of",
+]
+
+DATABASE: Final = "neo4j"
+"""A cluster has one graph. This is what programs call theirs unless they were told otherwise."""
+SYSTEM_DATABASE: Final = "system"
+"""Drivers request its routing table to verify credentials. It accepts no statements."""
+
+RECEIVE_TIMEOUT_S: Final = 15
+"""A driver abandons a connection that is silent for this long during a request. That leaves a
+commit in doubt, so the value is well above any pause of a healthy server."""
+
+ROUTING_TTL_S: Final = 10
+"""After so long a driver asks again, and so learns of nodes that have come, or come back."""
+
+_BOOKMARK: Final = "kotoba:"
+_WITH_STATUSES: Final = Version(5, 6)
+
+
+def greeting(connection_id: str) -> dict[str, Any]:
+    """Some drivers hang up on a server whose name does not begin as this one does. ``ssr.enabled``
+    says that any server takes any request, which saves a routing table for each session."""
+    agent = f"Neo4j/5.26.0 compatible (Kotoba {package_version()})"
+    hints = {"ssr.enabled": True, "connection.recv_timeout_seconds": RECEIVE_TIMEOUT_S}
+    return {"server": agent, "connection_id": connection_id, "hints": hints}
+
+
+def routing_table(database: str, advertised: Sequence[str], dialled: object) -> dict[str, Any]:
+    """A node by itself may listen everywhere and know no name: it is where it was ``dialled``."""
+    is_nameless = all(one.startswith(("0.0.0.0:", "[::]:")) for one in advertised)
+    addresses = [dialled] if is_nameless and isinstance(dialled, str) else advertised
+    servers = [{"role": role, "addresses": addresses} for role in ("ROUTE", "READ", "WRITE")]
+    return {"rt": {"ttl": ROUTING_TTL_S, "db": database, "servers": servers}}
+
+
+def bookmark_of(session: Timestamp) -> str:
+    return _BOOKMARK + format_timestamp(session)
+
+
+def session_in(bookmarks: Iterable[str]) -> Timestamp | None:
+    """The latest of them. Raises BadBookmark."""
+    try:
+        return max(
+            (parse_timestamp(text.removeprefix(_BOOKMARK), where="") for text in bookmarks),
+            default=None,
+        )
+    except InvalidRequest:
+        raise BadBookmark("This is no bookmark of this database") from None
+
+
+def summary_of(result: CypherResult, version: Version) -> dict[str, Any]:
+    """What comes with the last row."""
+    writes = "rw" if result.columns else "w"
+    summary: dict[str, Any] = {
+        "type": {"read": "r", "write": writes, "schema": "s"}[
+            result.explained_access or result.access
+        ],
+        "t_last": 0,
+        "db": DATABASE,
+    }
+    counts = msgspec.structs.asdict(result.effects).items()
+    if counters := {name.replace("_", "-"): count for name, count in counts if count}:
+        summary["stats"] = {**counters, "contains-updates": True}
+    if result.plan is not None:
+        summary["plan" if result.plan.rows is None else "profile"] = _operator(result.plan)
+    if version >= _WITH_STATUSES:
+        status, description = _outcome(result)
+        summary["statuses"] = [{"gql_status": status, "status_description": description}]
+    return summary
+
+
+def _outcome(result: CypherResult) -> tuple[str, str]:
+    """The GQL status of a successful statement, and its standard description."""
+    if result.rows:
+        return "00000", "note: successful completion"
+    if result.columns and result.explained_access is None:
+        return "02000", "note: no data"
+    return "00001", "note: successful completion - omitted result"
+
+
+def _operator(step: PlanStep) -> dict[str, Any]:
+    arguments: dict[str, Any] = {"Details": step.details}
+    if step.estimated_rows is not None:
+        arguments["EstimatedRows"] = float(step.estimated_rows)
+    operator = {
+        "operatorType": step.name,
+        "identifiers": list(step.variables),
+        "args": arguments,
+        "children": [_operator(child) for child in step.children],
+    }
+    if step.rows is None:
+        return operator
+    return {**operator, "rows": step.rows, "dbHits": step.scanned or 0}

@@ -1,0 +1,134 @@
+"""Values of Cypher as the structures of Bolt, and back. Pure.
+
+An element id is the CID. The integer id beside it is defined in :mod:`cluster_core.cypher.ids`.
+Bolt has no links: one goes as the text of its CID.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.ids import integer_id, integer_id_of
+from cluster_core.cypher.values import Datum, Node, Path, Relationship
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.temporal import (
+    Date,
+    DateTime,
+    Duration,
+    LocalDateTime,
+    LocalTime,
+    Time,
+    zoned,
+)
+from cluster_core.graph.temporal.types import DAY_NS, SECOND_NS
+from cluster_core.graph.values import Link
+from kotoba_server.bolt.framing import Violation
+from kotoba_server.bolt.packstream import Structure
+
+__all__ = ["revive", "structure_of"]
+
+
+def structure_of(value: Datum) -> object:
+    """What PackStream has for a value that is none of its own."""
+    return _STRUCTURES[type(value)](value)
+
+
+def _structure(tag: str, *fields: object) -> Structure:
+    return Structure(ord(tag), fields)
+
+
+def _node(node: Node) -> Structure:
+    vertex = node.record
+    assert vertex is not None
+    digest = vertex.digest
+    return _structure(
+        "N", integer_id_of(vertex), vertex.labels, vertex.properties, cid_text(digest)
+    )
+
+
+def _relationship(relationship: Relationship) -> Structure:
+    edge = relationship.record
+    assert edge is not None
+    names = (edge.digest, edge.source, edge.target)
+    ids = map(integer_id, names, (edge.source, edge.source, edge.target))
+    return _structure("R", *ids, edge.label, edge.properties, *map(cid_text, names))
+
+
+def _without_ends(relationship: Relationship) -> Structure:
+    edge = relationship.record
+    assert edge is not None
+    digest = edge.digest
+    return _structure("r", integer_id_of(edge), edge.label, edge.properties, cid_text(digest))
+
+
+def _path(path: Path) -> Structure:
+    """Each element once, and the walk: a relationship by its number from 1, negative where it is
+    walked backwards, then the node that it leads to."""
+    nodes = {path.nodes[0]: 0}
+    relationships: dict[Relationship, int] = {}
+    walk: list[int] = []
+    for relationship, node in zip(path.relationships, path.nodes[1:], strict=True):
+        number = relationships.setdefault(relationship, len(relationships) + 1)
+        walk.append(number if relationship.target == node else -number)
+        walk.append(nodes.setdefault(node, len(nodes)))
+    return _structure("P", list(nodes), [_without_ends(one) for one in relationships], walk)
+
+
+def _datetime(value: DateTime) -> Structure:
+    seconds, nanos = divmod(value.epoch_ns, SECOND_NS)
+    return _structure("i" if value.zone else "I", seconds, nanos, value.zone or value.offset_s)
+
+
+def _local_datetime(value: LocalDateTime) -> Structure:
+    return _structure("d", *divmod(value.days * DAY_NS + value.nanos, SECOND_NS))
+
+
+_STRUCTURES: Final[dict[type, Callable[[Any], object]]] = {
+    Node: _node,
+    Relationship: _relationship,
+    Path: _path,
+    Link: str,
+    Date: lambda value: _structure("D", value.days),
+    LocalTime: lambda value: _structure("t", value.nanos),
+    Time: lambda value: _structure("T", value.nanos, value.offset_s),
+    LocalDateTime: _local_datetime,
+    DateTime: _datetime,
+    Duration: lambda value: _structure("E", value.months, value.days, value.seconds, value.nanos),
+}
+
+
+def _local_of(seconds: int, nanos: int) -> LocalDateTime:
+    return LocalDateTime(*divmod(seconds * SECOND_NS + nanos, DAY_NS))
+
+
+def _in_zone(seconds: int, nanos: int, zone: str | int) -> DateTime:
+    return zoned(seconds * SECOND_NS + nanos, zone)
+
+
+_VALUES: Final[dict[str, tuple[Callable[..., Datum], tuple[type, ...]]]] = {
+    "D": (Date, (int,)),
+    "t": (LocalTime, (int,)),
+    "T": (Time, (int, int)),
+    "d": (_local_of, (int, int)),
+    "I": (_in_zone, (int, int, int)),
+    "i": (_in_zone, (int, int, str)),
+    "E": (Duration, (int, int, int, int)),
+}
+
+
+def revive(structure: Structure) -> Datum:
+    """The value that a client means. Raises CypherError, and Violation."""
+    tag = chr(structure.tag)
+    if tag in "XY":
+        raise type_error("this database has no points: give a list or a map of the coordinates")
+    if tag in "NRrP":
+        raise type_error("nodes, relationships and paths are no parameters: give an element id")
+    make, kinds = _VALUES.get(tag, (None, ()))
+    if make is None or tuple(map(type, structure.fields)) != kinds:
+        raise Violation(f"The structure {structure.tag:02X} with these fields is no value")
+    try:
+        return make(*structure.fields)
+    except ValueError as error:
+        raise argument_error(str(error)) from None

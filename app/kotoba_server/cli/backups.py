@@ -1,0 +1,143 @@
+"""``kotoba backup``, ``kotoba backups`` and ``kotoba verify``."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import typer
+
+from kotoba_server.cli.options import AS_JSON, WATCH
+from kotoba_server.command_errors import Misused
+
+__all__ = ["backup", "backups", "verify"]
+
+_TARGET: Final = "A folder, or s3://, gs:// or az:// with a bucket and a path."
+
+_Json = Annotated[bool, typer.Option("--json", help=AS_JSON)]
+_Cluster = Annotated[
+    str | None, typer.Option(help="Whose backups, where the target has several's.", metavar="ID")
+]
+
+
+def backup(
+    context: typer.Context,
+    target: Annotated[str, typer.Argument(help=_TARGET, metavar="TARGET")],
+    *,
+    full: Annotated[bool, typer.Option("--full", help="Also where an increment would do.")] = False,
+    after: Annotated[
+        str | None, typer.Option(help="Only what has changed since this time.", metavar="TIME")
+    ] = None,
+    every: Annotated[
+        str | None, typer.Option(help="And again so often: 10s, 5m, 1h, 1d.", metavar="SPAN")
+    ] = None,
+    full_every: Annotated[
+        str | None, typer.Option(help="With --every: so often a full one.", metavar="SPAN")
+    ] = None,
+    share: Annotated[
+        float | None, typer.Option(help="Of a core, on each node.  [0.2]", min=0.01, max=1)
+    ] = None,
+    wait: Annotated[bool, typer.Option(help="Until this backup is whole.")] = True,
+    as_json: _Json = False,
+) -> None:
+    """Let the cluster write a backup, of one moment, while it goes on.
+
+    \b
+      kotoba backup s3://backups/graph
+      kotoba backup /var/backups/graph --every 1m --full-every 1d
+
+    It is an increment where the last one in that target can be continued. The nodes write it, below
+    one of their --backup-targets; a folder must be one that they all share.
+    """
+    from kotoba_server.cli.commands.backup import back_up, seconds_of
+
+    if after is not None and (full or every is not None):
+        raise Misused("--after goes without --full and --every")
+    if full_every is not None and every is None:
+        raise Misused("--full-every goes with --every")
+    wish = {
+        "target": target,
+        "full": full,
+        "after": after,
+        "every_s": None if every is None else seconds_of(every, "--every"),
+        "full_every_s": None if full_every is None else seconds_of(full_every, "--full-every"),
+        "share": share,
+    }
+    back_up(context.obj, wish, wait=wait, as_json=as_json)
+
+
+def backups(
+    context: typer.Context,
+    target: Annotated[str | None, typer.Argument(help=_TARGET, metavar="[TARGET]")] = None,
+    *,
+    expire: Annotated[
+        str | None,
+        typer.Option(help="Delete what no moment of this last span needs: 30d.", metavar="SPAN"),
+    ] = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="With --expire: only say what would go.")
+    ] = False,
+    rows: Annotated[
+        str | None,
+        typer.Option(help="Print the rows of one backup: its folder, or last.", metavar="BACKUP"),
+    ] = None,
+    cluster: _Cluster = None,
+    stop: Annotated[
+        str | None, typer.Option(help="End a job: its schedule, its pin, its work.", metavar="JOB")
+    ] = None,
+    as_json: _Json = False,
+    watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
+) -> None:
+    """Show the cluster's jobs of backups; or what a target has, which needs no cluster.
+
+    \b
+      kotoba backups s3://backups/graph
+      kotoba backups s3://backups/graph --expire 30d
+      kotoba backups /var/backups/lost --rows last
+      kotoba backups --watch
+      kotoba backups --stop 5f0c9a1e
+    """
+    from kotoba_server.cli.commands import backup as jobs
+
+    if dry_run and expire is None:
+        raise Misused("--dry-run goes with --expire")
+    if target is None:
+        if (expire, rows, cluster) != (None, None, None):
+            raise Misused("--expire, --rows and --cluster need a target")
+        if stop is not None:
+            jobs.stop_job(context.obj, stop, as_json=as_json)
+        else:
+            jobs.show_jobs(context.obj, as_json=as_json, watch=watch)
+        return
+    if stop is not None or watch:
+        raise Misused("--stop and --watch go without a target")
+    from kotoba_server.cli.commands import backup_repository
+
+    if rows is not None and expire is not None:
+        raise Misused("--rows goes without --expire")
+    if rows is not None:
+        backup_repository.print_rows(target, cluster, rows)
+    elif expire is None:
+        backup_repository.show(target, cluster, as_json=as_json)
+    else:
+        kept_s = jobs.seconds_of(expire, "--expire")
+        backup_repository.expire(target, cluster, kept_s, dry_run=dry_run, as_json=as_json)
+
+
+def verify(
+    target: Annotated[str, typer.Argument(help=_TARGET, metavar="TARGET")],
+    *,
+    as_of: Annotated[
+        str | None, typer.Option(help="This moment, instead of the newest.", metavar="TIME")
+    ] = None,
+    cluster: _Cluster = None,
+    as_json: _Json = False,
+) -> None:
+    """Read all that a restore would, and check hashes, sums and links. It needs no cluster.
+
+    \b
+      kotoba verify s3://backups/graph
+      kotoba verify /var/backups/graph --as-of 2030-01-31T12:00:00Z
+    """
+    from kotoba_server.cli.commands.backup_repository import check
+
+    check(target, cluster, as_of, as_json=as_json)

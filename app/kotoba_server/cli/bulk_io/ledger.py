@@ -1,0 +1,468 @@
+"""What an import has done, on disk: a file of sqlite beside the input.
+
+It holds the CID of every node by what the files call it (so memory does not grow with their
+number), which chunks of which file are done, and the rows that failed. A chunk is recorded together
+with all that it made, in one transaction, after the cluster has acknowledged it. An interrupted
+import loses at most the record of chunks in flight; sent again under the same Idempotency-Key and
+with the same nonces they are found to be there, so they make nothing twice.
+
+A first load may note its nodes sooner: it cannot end without them.
+"""
+
+from __future__ import annotations
+
+import secrets
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from hashlib import sha256
+from itertools import repeat
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from kotoba_server.cli.bulk_io.rows import Key, Names
+
+__all__ = ["Counts", "FileProgress", "Ledger", "LedgerFailed", "Place", "RowError"]
+
+_SCHEMA: Final = """
+CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS files (
+    file INTEGER PRIMARY KEY AUTOINCREMENT, identity BLOB UNIQUE NOT NULL, name TEXT NOT NULL,
+    chunk_rows INTEGER NOT NULL, done INTEGER NOT NULL DEFAULT 0);
+CREATE TABLE IF NOT EXISTS chunks (
+    file INTEGER, chunk INTEGER, rows INTEGER NOT NULL, written INTEGER NOT NULL,
+    PRIMARY KEY (file, chunk)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS errors (
+    file INTEGER, line INTEGER, code TEXT NOT NULL, detail TEXT NOT NULL,
+    PRIMARY KEY (file, line)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS nodes (
+    key TEXT PRIMARY KEY, file INTEGER NOT NULL, line INTEGER NOT NULL, digest BLOB) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS merges (
+    file INTEGER, chunk INTEGER, created INTEGER NOT NULL, changed INTEGER NOT NULL,
+    PRIMARY KEY (file, chunk)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS merged_rows (
+    identity BLOB PRIMARY KEY, file INTEGER NOT NULL, line INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS sums (
+    file INTEGER, chunk INTEGER, total TEXT NOT NULL, PRIMARY KEY (file, chunk)) WITHOUT ROWID;
+"""
+_TABLES: Final = ("facts", "files", "chunks", "errors", "nodes", "merges", "merged_rows", "sums")
+_FORMAT: Final = "2"
+"""Grows also when a chunk that is sent again would make other CIDs than before."""
+_VARIABLES_MAX: Final = 999
+"""Of a statement, in any build of sqlite."""
+_CACHE_KIB: Final = 65_536
+"""What sqlite may keep of the file in memory."""
+_RECENT_MAX: Final = 500_000
+"""Nodes of this run whose digests are at hand too, in some 80 MB: a look-up in the file takes as
+long as all else that is done for one end of an edge."""
+_RECENT_MAX_AT_FIRST: Final = 2_000_000
+"""Of a first load, for which two look-ups take as long as all else that is done for an edge."""
+
+
+class LedgerFailed(Exception):
+    """The state file cannot be used."""
+
+
+class RowError(NamedTuple):
+    line: int
+    code: str
+    detail: str
+
+
+class Place(NamedTuple):
+    """A row, as people find it."""
+
+    file: int
+    name: str
+    """The file's."""
+    line: int
+
+    def seen_from(self, file: int) -> str:
+        return f"line {self.line}" + ("" if self.file == file else f" of {self.name}")
+
+
+class Counts(NamedTuple):
+    """Of rows."""
+
+    rows: int = 0
+    written: int = 0
+    """Those that did not fail."""
+    created: int = 0
+    changed: int = 0
+    """Of an update: those that made something new, or another version of what was there."""
+
+
+class FileProgress(NamedTuple):
+    """A file as the ledger knows it."""
+
+    file: int
+    chunk_rows: int
+    done: bool
+
+
+class Ledger:
+    """See the module. One process at a time; all calls block for less than some milliseconds."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._recent: defaultdict[str, dict[str, bytes]] = defaultdict(dict)
+        """By space and name."""
+        try:
+            self._db = sqlite3.connect(path, timeout=0.5, isolation_level=None)
+            self._db.execute("PRAGMA locking_mode = EXCLUSIVE")
+            self._db.execute("PRAGMA journal_mode = WAL")
+            # A commit may be lost to a power failure (never to a crash of ours): its chunk is
+            # then sent once more, which makes nothing twice.
+            self._db.execute("PRAGMA synchronous = NORMAL")
+            self._db.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
+            self._db.executescript(_SCHEMA)
+            self._db.execute("BEGIN IMMEDIATE")
+        except sqlite3.DatabaseError as error:
+            busy = "locked" in str(error)
+            why = "another import uses it" if busy else f"this is no state file ({error})"
+            raise LedgerFailed(f"{path}: {why}") from None
+        if self._fact("format") is None:
+            self._begin()
+        if self._fact("format") != _FORMAT:
+            raise LedgerFailed(f"{path}: of another version of kotoba")
+        self._commit()
+
+    def _begin(self) -> None:
+        self._set("format", _FORMAT)
+        self._set("import", secrets.token_hex(16))
+
+    def forget(self) -> None:
+        """Be as new: what is imported now is imported once more."""
+        self._empty()
+        self._commit()
+
+    def _empty(self) -> None:
+        self._recent.clear()
+        for table in _TABLES:
+            self._db.execute(f"DELETE FROM {table}")
+        self._begin()
+
+    def close(self) -> None:
+        """What was not recorded as finished is forgotten."""
+        self._db.rollback()
+        self._db.close()
+
+    def bind(self, cluster_id: str) -> None:
+        """Belong to this cluster. Raises LedgerFailed for one that belongs to another."""
+        if self._fact("update") is not None:
+            raise LedgerFailed(f"{self.path} is of an import with --update; use another --state")
+        known = self._fact("cluster")
+        if known is not None and known != cluster_id:
+            raise LedgerFailed(
+                f"{self.path} is of an import into another cluster ({known[:12]}). To import into "
+                "this one from the start, add --again"
+            )
+        self._set("cluster", cluster_id)
+
+    def begin_update(self, update: str, now: str) -> str:
+        """Go on with ``update``, whose content that text tells, or begin it ``now``; when it began.
+        What is left of another one is forgotten, since a merge may be repeated."""
+        if self._fact("update") is None and self._fact("cluster") is not None:
+            raise LedgerFailed(f"{self.path} is of an import without --update; use another --state")
+        if self._fact("update") != update:
+            self.forget()
+            self._set("update", update)
+            self._set("began", now)
+            self._commit()
+        began = self._fact("began")
+        assert began is not None
+        return began
+
+    def require_no_other_import(self) -> None:
+        """Raise LedgerFailed where one without --initial has done something."""
+        has_files = self._db.execute("SELECT 1 FROM files").fetchone() is not None
+        if has_files and self._fact("initial") is None:
+            raise LedgerFailed(f"{self.path} is of an import without --initial, which goes on")
+
+    @property
+    def next_import_id(self) -> str:
+        """That of a first load which begins now. The cluster is asked first, for it may refuse; who
+        has not heard its answer comes to the same id again."""
+        return sha256(self.import_id.encode()).hexdigest()[:32]
+
+    def begin_first_load(self) -> None:
+        """The cluster has taken it on: all that was here is forgotten."""
+        import_id = self.next_import_id
+        self._empty()
+        self._set("import", import_id)
+        self._set("initial", "begun")
+        self._commit()
+
+    def finish_first_load(self) -> None:
+        self._set("initial", "done")
+        self._commit()
+
+    @property
+    def _is_first_load(self) -> bool:
+        """One that is not done."""
+        return self._fact("initial") == "begun"
+
+    def require_no_first_load(self) -> None:
+        """Raise LedgerFailed while one is not done: what it has sent may be given up."""
+        if not self._is_first_load:
+            return
+        if self._db.execute("SELECT 1 FROM files").fetchone() is None:
+            self.forget()  # it has sent nothing
+        else:
+            raise LedgerFailed(
+                f"{self.path} is of a first load that is not done: go on with --initial, or, where "
+                "that was given up, add --again"
+            )
+
+    def sums(self) -> Iterator[int]:
+        """Of the finished chunks of a first load."""
+        return (int(total, 16) for (total,) in self._db.execute("SELECT total FROM sums"))
+
+    @property
+    def import_id(self) -> str:
+        """Random, and part of every Idempotency-Key."""
+        value = self._fact("import")
+        assert value is not None
+        return value
+
+    def _fact(self, name: str) -> str | None:
+        found = self._db.execute("SELECT value FROM facts WHERE name = ?", (name,)).fetchone()
+        return None if found is None else found[0]
+
+    def _set(self, name: str, value: str) -> None:
+        self._db.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
+
+    def _commit(self) -> None:
+        self._db.execute("COMMIT")
+        self._db.execute("BEGIN IMMEDIATE")
+
+    # Files and chunks
+
+    def open_file(self, identity: bytes, name: str, chunk_rows: int) -> FileProgress:
+        """The file with ``identity``, as it was left or anew. A file once begun keeps the size of
+        its chunks, since the Idempotency-Keys count from it.
+
+        A finished one of which no row was written is begun anew, under another number: what its
+        rows lacked may be there now, like the nodes at the ends of edges."""
+        self._forget_failed(identity)
+        self._db.execute(
+            "INSERT OR IGNORE INTO files (identity, name, chunk_rows) VALUES (?, ?, ?)",
+            (identity, name, chunk_rows),
+        )
+        row = self._db.execute(
+            "SELECT file, chunk_rows, done FROM files WHERE identity = ?", (identity,)
+        ).fetchone()
+        self._commit()
+        return FileProgress(row[0], row[1], bool(row[2]))
+
+    def _forget_failed(self, identity: bytes) -> None:
+        """Forget the file if all of its rows failed; not while any file is unfinished, whose chunks
+        nodes that come now would change."""
+        found = self._db.execute(
+            "SELECT file FROM files WHERE identity = ? "
+            "AND NOT EXISTS (SELECT 1 FROM files WHERE done = 0)",
+            (identity,),
+        ).fetchone()
+        if found is None:
+            return
+        counts = self.counts(found[0])
+        if counts.rows and not counts.written:
+            for table in ("files", "chunks", "errors", "merges", "merged_rows"):
+                self._db.execute(f"DELETE FROM {table} WHERE file = ?", found)
+
+    def check_order(self, identities: Sequence[bytes]) -> None:
+        """Raise LedgerFailed when a file that was begun would be continued after others than
+        before: nodes that were not there then would change what its chunks say."""
+        found = self._db.execute("SELECT identity, name FROM files WHERE done = 0").fetchone()
+        if found is None:
+            return
+        unfinished, name = found
+        for identity in identities:
+            if identity == unfinished:
+                return
+            known = self._db.execute("SELECT 1 FROM files WHERE identity = ?", (identity,))
+            if known.fetchone() is None:
+                break
+        instead = "begin anew with --again" if self._is_first_load else "use another --state"
+        raise LedgerFailed(
+            f"{self.path}: {name} was begun and is not finished; go on with the same files and "
+            f"options as before, or {instead}"
+        )
+
+    def finish_file(self, file: int) -> None:
+        self._db.execute("UPDATE files SET done = 1 WHERE file = ?", (file,))
+        self._commit()
+
+    def finished_chunks(self, file: int) -> set[int]:
+        found = self._db.execute("SELECT chunk FROM chunks WHERE file = ?", (file,))
+        return {chunk for (chunk,) in found}
+
+    def counts(self, file: int) -> Counts:
+        """Of the finished chunks."""
+        found = self._db.execute(
+            "SELECT coalesce(sum(rows), 0), coalesce(sum(written), 0), coalesce(sum(created), 0), "
+            "coalesce(sum(changed), 0) FROM chunks LEFT JOIN merges USING (file, chunk) "
+            "WHERE file = ?",
+            (file,),
+        ).fetchone()
+        return Counts(*found)
+
+    def finish_chunk(
+        self,
+        file: int,
+        chunk: int,
+        counts: Counts,
+        nodes: Sequence[tuple[Key, bytes]],
+        errors: Sequence[RowError],
+        total: int = 0,
+    ) -> None:
+        """The cluster has it: remember that, with the digests of the ``nodes`` that have keys, and
+        of a first load with the sum of its rows."""
+        if total:
+            self._db.execute(
+                "INSERT OR REPLACE INTO sums VALUES (?, ?, ?)", (file, chunk, f"{total:x}")
+            )
+        self._db.executemany(
+            "UPDATE nodes SET digest = ? WHERE key = ?",
+            [(digest, _text(key)) for key, digest in nodes],
+        )
+        self._remember(nodes)
+        self._db.executemany(
+            "INSERT OR REPLACE INTO errors VALUES (?, ?, ?, ?)",
+            [(file, *error) for error in errors],
+        )
+        rows, written, created, changed = counts
+        self._db.execute(
+            "INSERT OR REPLACE INTO chunks VALUES (?, ?, ?, ?)", (file, chunk, rows, written)
+        )
+        self._db.execute(
+            "INSERT OR REPLACE INTO merges VALUES (?, ?, ?, ?)", (file, chunk, created, changed)
+        )
+        self._commit()
+
+    def _remember(self, nodes: Iterable[tuple[Key, bytes]]) -> None:
+        if self._has_room():
+            for (space, name), digest in nodes:
+                self._recent[space][name] = digest
+
+    def _has_room(self) -> bool:
+        count = sum(map(len, self._recent.values()))
+        return count < (_RECENT_MAX_AT_FIRST if self._is_first_load else _RECENT_MAX)
+
+    # Rows
+
+    def claim(self, key: Key, file: int, line: int) -> bool:
+        """Whether the node at this line is the one that ``key`` names: the first to say so is.
+
+        If that one failed, a row of a later file may have the name. One of the same file may not:
+        the first may be on its way still, and every attempt has to decide alike. All other files
+        are finished, see :meth:`check_order`."""
+        text = _text(key)
+        made = self._db.execute(
+            "INSERT INTO nodes (key, file, line) VALUES (?, ?, ?) ON CONFLICT (key) DO UPDATE "
+            "SET file = excluded.file, line = excluded.line "
+            "WHERE digest IS NULL AND file != excluded.file",
+            (text, file, line),
+        )
+        if made.rowcount:
+            return True
+        found = self._db.execute("SELECT file, line FROM nodes WHERE key = ?", (text,)).fetchone()
+        return bool(found == (file, line))
+
+    def enter_all(
+        self, named: Names, file: int, lines: Sequence[int], digests: Sequence[bytes]
+    ) -> bool:
+        """Of a first load, where a node that was judged is certain to come: claim these names, and
+        note what they mean. Where a row had any of them nothing is done, and :meth:`claim` tells of
+        each."""
+        rows = zip(map("\0".join, named.keys), repeat(file), lines, digests)
+        self._db.execute("SAVEPOINT entering")
+        made = self._db.executemany("INSERT OR IGNORE INTO nodes VALUES (?, ?, ?, ?)", rows)
+        are_new = made.rowcount == len(lines)
+        if not are_new:
+            self._db.execute("ROLLBACK TO entering")
+        elif self._has_room():
+            self._recent[named.space].update(zip(named.names, digests, strict=True))
+        self._db.execute("RELEASE entering")
+        return are_new
+
+    def holder(self, key: Key) -> Place:
+        """The row that has this name."""
+        found = self._db.execute(
+            "SELECT file, name, line FROM nodes JOIN files USING (file) WHERE key = ?",
+            (_text(key),),
+        )
+        return Place(*found.fetchone())
+
+    def first_of(self, identity: bytes, file: int, line: int) -> Place | None:
+        """The row before this one that merges the same; None where this is the first."""
+        made = self._db.execute(
+            "INSERT OR IGNORE INTO merged_rows VALUES (?, ?, ?)", (identity, file, line)
+        )
+        return None if made.rowcount else self._other_with(identity, file, line)
+
+    def take_all(self, identities: Sequence[bytes], file: int, line: int) -> Place | None:
+        """As :meth:`first_of`, for a row that takes all of them or none."""
+        others = (self._other_with(identity, file, line) for identity in identities[1:])
+        firsts = (self.first_of(identity, file, line) for identity in identities)
+        return next(filter(None, others), None) or next(filter(None, firsts), None)
+
+    def _other_with(self, identity: bytes, file: int, line: int) -> Place | None:
+        found = self._db.execute(
+            "SELECT file, name, line FROM merged_rows JOIN files USING (file) "
+            "WHERE merged_rows.identity = ?",
+            (identity,),
+        ).fetchone()
+        return None if found is None or (found[0], found[2]) == (file, line) else Place(*found)
+
+    def is_claimed(self, key: Key) -> bool:
+        """Whether a row has this name, written or not."""
+        found = self._db.execute("SELECT 1 FROM nodes WHERE key = ?", (_text(key),))
+        return found.fetchone() is not None
+
+    def digest(self, key: Key) -> bytes | None:
+        """The node that ``key`` names, once it is written or certain to be."""
+        if (recent := self._recent[key[0]].get(key[1])) is not None:
+            return recent
+        found = self._db.execute("SELECT digest FROM nodes WHERE key = ?", (_text(key),)).fetchone()
+        return None if found is None else found[0]
+
+    def digests(self, named: Names) -> list[bytes | None]:
+        """:meth:`digest` of each, in half the time."""
+        recent = list(map(self._recent[named.space].get, named.names))
+        if all(recent):
+            return recent
+        texts = list(map("\0".join, named.keys))
+        wanted = sorted(text for text, digest in zip(texts, recent, strict=True) if not digest)
+        found: dict[str, bytes | None] = {}
+        for at in range(0, len(wanted), _VARIABLES_MAX):
+            some = wanted[at : at + _VARIABLES_MAX]
+            marks = ",".join("?" * len(some))
+            found.update(
+                self._db.execute(f"SELECT key, digest FROM nodes WHERE key IN ({marks})", some)
+            )
+        return list(map(found.get, texts, recent))
+
+    def error_count(self) -> int:
+        count: int = self._db.execute("SELECT count(*) FROM errors").fetchone()[0]
+        return count
+
+    def errors(self) -> Iterator[tuple[str, RowError]]:
+        """All rows that failed, with the names of their files."""
+        found = self._db.execute(
+            "SELECT name, line, code, detail FROM errors JOIN files USING (file) "
+            "ORDER BY file, line"
+        )
+        for name, line, code, detail in found:
+            yield name, RowError(line, code, detail)
+
+    def keyed_nodes(self) -> Iterator[tuple[Key, bytes]]:
+        """All nodes that were written and have a key."""
+        found = self._db.execute("SELECT key, digest FROM nodes WHERE digest IS NOT NULL")
+        for text, digest in found:
+            space, _, name = text.partition("\0")
+            yield (space, name), digest
+
+
+def _text(key: Key) -> str:
+    return "\0".join(key)

@@ -1,0 +1,371 @@
+"""Loading files into a cluster: chunk by chunk, several at a time, each at most once.
+
+A *chunk* is a run of consecutive rows of one file, cut where the file says so and not how fast the
+cluster is, so that every attempt cuts the same ones. It is sent as one batch, or as several where
+its JSON is large, each under an Idempotency-Key made of the import, the file and its first line;
+nodes and edges get their nonces from that key. So a chunk may be sent any number of times, also
+long after the cluster has forgotten the key, and makes its entities once.
+
+An update sends merges, which need no such key, and may be begun anew at any time. A first load
+sends pages (``bulk_load.py``).
+
+Nodes come first, for edges name them. Memory: as many chunks as there are connections.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from typing import Any, Final, NamedTuple, Protocol
+
+import orjson
+
+from cluster_core.graph.cid import parse_cid
+from kotoba_server.cli.bulk_io.create_operations import Creations
+from kotoba_server.cli.bulk_io.ledger import Counts, Ledger, RowError
+from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row, Rows
+from kotoba_server.cli.bulk_io.sources import Source
+from kotoba_server.cli.connection.api import TRANSIENT, Answer, Api
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = [
+    "CHUNK_ROWS",
+    "CHUNK_ROWS_MAX",
+    "CONNECTIONS",
+    "Arrived",
+    "FileReport",
+    "Loader",
+    "Update",
+    "Watcher",
+]
+
+CHUNK_ROWS: Final = 2_000
+"""A chunk of edges costs two entries of each partition's log, however many rows it has."""
+CHUNK_ROWS_MAX: Final = 10_000
+"""What a node takes in one batch, unless configured otherwise."""
+CONNECTIONS: Final = 4
+"""Chunks at a time, unless the user says otherwise."""
+_CHUNK_BYTES: Final = 4 << 20
+"""Bytes of input after which a chunk ends."""
+_BATCH_BYTES: Final = 8 << 20
+"""Bytes of JSON in one batch: half of what a node takes in a request, and more than any operation
+may have. The JSON of a row can be many times as long as the row, since it repeats the names of all
+columns. The cut decides which Idempotency-Key an operation has, so it must not depend on the node.
+"""
+_TIMEOUT_MS: Final = 30_000
+
+
+class Watcher(Protocol):
+    """Who wants to know how far it is."""
+
+    def comparing(self, size: int) -> None:
+        """Files of ``size`` bytes in all are read, to see which of them are known."""
+        ...
+
+    def compared(self, size: int) -> None:
+        """So many more bytes of them were."""
+        ...
+
+    def began(self, source: Source, size: int) -> None: ...
+
+    def advanced(self, source: Source, *, position: int, rows: int, skipped: bool) -> None:
+        """The chunk that ends at ``position`` is done; ``skipped``: it was done before."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class FileReport:
+    """What became of one file, earlier runs included."""
+
+    source: Source
+    counts: Counts
+    again: bool
+    """Whether nothing was left to do."""
+
+    @property
+    def rows(self) -> int:
+        return self.counts.rows
+
+    @property
+    def written(self) -> int:
+        return self.counts.written
+
+    @property
+    def failed(self) -> int:
+        return self.rows - self.written
+
+
+class Writing(Protocol):
+    """What rows become."""
+
+    def operation(self, file: int, row: Row) -> dict[str, Any] | RowError:
+        """The operation that this row is, as JSON, or why it is none."""
+        ...
+
+
+class Update(NamedTuple):
+    """What makes an import one with ``--update``."""
+
+    merges: Writing
+    told: str
+    """What makes it another update of the same files."""
+    now: str
+    """A timestamp of the database: what is newer was written by the update."""
+
+
+class Arrived(NamedTuple):
+    """What became of the rows of a chunk."""
+
+    nodes: list[tuple[Key, bytes]]
+    """The digests of those that have names, unless the ledger has them already."""
+    errors: list[RowError]
+    created: int = 0
+    changed: int = 0
+    total: int = 0
+    """Of a first load: their sum."""
+
+
+Carry = Callable[[int, str | None, list[Rows]], Awaitable[Arrived]]
+"""Brings rows of a file into the cluster, and may empty their list. The key is that file's, in
+every attempt."""
+
+
+@dataclass(slots=True)
+class _Chunk:
+    number: int
+    rows: list[Rows]
+    count: int
+    position: int
+
+
+@dataclass(slots=True)
+class _Work:
+    """What of a chunk is sent, and what is known to fail without asking anybody."""
+
+    operations: list[bytes]
+    """The JSON of each."""
+    rows: list[NodeRow | EdgeRow]
+    errors: list[RowError]
+
+
+class _Batch(NamedTuple):
+    first_line: int
+    operations: list[bytes]
+
+
+class Loader:
+    """See the module. ``errors_max``: after so many rows that failed in this run, it is given up;
+    those of earlier runs do not count, so that going on after too many is possible."""
+
+    def __init__(
+        self,
+        api: Api,
+        ledger: Ledger,
+        watcher: Watcher,
+        *,
+        connections: int,
+        chunk_rows: int = CHUNK_ROWS,
+        errors_max: int | None = None,
+        update: Update | None = None,
+        carry: Carry | None = None,
+    ) -> None:
+        self._api = api
+        self._ledger = ledger
+        self._update = update
+        self._carry = carry or self._in_batches
+        self._creations = Creations(ledger)
+        self._writing: Writing = self._creations if update is None else update.merges
+        self._began = ""
+        """A timestamp: what is newer was written by this import."""
+        self._watcher = watcher
+        self._connections = connections
+        self._chunk_rows = chunk_rows
+        self._errors_max = errors_max
+        self._errors = 0
+
+    @property
+    def known_before(self) -> int:
+        """Rows that failed because an earlier import has made their nodes."""
+        return self._creations.known_before
+
+    async def load(self, sources: Sequence[Source]) -> list[FileReport]:
+        """Load nodes, then edges, in the order of ``sources``."""
+        if self._update is None:
+            self._ledger.bind(self._api.cluster_id)
+        ordered = sorted(sources, key=lambda source: source.kind != "nodes")
+        self._watcher.comparing(sum(source.size for source in ordered))
+        stamps = [source.stamp for source in ordered]
+        identities = [await source.identity(self._watcher.compared) for source in ordered]
+        if self._update is None:
+            self._ledger.check_order(identities)
+        else:
+            facts = [self._api.cluster_id, self._update.told, *(one.hex() for one in identities)]
+            self._began = self._ledger.begin_update(" ".join(facts), self._update.now)
+        return [
+            await self._load_file(source, identity, stamp)
+            for source, identity, stamp in zip(ordered, identities, stamps, strict=True)
+        ]
+
+    async def _load_file(
+        self, source: Source, identity: bytes, stamp: tuple[int, int, int]
+    ) -> FileReport:
+        _require_unchanged(source, stamp)
+        progress = self._ledger.open_file(identity, str(source.path), self._chunk_rows)
+        self._watcher.began(source, source.size)
+        if not progress.done:
+            await self._load_chunks(source, identity, progress.file, progress.chunk_rows)
+            _require_unchanged(source, stamp)
+            self._ledger.finish_file(progress.file)
+        counts = self._ledger.counts(progress.file)
+        if progress.done:
+            self._watcher.advanced(source, position=source.size, rows=counts.rows, skipped=True)
+        return FileReport(source, counts, again=progress.done)
+
+    async def _load_chunks(
+        self, source: Source, identity: bytes, file: int, chunk_rows: int
+    ) -> None:
+        finished = self._ledger.finished_chunks(file)
+        free = asyncio.Semaphore(self._connections)
+        key = None
+        if self._update is None:
+            key = f"{self._ledger.import_id}:{file}:{identity.hex()[:16]}"
+        try:
+            async with asyncio.TaskGroup() as sending:
+                for chunk in _chunks(source, chunk_rows):
+                    if chunk.number in finished:
+                        self._report(source, chunk, skipped=True)
+                        await asyncio.sleep(0)  # Else Ctrl-C is deaf until all is passed over.
+                        continue
+                    await free.acquire()
+                    sending.create_task(self._send(source, file, chunk, key, free))
+                    await asyncio.sleep(0)  # It is begun while its rows are in the caches.
+        except BaseExceptionGroup as group:
+            raise group.exceptions[0] from None
+
+    def _report(self, source: Source, chunk: _Chunk, *, skipped: bool) -> None:
+        self._watcher.advanced(source, position=chunk.position, rows=chunk.count, skipped=skipped)
+
+    async def _send(
+        self,
+        source: Source,
+        file: int,
+        chunk: _Chunk,
+        key: str | None,
+        free: asyncio.Semaphore,
+    ) -> None:
+        try:
+            nodes, errors, created, changed, total = await self._carry(file, key, chunk.rows)
+            counts = Counts(chunk.count, chunk.count - len(errors), created, changed)
+            self._ledger.finish_chunk(file, chunk.number, counts, nodes, errors, total)
+            self._count_errors(errors)
+            self._report(source, chunk, skipped=False)
+        finally:
+            free.release()
+
+    async def _in_batches(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
+        rows = list(chain(*chunk))
+        work = self._work(file, rows)
+        results = await self._results(work, key, rows[0].line)
+        nodes: list[tuple[Key, bytes]] = []
+        created = changed = 0
+        for row, result in zip(work.rows, results, strict=True):
+            problem = result.get("error")
+            if problem is not None:
+                work.errors.append(RowError(row.line, problem["code"], problem["detail"]))
+                continue
+            if isinstance(row, NodeRow) and row.key is not None:
+                nodes.append((row.key, parse_cid(result["cid"])))
+            if result["timestamp"] > self._began:
+                is_first = result["version"] == result["cid"]
+                created, changed = created + is_first, changed + (not is_first)
+        return Arrived(nodes, work.errors, created, changed)
+
+    async def _results(self, work: _Work, key: str | None, first_line: int) -> list[dict[str, Any]]:
+        results: list[dict[str, Any]] = []
+        for batch in _batches(work, first_line):
+            answer = await self._api.request(
+                "POST",
+                "/v1/operations/batch",
+                parameters={"timeout_ms": str(_TIMEOUT_MS)},
+                body=b'{"operations":[' + b",".join(batch.operations) + b"]}",
+                idempotency_key=None if key is None else f"{key}:{batch.first_line}",
+                unsettled=_unsettled,
+            )
+            results += answer.json()["results"]
+        return results
+
+    def _count_errors(self, errors: Sequence[RowError]) -> None:
+        self._errors += len(errors)
+        if errors and self._errors_max is not None and self._errors > self._errors_max:
+            last = errors[-1]
+            raise CommandFailed(
+                f"more than {self._errors_max} rows failed (line {last.line}: {last.detail}); the "
+                "same command goes on from here, --errors-max allows more"
+            )
+
+    # From rows to operations
+
+    def _work(self, file: int, rows: Sequence[Row]) -> _Work:
+        """The same operations in the same places in every attempt."""
+        work = _Work([], [], [])
+        for row in rows:
+            made = self._writing.operation(file, row)
+            written = made if isinstance(made, RowError) else _json(row.line, made)
+            if isinstance(written, RowError):
+                work.errors.append(written)
+            else:
+                assert not isinstance(row, BadRow)
+                work.operations.append(written)
+                work.rows.append(row)
+        return work
+
+
+def _require_unchanged(source: Source, stamp: tuple[int, int, int]) -> None:
+    """Else the ledger would have other rows as done than those that were sent."""
+    if source.stamp != stamp:
+        raise CommandFailed(f"{source.path} was changed while this command worked on its files")
+
+
+def _json(line: int, operation: dict[str, Any]) -> bytes | RowError:
+    try:
+        written = orjson.dumps(operation)
+    except orjson.JSONEncodeError as error:
+        return RowError(line, "unreadable", f"cannot be sent: {error}")
+    if len(written) > _BATCH_BYTES:
+        return RowError(line, "too_large", f"is longer than {_BATCH_BYTES} bytes, as JSON")
+    return written
+
+
+def _batches(work: _Work, first_line: int) -> Iterator[_Batch]:
+    """The operations of a chunk that begins at ``first_line``, in runs of bounded length."""
+    batch, size = _Batch(first_line, []), 0
+    for row, operation in zip(work.rows, work.operations, strict=True):
+        if batch.operations and size + len(operation) > _BATCH_BYTES:
+            yield batch
+            batch, size = _Batch(row.line, []), 0
+        batch.operations.append(operation)
+        size += len(operation)
+    if batch.operations:
+        yield batch
+
+
+def _unsettled(answer: Answer) -> str | None:
+    """Why a batch has to be sent again: some operation in it may succeed yet."""
+    if b'"error"' not in answer.content:  # it is parsed once, where all is well
+        return None
+    for result in answer.json()["results"]:
+        problem = result.get("error")
+        if problem is not None and problem["code"] in TRANSIENT:
+            return f"{problem['code']}: {problem['detail']}"
+    return None
+
+
+def _chunks(source: Source, chunk_rows: int) -> Iterator[_Chunk]:
+    reading = source.rows()
+    try:
+        for number, rows in enumerate(reading.chunks(chunk_rows, _CHUNK_BYTES)):
+            yield _Chunk(number, rows, sum(map(len, rows)), reading.position)
+    finally:
+        reading.close()

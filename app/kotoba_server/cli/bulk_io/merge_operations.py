@@ -1,0 +1,139 @@
+"""What rows become in an import with ``--update``: merges, by which the file wins.
+
+A node is found by its label's unique key or made, an edge by its label and ends. A merge needs no
+Idempotency-Key: sent again it finds what it made. That holds while nothing else in the files says
+something different of the same node or edge, so a second row that does is an error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from hashlib import sha256
+from typing import Any, Final
+
+import orjson
+
+from cluster_core.errors import InvalidRequest
+from cluster_core.graph.unique import unique_key
+from cluster_core.graph.values import value_from_json
+from kotoba_server.cli.bulk_io.columns import BadValue, Column, value_of
+from kotoba_server.cli.bulk_io.create_operations import cid_called, repeated, unknown
+from kotoba_server.cli.bulk_io.ledger import Ledger, RowError
+from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row
+
+__all__ = ["Keys", "Merges"]
+
+Keys = Mapping[str, Sequence[Column]]
+"""For each label the properties that tell its nodes, or its edges between the same two, apart."""
+
+_IDENTITY_BYTES: Final = 16
+
+
+class Merges:
+    """See the module. ``node_keys`` are those of unique indexes."""
+
+    def __init__(self, ledger: Ledger, node_keys: Keys, edge_keys: Keys) -> None:
+        self._ledger = ledger
+        self._node_keys = node_keys
+        self._edge_keys = edge_keys
+
+    def operation(self, file: int, row: Row) -> dict[str, Any] | RowError:
+        match row:
+            case BadRow(line, why, name):
+                if name is not None:
+                    self._ledger.claim(name, file, line)
+                return RowError(line, "unreadable", why)
+            case NodeRow():
+                if row.key is not None and not self._ledger.claim(row.key, file, row.line):
+                    first = self._ledger.holder(row.key)
+                    return repeated(file, row.line, first, f"is called {row.key[1][:80]!r} too")
+                return self._node(file, row)
+            case EdgeRow():
+                return self._edge(file, row)
+
+    def _node(self, file: int, row: NodeRow) -> dict[str, Any] | RowError:
+        label = next((one for one in row.labels if one in self._node_keys), None)
+        if label is None:
+            labels = ", ".join(row.labels) or "none"
+            why = f"no unique index tells whose row this is (labels: {labels}); see --node-key"
+            return RowError(row.line, "missing_key", why)
+        key = _values(self._node_keys[label], row.properties)
+        try:
+            values = [value_from_json(value, name) for name, value in key.items()]
+        except InvalidRequest as error:
+            return RowError(row.line, "unreadable", str(error))
+        hashed = unique_key(0, values)
+        if hashed is None:
+            return _missing(row.line, key)
+        first = self._ledger.first_of(_identity([label, *key], hashed), file, row.line)
+        if first is not None:
+            return repeated(file, row.line, first, f"has the same {_told(key)}")
+        return {
+            "op": "merge_node",
+            "label": label,
+            "key": key,
+            "labels": [one for one in row.labels if one != label],
+            "properties": _others(row.properties, key),
+        }
+
+    def _edge(self, file: int, row: EdgeRow) -> dict[str, Any] | RowError:
+        ends = []
+        for name in (row.source, row.target):
+            try:
+                end = self._end(name)
+            except BadValue as error:
+                return RowError(row.line, "unreadable", str(error))
+            if end is None:
+                return unknown(row.line, name)
+            ends.append(end)
+        key = _values(self._edge_keys.get(row.label, ()), row.properties)
+        if None in key.values():
+            return _missing(row.line, key)
+        merge = {
+            "op": "merge_edge",
+            "label": row.label,
+            "source_cid": ends[0],
+            "target_cid": ends[1],
+            "properties": _others(row.properties, key),
+        }
+        try:
+            identity = _identity([row.label, *ends, key])
+        except orjson.JSONEncodeError as error:
+            return RowError(row.line, "unreadable", f"cannot be sent: {error}")
+        first = self._ledger.first_of(identity, file, row.line)
+        if first is not None:
+            same = f", with the same {_told(key)}" if key else "; see --edge-key"
+            return repeated(file, row.line, first, f"is a {row.label} between the same two{same}")
+        return {**merge, "key": key} if key else merge
+
+    def _end(self, name: Key) -> str | dict[str, Any] | None:
+        """A node of these files, or one of the database: by its CID, or with ``:START_ID(Person)``
+        by the key of a Person."""
+        space, text = name
+        columns = self._node_keys.get(space, ())
+        if len(columns) != 1 or self._ledger.is_claimed(name):
+            return cid_called(self._ledger, name)
+        (column,) = columns
+        return {"label": space, "key": {column.name: value_of(column, text, "")}}
+
+
+def _values(columns: Sequence[Column], properties: Mapping[str, Any]) -> dict[str, Any]:
+    return {str(column.name): properties.get(str(column.name)) for column in columns}
+
+
+def _others(properties: Mapping[str, Any], key: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in properties.items() if name not in key}
+
+
+def _missing(line: int, key: Mapping[str, Any]) -> RowError:
+    names = ", ".join(name for name, value in key.items() if value is None)
+    why = f"has no {names}" if names else "has a list with null in it for a key"
+    return RowError(line, "missing_key", why)
+
+
+def _told(key: Mapping[str, Any]) -> str:
+    return ", ".join(f"{name} {value!r:.80}" for name, value in key.items())
+
+
+def _identity(facts: list[Any], more: bytes = b"") -> bytes:
+    return sha256(orjson.dumps(facts) + more).digest()[:_IDENTITY_BYTES]

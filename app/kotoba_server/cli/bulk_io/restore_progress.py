@@ -1,0 +1,87 @@
+"""Looking on while a cluster is restored, or finishes a first load."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from http import HTTPStatus
+from typing import Any, Final
+
+from cluster_core.common.hlc import parse_timestamp, rfc3339
+from kotoba_server.cli.bulk_io.progress import Meter
+from kotoba_server.cli.connection.api import Api
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["PATH", "Status", "counts_of", "last_restore", "require_done", "watch"]
+
+PATH: Final = "/v1/restore"
+
+Status = dict[str, Any]
+"""The answer of ``GET /v1/restore``."""
+
+_POLL_S: Final = 0.1
+_POLL_S_MAX: Final = 2.0
+"""Each look is a line in the audit log: they get rarer while a state lasts."""
+_ENDS: Final = ("done", "given_up", "damaged", "differs")
+"""From these it does not go on by itself."""
+_UNITS: Final = {"loading": "pages", "checking": "partitions"}
+_GIVE_UP: Final = "kotoba restore --give-up empties the cluster"
+
+
+async def last_restore(api: Api) -> Status | None:
+    """None where there never was one."""
+    answer = await api.request("GET", PATH, accept=(HTTPStatus.NOT_FOUND,))
+    return None if answer.status == HTTPStatus.NOT_FOUND else answer.json()
+
+
+async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] = ()) -> Status:
+    """The first status that is an end, or one of ``until``."""
+    shown, done, pause_s = "", 0, _POLL_S
+    while status["state"] not in (*_ENDS, *until):
+        state = status["state"]
+        if state in _UNITS and status["count"]:
+            if state != shown:
+                meter.begin(state, status["count"], unit=_UNITS[state])
+                meter.advance(status["done"], status["done"], free=True)
+                shown, done = state, status["done"]
+            meter.advance(status["done"], status["done"] - done)
+            done = status["done"]
+        await asyncio.sleep(pause_s)
+        before, status = status, (await api.request("GET", PATH)).json()
+        is_same = status["state"] == before["state"]
+        pause_s = min(1.2 * pause_s, _POLL_S_MAX) if is_same else _POLL_S
+        if status["state"] == "checking" and status["done"] > before["done"]:
+            left = (status["count"] - status["done"]) / (status["done"] - before["done"])
+            pause_s = _POLL_S if left <= 2 else pause_s  # The end is near.
+        if status["opens_at"] not in (None, rfc3339(parse_timestamp(status["as_of"]))):
+            meter.waiting(
+                f"it opens at {status['opens_at']}, when no retry can be executed twice; kotoba "
+                "restore --insist opens it now"
+            )
+        elif status["problem"] and status["state"] in ("preparing", *_UNITS):
+            meter.waiting(status["problem"])
+    return status
+
+
+def counts_of(status: Status) -> str:
+    """``2 nodes and 1 edge``."""
+    counts = ((status["nodes"], "node"), (status["edges"], "edge"))
+    return " and ".join(f"{count:,} {what}{'s' * (count != 1)}" for count, what in counts)
+
+
+def require_done(status: Status) -> None:
+    """Raise CommandFailed with what keeps the cluster from having the graph, and what to do."""
+    problem = status["problem"]
+    match status["state"]:
+        case "damaged":
+            raise CommandFailed(
+                f"{problem}. The restore goes on when the file is whole; kotoba restore --insist "
+                f"passes over it, {_GIVE_UP}"
+            )
+        case "differs":
+            raise CommandFailed(
+                f"the cluster stays shut: {problem}. kotoba restore --insist opens it with "
+                f"{counts_of(status)}, {_GIVE_UP}"
+            )
+        case "given_up":
+            raise CommandFailed("it was given up" + (f": {problem}" if problem else ""))

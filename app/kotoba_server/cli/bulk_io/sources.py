@@ -1,0 +1,513 @@
+"""Files as rows: CSV and NDJSON, nodes and edges, each row with the line where it begins.
+
+Memory is bounded by the longest row. A row that cannot be read is a :class:`BadRow`; the rest of
+the file goes on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import csv
+import gzip
+import io
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass, field, replace
+from hashlib import sha256
+from itertools import accumulate
+from pathlib import Path
+from typing import Any, Final, Literal
+
+import orjson
+
+from kotoba_server.cli.bulk_io.columns import (
+    BadColumn,
+    BadValue,
+    Column,
+    Role,
+    parse_column,
+    value_of,
+    values_of,
+)
+from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, Names, NodeRow, Row, Rows, Sheet
+from kotoba_server.cli.connection.json_input import BadJson, read_json
+
+__all__ = ["ROW_BYTES_MAX", "BadSource", "Format", "Kind", "Reading", "Source", "guess_format"]
+
+Kind = Literal["nodes", "edges"]
+Format = Literal["csv", "ndjson"]
+
+ROW_BYTES_MAX: Final = 8 << 20
+"""Bytes of one row, at most: more than the JSON of the largest entity takes, save for one that is
+nothing but control characters."""
+_PIECE_BYTES: Final = 1 << 20
+"""So much of a file is hashed at once: a millisecond's work."""
+_AHEAD_BYTES: Final = 16 << 10
+"""So many bytes of lines are made rows together."""
+_SUFFIXES: Final[dict[str, tuple[Format, str]]] = {
+    ".csv": ("csv", ","),
+    ".tsv": ("csv", "\t"),
+    ".ndjson": ("ndjson", ""),
+    ".jsonl": ("ndjson", ""),
+}
+
+
+class BadSource(Exception):
+    """A file that cannot be read at all, or a header that makes no rows of it."""
+
+
+_Batch = tuple[Rows, list[int]]
+"""Rows that were made together, and how many bytes of text were read with each."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Source:
+    """One file, and how it is to be read. ``labels`` go to every node, or name every edge that
+    says none; ``columns`` overrule the header's."""
+
+    path: Path
+    kind: Kind
+    format: Format
+    labels: tuple[str, ...] = ()
+    header: str | None = None
+    """The header of a CSV file that has none."""
+    columns: Mapping[str, str] = field(default_factory=dict)
+    delimiter: str = ","
+    list_delimiter: str = ";"
+    empty_is_null: bool = False
+    """Whether an empty field removes the property from what is there."""
+
+    @property
+    def size(self) -> int:
+        return self.path.stat().st_size
+
+    @property
+    def stamp(self) -> tuple[int, int, int]:
+        """Is another one once the file was written to, or replaced."""
+        found = self.path.stat()
+        return found.st_ino, found.st_size, found.st_mtime_ns
+
+    async def identity(self, advanced: Callable[[int], None]) -> bytes:
+        """Tells this file with these options from any other. It reads the whole file, since one
+        that was changed in its middle, at the same length, is another; ``advanced`` hears of each
+        piece. This takes a hundredth of the time that reading the rows takes (500 MB/s against 3
+        to 6), so who goes on after an interruption hardly waits longer for it."""
+        options = (
+            self.kind,
+            self.format,
+            list(self.labels),
+            self.header,
+            sorted(self.columns.items()),
+            self.delimiter,
+            self.list_delimiter,
+        )
+        hashing = sha256(orjson.dumps(options))
+        with self.path.open("rb") as stream:
+            while piece := stream.read(_PIECE_BYTES):
+                hashing.update(piece)
+                advanced(len(piece))
+                await asyncio.sleep(0)  # Ctrl-C is heard between two pieces.
+        return hashing.digest()
+
+    def rows(self) -> Reading:
+        """The rows from the beginning."""
+        return Reading(self)
+
+    def check_header(self) -> None:
+        """Raises BadSource where the rows would at their beginning."""
+        with closing(self.rows()) as reading:
+            next(iter(reading), None)
+
+
+def guess_format(path: Path) -> tuple[Format, str] | None:
+    """Format and delimiter by the name's suffix, ``.gz`` left aside."""
+    suffixes = [suffix.lower() for suffix in path.suffixes if suffix.lower() != ".gz"]
+    return _SUFFIXES.get(suffixes[-1]) if suffixes else None
+
+
+class Reading:
+    """An iterator over the rows of a source that knows how far it is."""
+
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self._raw = io.BufferedReader(io.FileIO(source.path), _AHEAD_BYTES)
+        self._lines = _Lines(self._raw)
+        self._batches = self._csv() if source.format == "csv" else self._ndjson()
+
+    def __iter__(self) -> Iterator[Row]:
+        return (row for rows, _ in self._batches for row in rows)
+
+    def chunks(self, rows_max: int, bytes_max: int) -> Iterator[list[Rows]]:
+        """Each ends with the row that reaches a bound: so they are the same in every attempt,
+        however much of the file is at hand at a time."""
+        chunk: list[Rows] = []
+        room, full_at = rows_max, bytes_max
+        for rows, ends in self._batches:
+            begin = 0
+            while begin < len(rows):
+                end = min(begin + room, bisect_left(ends, full_at, begin) + 1, len(rows))
+                _extend(chunk, rows[begin:end])
+                room, begin = room - (end - begin), end
+                if not room or ends[end - 1] >= full_at:
+                    yield chunk
+                    chunk, room, full_at = [], rows_max, ends[end - 1] + bytes_max
+        if chunk:
+            yield chunk
+
+    def close(self) -> None:
+        self._raw.close()
+
+    @property
+    def position(self) -> int:
+        """Bytes of the file (packed ones where it is packed) that were read, about."""
+        return self._raw.tell()
+
+    def _one(self, row: Row) -> _Batch:
+        return [row], [self._lines.bytes]
+
+    # CSV
+
+    def _csv(self) -> Iterator[_Batch]:
+        source = self._source
+        csv.field_size_limit(ROW_BYTES_MAX)
+        reader = csv.reader(self._lines, delimiter=source.delimiter, strict=True)
+        build = _RowBuilder(source, _csv_columns(source, self._csv_header(reader)))
+        singly_until = 1  # the first line may begin with a mark of byte order
+        while True:
+            line = self._lines.number + 1
+            if line > singly_until and (ahead := self._lines.ahead()):
+                if rows := build.usual(line, ahead):
+                    yield rows, self._lines.passed(ahead)
+                    continue
+                singly_until = line + len(ahead)
+            try:
+                fields = next(reader, None)
+            except csv.Error as error:
+                self._lines.was_broken()
+                yield self._one(BadRow(line, f"no CSV: {error}"))
+                continue
+            if fields is None:
+                return
+            if self._lines.was_broken():
+                yield self._one(BadRow(line, _NO_UTF8))
+            elif fields:
+                yield self._one(build.row(line, fields))
+
+    def _csv_header(self, reader: Iterator[list[str]]) -> list[str]:
+        if self._source.header is not None:
+            return next(csv.reader([self._source.header], delimiter=self._source.delimiter))
+        try:
+            return next(reader)
+        except (StopIteration, csv.Error):
+            raise BadSource(f"{self._source.path} has no header") from None
+
+    # NDJSON
+
+    def _ndjson(self) -> Iterator[_Batch]:
+        build = _DocumentRows(self._source)
+        for text in self._lines:
+            line = self._lines.number
+            if self._lines.was_broken():
+                yield self._one(BadRow(line, _NO_UTF8))
+            elif text.strip():
+                try:
+                    document = read_json(text)
+                except BadJson as error:
+                    yield self._one(BadRow(line, str(error)))
+                    continue
+                yield self._one(build.row(line, document))
+
+
+def _extend(chunk: list[Rows], more: Rows) -> None:
+    if chunk and isinstance(last := chunk[-1], list) and isinstance(more, list):
+        last += more
+    else:
+        chunk.append(more)
+
+
+_NO_UTF8: Final = "not UTF-8"
+
+
+class _Lines:
+    """The lines of a file as text, unpacked where it is packed; counts them, and remembers when one
+    was no UTF-8."""
+
+    def __init__(self, raw: io.BufferedReader[io.FileIO]) -> None:
+        self.number = 0
+        self.bytes = 0
+        self._broken = False
+        is_packed = raw.peek(2)[:2] == b"\x1f\x8b"
+        self._stream = gzip.GzipFile(fileobj=raw) if is_packed else raw
+
+    def __iter__(self) -> _Lines:
+        return self
+
+    def __next__(self) -> str:
+        try:
+            raw = self._stream.readline(ROW_BYTES_MAX + 1)
+        except (OSError, EOFError) as error:
+            raise BadSource(f"cannot read on after line {self.number}: {error}") from None
+        if not raw:
+            raise StopIteration
+        if len(raw) > ROW_BYTES_MAX:
+            raise BadSource(f"line {self.number + 1} is longer than {ROW_BYTES_MAX >> 20} MiB")
+        self.number += 1
+        self.bytes += len(raw)
+        if self.number == 1:
+            raw = raw.removeprefix(b"\xef\xbb\xbf")
+        try:
+            return str(raw, "utf-8")
+        except UnicodeDecodeError:
+            self._broken = True
+            return str(raw, "utf-8", "replace")
+
+    def ahead(self) -> list[bytes]:
+        """The next whole lines, as far as they are at hand, without their ends. They stay."""
+        try:
+            return self._stream.peek(_AHEAD_BYTES).split(b"\n")[:-1]
+        except (OSError, EOFError):
+            return []  # who reads them is told
+
+    def passed(self, lines: list[bytes]) -> list[int]:
+        """They were ahead, and are read now; ``bytes`` behind each."""
+        ends = list(accumulate([len(line) + 1 for line in lines], initial=self.bytes))[1:]
+        self._stream.read(ends[-1] - self.bytes)
+        self.number, self.bytes = self.number + len(lines), ends[-1]
+        return ends
+
+    def was_broken(self) -> bool:
+        """Whether a line since the last question was no UTF-8."""
+        broken, self._broken = self._broken, False
+        return broken
+
+
+def _csv_columns(source: Source, header: Sequence[str]) -> list[Column]:
+    if len(header) == 1 and not source.columns:
+        _check_delimiter(source, header[0])
+    columns = [_column(source, text) for text in header]
+    # Text has no types of its own: without one said, it is a string.
+    columns = [
+        replace(one, kind="string") if one.name is not None and one.kind is None else one
+        for one in columns
+    ]
+    _check_columns(source, columns)
+    return columns
+
+
+def _check_delimiter(source: Source, only_column: str) -> None:
+    """Many spreadsheets write ``.csv`` with semicolons: each row would become one long string."""
+    for other, typed in ((";", "';'"), ("\t", "tab")):
+        if other in only_column:
+            raise BadSource(
+                f"{source.path}: its only column is {only_column[:40]!r}; say --delimiter {typed}"
+            )
+
+
+def _column(source: Source, text: str) -> Column:
+    """What ``--map`` says of a column, else what the header says."""
+    mapped = source.columns.get(text.strip())
+    if mapped is None:
+        name, _, _ = text.strip().rpartition(":")
+        mapped = source.columns.get(name) if name else None
+    try:
+        return parse_column(text if mapped is None else mapped)
+    except BadColumn as error:
+        raise BadSource(f"{source.path}: {error}") from None
+
+
+_BELONGS: Final[dict[Kind, frozenset[Role]]] = {
+    "nodes": frozenset({"property", "id", "label", "ignore"}),
+    "edges": frozenset({"property", "start", "end", "type", "ignore"}),
+}
+_HEADER_OF: Final[dict[Role, str]] = {
+    "id": ":ID",
+    "label": ":LABEL",
+    "start": ":START_ID",
+    "end": ":END_ID",
+    "type": ":TYPE",
+}
+_HOW_TO_MAP: Final = (
+    "; say which columns are the ends, and which one of the nodes they name, for example "
+    "--map from=:START_ID --map to=:END_ID --map name=name:ID"
+)
+
+
+def _check_columns(source: Source, columns: Sequence[Column]) -> None:
+    roles = [column.role for column in columns]
+    for role, name in _HEADER_OF.items():
+        if role in roles and role not in _BELONGS[source.kind]:
+            raise BadSource(f"{source.path}: {name} does not belong into a file of {source.kind}")
+        if roles.count(role) > 1 and role != "label":
+            raise BadSource(f"{source.path}: {name} stands more than once in the header")
+    if source.kind == "edges":
+        missing = [_HEADER_OF[role] for role in ("start", "end") if role not in roles]
+        advice = _HOW_TO_MAP if missing else ""
+        if "type" not in roles and not source.labels:
+            missing.append(":TYPE (or --edges LABEL=FILE)")
+        if missing:
+            raise BadSource(f"{source.path}: the header has no {', no '.join(missing)}{advice}")
+    names = [column.name for column in columns if column.name is not None]
+    for name in names:
+        if names.count(name) > 1:
+            raise BadSource(f"{source.path}: two columns are the property {name!r}")
+
+
+_NAMING: Final[frozenset[Role]] = frozenset({"id", "start", "end", "type"})
+
+
+class _RowBuilder:
+    """Makes rows of texts that stand in the order of ``columns``."""
+
+    def __init__(self, source: Source, columns: Sequence[Column]) -> None:
+        self._source = source
+        self._columns = columns
+        self._places = {column.role: place for place, column in enumerate(columns)}
+
+    def row(self, line: int, fields: Sequence[str]) -> Row:
+        columns = self._columns
+        if len(fields) != len(columns):
+            return BadRow(line, f"has {len(fields)} fields, the header has {len(columns)}")
+        return _assemble(self._source, line, zip(columns, fields, strict=True))
+
+    def usual(self, first: int, lines: list[bytes]) -> Sheet | None:
+        """What :meth:`row` makes of these lines, column by column in a sixth of the time; None
+        unless each is a whole row that lacks no name."""
+        try:
+            reader = csv.reader(
+                map(bytes.decode, lines), delimiter=self._source.delimiter, strict=True
+            )
+            texts = list(zip(*reader, strict=True))
+            if len(texts) != len(self._columns) or len(texts[0]) != len(lines):
+                return None
+            if not all(all(texts[self._places[role]]) for role in _NAMING & self._places.keys()):
+                return None
+            return self._sheet(range(first, first + len(lines)), texts)
+        except (csv.Error, ValueError, BadValue):
+            return None
+
+    def _sheet(self, lines: range, texts: list[tuple[str, ...]]) -> Sheet:
+        source, columns = self._source, self._columns
+        places = [self._places[role] for role in ("id", "start", "end") if role in self._places]
+        named = tuple(Names(columns[place].space, texts[place]) for place in places)
+        properties = {
+            column.name: values_of(column, own, source.list_delimiter)
+            for column, own in zip(columns, texts, strict=True)
+            if column.name is not None and column.role != "ignore"
+        }
+        return Sheet(lines, named, self._labels(texts), properties, source.empty_is_null)
+
+    def _labels(self, texts: list[tuple[str, ...]]) -> Sequence[Any]:
+        source, count = self._source, len(texts[0])
+        if source.kind == "edges":
+            place = self._places.get("type")
+            return source.labels[:1] * count if place is None else texts[place]
+        labels = [source.labels] * count
+        for column, own in zip(self._columns, texts, strict=True):
+            if column.role == "label":
+                more = [text.split(source.list_delimiter) if text else () for text in own]
+                labels = [(*before, *added) for before, added in zip(labels, more, strict=True)]
+        return labels
+
+
+class _DocumentRows:
+    """Makes rows of JSON objects: of what ``kotoba export`` wrote, or of flat ones, whose keys are
+    columns."""
+
+    def __init__(self, source: Source) -> None:
+        self._source = source
+        self._known: dict[str, Column] = {}
+
+    def row(self, line: int, document: Any) -> Row:
+        if not isinstance(document, dict):
+            return BadRow(line, "not an object")
+        if isinstance(document.get("properties"), dict) and "/" not in document["properties"]:
+            return self._entity(line, document)
+        try:
+            fields = [(self._of(name), value) for name, value in document.items()]
+        except BadSource as error:
+            return BadRow(line, str(error))
+        return _assemble(self._source, line, fields)
+
+    def _of(self, name: str) -> Column:
+        column = self._known.get(name)
+        if column is None:
+            column = _column(self._source, name)
+            if len(self._known) < _KNOWN_MAX:
+                self._known[name] = column
+        return column
+
+    def _entity(self, line: int, document: dict[str, Any]) -> Row:
+        properties = document["properties"]
+        if self._source.kind == "nodes":
+            cid = document.get("cid")
+            key = None if cid is None else ("", str(cid))
+            labels = document.get("labels", [])
+            if not isinstance(labels, list):
+                return BadRow(line, "labels are no list", key)
+            return NodeRow(line, key, [*self._source.labels, *labels], properties)
+        source, target = document.get("source_cid"), document.get("target_cid")
+        label = document.get("label") or next(iter(self._source.labels), None)
+        if not isinstance(source, str) or not isinstance(target, str) or not label:
+            return BadRow(line, "an edge needs label, source_cid and target_cid")
+        return EdgeRow(line, ("", source), ("", target), label, properties)
+
+
+_KNOWN_MAX: Final = 10_000
+"""Names of NDJSON keys that are remembered with what they mean."""
+
+
+def _assemble(source: Source, line: int, fields: Any) -> Row:
+    """The row that columns with their fields make."""
+    labels: list[str] = list(source.labels) if source.kind == "nodes" else []
+    properties: dict[str, Any] = {}
+    names: dict[Role, Key] = {}
+    why: str | None = None
+    for column, field_ in fields:
+        role = column.role
+        try:
+            if column.name is not None and role != "ignore":
+                value = value_of(column, field_, source.list_delimiter)
+                if value is not None or source.empty_is_null:
+                    if column.name in properties:
+                        raise BadValue("two columns are this property")
+                    properties[column.name] = value
+            if role in ("property", "ignore") or field_ in (None, "", []):
+                continue
+            if role == "label":
+                labels += _labels(field_, source.list_delimiter)
+            else:
+                if role in names:
+                    raise BadValue(f"another column is {_HEADER_OF[role]} too")
+                names[role] = (column.space, _name(field_))
+        except BadValue as error:
+            why = why or f"{column.name or _HEADER_OF[role]}: {error}"
+    if source.kind == "nodes":
+        key = names.get("id")
+        return BadRow(line, why, key) if why else NodeRow(line, key, labels, properties)
+    if why:
+        return BadRow(line, why)
+    for role in _ENDS_OF_EDGES:
+        if role not in names:
+            return BadRow(line, f"{_HEADER_OF[role]} is empty")
+    label = names["type"][1] if "type" in names else next(iter(source.labels), "")
+    if not label:
+        return BadRow(line, ":TYPE is empty")
+    return EdgeRow(line, names["start"], names["end"], label, properties)
+
+
+_ENDS_OF_EDGES: Final[tuple[Role, ...]] = ("start", "end")
+
+
+def _labels(field_: Any, list_delimiter: str) -> list[str]:
+    labels = field_.split(list_delimiter) if isinstance(field_, str) else field_
+    if not isinstance(labels, list) or not all(isinstance(label, str) for label in labels):
+        raise BadValue("neither a string nor a list of strings")
+    return labels
+
+
+def _name(field_: Any) -> str:
+    """What a node or the label of an edge is called; the names of nodes are often numbers."""
+    if isinstance(field_, bool) or not isinstance(field_, (str, int, float)):
+        raise BadValue("neither a string nor a number")
+    return str(field_)

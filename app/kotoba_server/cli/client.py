@@ -1,0 +1,297 @@
+"""``kotoba``: talks to a cluster, whichever of its nodes answers."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+
+from kotoba_server.cli.backups import backup, backups, verify
+from kotoba_server.cli.bulk import export, import_
+from kotoba_server.cli.completion import completion
+from kotoba_server.cli.connection.connect import connect
+from kotoba_server.cli.cypher import cypher
+from kotoba_server.cli.delete import delete
+from kotoba_server.cli.global_options import OptionsAnywhere
+from kotoba_server.cli.indexes import indexes_app
+from kotoba_server.cli.keys import keys_app
+from kotoba_server.cli.members import members_app, partitions_app
+from kotoba_server.cli.options import AS_JSON, WATCH, Version, new_app
+from kotoba_server.cli.restore import restore
+from kotoba_server.cli.standby import follow
+from kotoba_server.command_errors import Misused
+
+__all__ = ["client_app"]
+
+client_app = new_app(OptionsAnywhere)
+client_app.add_typer(indexes_app, name="indexes")
+client_app.add_typer(members_app, name="members")
+client_app.add_typer(partitions_app, name="partitions")
+client_app.add_typer(keys_app, name="keys")
+
+
+@client_app.callback()
+def _client(
+    context: typer.Context,
+    *,
+    url: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="Any node of the cluster; given several times, the first that answers. Also "
+            "KOTOBA_URL, with commas.  [http://127.0.0.1:8080]",
+            metavar="URL",
+        ),
+    ] = None,
+    key_file: Annotated[
+        str | None,
+        typer.Option(
+            help="File with your API key; or the key itself in KOTOBA_API_KEY.", metavar="FILE"
+        ),
+    ] = None,
+    tls_ca: Annotated[
+        Path | None,
+        typer.Option(
+            help="Authorities to trust with https://, beside the system's; also KOTOBA_TLS_CA.",
+            metavar="FILE",
+        ),
+    ] = None,
+    version: Version = False,
+) -> None:
+    """Talk to a kotoba-db cluster.
+
+    \b
+    kotoba status
+    kotoba cypher "MATCH (p:Person) RETURN p.name"
+    kotoba op '{"op": "create_node", "labels": ["Person"], "properties": {"name": "Alice"}}'
+    kotoba query '{"kind": "find_nodes", "labels": ["Person"]}'
+    kotoba members --watch
+    kotoba events
+
+    Any node will do: kotoba follows redirects to leaders. --url, --key-file and --tls-ca may also
+    stand behind the command: kotoba status --url http://127.0.0.1:8081
+    """
+    context.obj = connect({"url": url, "key_file": key_file, "tls_ca": tls_ca})
+
+
+_JSON_ARGUMENT: Final = "JSON, or @file, or - for stdin."
+_CONSISTENCY: Final = "strong (default), read_your_writes or eventual."
+
+
+@client_app.command("status")
+def _status(
+    context: typer.Context,
+    as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
+) -> None:
+    """Show the members, who leads, the partitions and the health."""
+    from kotoba_server.cli.commands.client import status
+
+    status(context.obj, as_json=as_json)
+
+
+@client_app.command("issues")
+def _issues(
+    context: typer.Context,
+    as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
+    watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
+) -> None:
+    """Say what is wrong with the cluster, and what to do about it.
+
+    The node asks all others that it reaches. Nothing is changed.
+
+    \b
+      kotoba issues --watch
+    """
+    from kotoba_server.cli.commands.issues import issues
+
+    issues(context.obj, as_json=as_json, watch=watch)
+
+
+@client_app.command("query")
+def _query(
+    context: typer.Context,
+    query: Annotated[str, typer.Argument(help=_JSON_ARGUMENT, metavar="QUERY")],
+    as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
+    every_page: Annotated[
+        bool, typer.Option("--all", help="All rows, page after page, of one moment.")
+    ] = False,
+    columns: Annotated[
+        str | None, typer.Option(help="Only these, in this order.", metavar="NAME,…")
+    ] = None,
+    consistency: Annotated[str | None, typer.Option(help=_CONSISTENCY, metavar="LEVEL")] = None,
+    as_of: Annotated[
+        str | None, typer.Option(help="Read the past: a timestamp or RFC 3339.", metavar="TIME")
+    ] = None,
+    timeout_ms: Annotated[
+        int | None, typer.Option(help="How long it may take.", metavar="N")
+    ] = None,
+) -> None:
+    """Ask a question.
+
+    \b
+    All persons:
+      kotoba query '{"kind": "find_nodes", "labels": ["Person"]}'
+
+    \b
+    Those of 30 or more, only what is of interest:
+      kotoba query --columns name,age '{"kind": "find_nodes", "labels": ["Person"], "where": {"property": "age", "op": "ge", "value": 30}}'
+
+    \b
+    Whom somebody knows, over up to three steps:
+      kotoba query '{"kind": "traverse", "start": ["bafy…"], "edge_labels": ["KNOWS"], "max_depth": 3}'
+
+    \b
+    How many, of each name:
+      kotoba query '{"kind": "count", "of": "nodes", "labels": ["Person"], "group_by": "name"}'
+
+    \b
+    All there are, not only the first hundred:
+      kotoba query --all '{"kind": "find_nodes", "labels": ["Person"]}'
+    """  # noqa: E501
+    from kotoba_server.cli.commands.client import query as ask
+
+    ask(
+        context.obj,
+        query,
+        as_json=as_json,
+        every_page=every_page,
+        columns=columns,
+        consistency=consistency,
+        as_of=as_of,
+        timeout_ms=timeout_ms,
+    )
+
+
+@client_app.command("op")
+def _op(
+    context: typer.Context,
+    operation: Annotated[str, typer.Argument(help=_JSON_ARGUMENT, metavar="OPERATION")],
+    idempotency_key: Annotated[
+        str | None,
+        typer.Option(help="Makes a second try of the same command safe.", metavar="KEY"),
+    ] = None,
+    consistency: Annotated[
+        str | None, typer.Option(help="strong (default) or eventual.", metavar="LEVEL")
+    ] = None,
+) -> None:
+    """Write: one operation, or a list of them as a batch.
+
+    \b
+      kotoba op '{"op": "create_node", "labels": ["Person"], "properties": {"name": "Alice"}}'
+      kotoba op '{"op": "create_edge", "label": "KNOWS", "source_cid": "bafy…", "target_cid": "bafy…"}'
+      kotoba op '{"op": "update_node", "cid": "bafy…", "properties": {"age": 31}}'
+
+    \b
+    In a list, "ref" names an operation for later ones:
+      kotoba op '[{"op": "create_node", "ref": "a", "labels": ["Person"], "properties": {}},
+                  {"op": "create_edge", "label": "KNOWS", "source_cid": "$a", "target_cid": "$a"}]'
+    """  # noqa: E501
+    from kotoba_server.cli.commands.client import op
+
+    op(context.obj, operation, idempotency_key=idempotency_key, consistency=consistency)
+
+
+@client_app.command("events")
+def _events(
+    context: typer.Context,
+    types: Annotated[
+        str | None,
+        typer.Option(help="Only these, for example NodeFailed,LeaderElected.", metavar="LIST"),
+    ] = None,
+    since: Annotated[
+        str | None,
+        typer.Option(help="Changes since the timestamp of a Resolved message.", metavar="TIME"),
+    ] = None,
+    as_json: Annotated[
+        bool, typer.Option("--json", help="Print the messages as they are.")
+    ] = False,
+    entities: Annotated[
+        bool, typer.Option("--entities", help="With the node or edge as each change left it.")
+    ] = False,
+    cluster: Annotated[
+        bool, typer.Option("--cluster", help="Only what happens to the cluster, not to the graph.")
+    ] = False,
+) -> None:
+    """Print what happens, as it happens, until Ctrl-C.
+
+    \b
+      kotoba events --entities
+      kotoba events --cluster
+      kotoba events --types NodeFailed,NodeRecovered
+    """
+    if cluster and types is not None:
+        raise Misused("--cluster and --types do not go together")
+    from kotoba_server.cli.commands.client import events
+
+    events(
+        context.obj,
+        types=types,
+        since=since,
+        as_json=as_json,
+        entities=entities,
+        cluster=cluster,
+    )
+
+
+@client_app.command("rebalance")
+def _rebalance(
+    context: typer.Context,
+    paused: Annotated[
+        bool | None,
+        typer.Option(
+            "--pause/--resume",
+            help="Begin no more moves, or go on. What moves already arrives.",
+            show_default=False,
+        ),
+    ] = None,
+    leader_zone: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="Leaders stand in this zone or region; given several times, in the first that has "
+            "a voter. '' for anywhere.",
+            metavar="ZONE",
+        ),
+    ] = None,
+    as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
+    watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
+) -> None:
+    """Show what moves between nodes, and how long it takes.
+
+    Replicas move by themselves where they belong, a few at a time.
+
+    \b
+      kotoba rebalance --watch
+      kotoba rebalance --pause
+      kotoba rebalance --leader-zone eu --leader-zone us
+    """
+    from kotoba_server.cli.commands.rebalance import rebalance
+
+    zones = None if not leader_zone else [zone for zone in leader_zone if zone]
+    rebalance(context.obj, paused=paused, leader_zones=zones, as_json=as_json, watch=watch)
+
+
+@client_app.command("distribution")
+def _distribution(
+    context: typer.Context,
+    as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
+    watch: Annotated[bool, typer.Option("--watch", help=WATCH)] = False,
+) -> None:
+    """Show how many replicas and leaderships each node has.
+
+    Its share is in proportion to its virtual nodes; a variance of 0 is even.
+    """
+    from kotoba_server.cli.commands.distribution import distribution
+
+    distribution(context.obj, as_json=as_json, watch=watch)
+
+
+client_app.command("cypher")(cypher)
+client_app.command("delete")(delete)
+client_app.command("import")(import_)
+client_app.command("export")(export)
+client_app.command("restore")(restore)
+client_app.command("follow")(follow)
+client_app.command("backup")(backup)
+client_app.command("backups")(backups)
+client_app.command("verify")(verify)
+client_app.command("completion")(completion)

@@ -1,0 +1,197 @@
+"""``kotoba backups TARGET`` and ``kotoba verify``: what a target has. No cluster is asked."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import time
+from collections.abc import Coroutine
+from typing import Any, TypeVar
+
+from cluster_core.common.hlc import first_of_ms, format_timestamp, parse_timestamp, rfc3339
+from cluster_core.errors import InvalidRequest, KotobaError, NotFound
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.values import properties_to_json
+from cluster_core.jobs.archive.chains import links, of_cluster, stretches
+from cluster_core.jobs.archive.manifests import Manifest
+from cluster_core.jobs.archive.repository import Catalogue, Shelf
+from cluster_core.jobs.archive.rows import Row, content_of
+from cluster_core.jobs.archive.targets import canonical, open_store
+from cluster_core.jobs.archive.verify import verify
+from kotoba_server.cli.bulk_io.progress import metered
+from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.commands.tables import size
+from kotoba_server.cli.commands.views import Notice, page, table
+from kotoba_server.command_errors import CommandFailed, Misused
+
+__all__ = ["check", "expire", "print_rows", "show"]
+
+T = TypeVar("T")
+
+
+def _shelf(target: str) -> Shelf:
+    """With the rights and the credentials of who has typed the command."""
+    try:
+        return Shelf(open_store(canonical(target if "://" in target else os.path.abspath(target))))
+    except InvalidRequest as error:
+        raise Misused(f"the {error.detail}") from None
+
+
+def _run(work: Coroutine[Any, Any, T]) -> T:
+    try:
+        return asyncio.run(work)
+    except InvalidRequest as error:
+        raise Misused(f"--{error.detail}") from None
+    except KotobaError as error:
+        raise CommandFailed(error.detail) from None
+    except KeyboardInterrupt:
+        raise CommandFailed("interrupted", exit_code=130) from None
+
+
+def show(target: str, cluster: str | None, *, as_json: bool) -> None:
+    """Which moments can be restored, and what is of no use."""
+    shelf = _shelf(target)
+    found = _run(shelf.catalogue(cluster))
+    linked = links(found.backups)
+    if as_json:
+        backups = [_json(one) | {"restorable": one.span in linked} for one in found.backups]
+        print_json({"backups": backups, "unfinished": found.unfinished, "damaged": found.damaged})
+        return
+    notices = _notices(shelf, found, [one for one in found.backups if one.span not in linked])
+    made = table("cluster", "from", "until", "backups", "size", right=("backups", "size"))
+    for moment in made.columns[1:3]:  # they are there to be copied
+        moment.no_wrap = True
+    for stretch in stretches(found.backups):
+        made.add_row(*_cells(stretch))
+    console().print(page(notices, made) if linked else page(notices))
+
+
+def _notices(shelf: Shelf, found: Catalogue, orphans: list[Manifest]) -> list[Notice]:
+    notices = [Notice("every moment of these can be restored", "green")]
+    if len(orphans) == len(found.backups):
+        notices = [Notice(f"{shelf.target.url} has nothing that can be restored", "yellow")]
+    notices += [Notice(f"in {folder}, {why}", "red") for folder, why in found.damaged.items()]
+    if orphans:
+        which = [one.span.folder for one in orphans[:3]]
+        notices.append(Notice(f"increments that lack their base: {len(orphans)}", "red", which))
+    if found.unfinished:
+        notices.append(Notice(f"under way, or given up: {len(found.unfinished)}"))
+    return notices
+
+
+def _cells(stretch: list[Manifest]) -> list[str]:
+    first, last = stretch[0].span, stretch[-1].span
+    total = size(sum(one.size for one in stretch))
+    return [
+        first.cluster[:8],
+        rfc3339(first.upto),
+        rfc3339(last.upto),
+        str(len(stretch)),
+        total,
+    ]
+
+
+def _json(backup: Manifest) -> dict[str, Any]:
+    span = backup.span
+    return {
+        "cluster": span.cluster,
+        "folder": span.folder,
+        "kind": span.kind,
+        "after": None if span.after is None else format_timestamp(span.after),
+        "upto": format_timestamp(span.upto),
+        "partition_count": backup.partition_count,
+        "rows": backup.rows,
+        "bytes": backup.size,
+    }
+
+
+def print_rows(target: str, cluster: str | None, which: str) -> None:
+    """A line of JSON for each, partition after partition. It needs no other backup."""
+    shelf = _shelf(target)
+
+    async def work() -> None:
+        backups = of_cluster((await shelf.catalogue(cluster)).backups, None)
+        named = [one for one in backups if one.span.folder.endswith(which)]
+        if which != "last" and len(named) != 1:
+            raise NotFound(f"{which!r} is not the folder of one backup; --json lists them")
+        backup = backups[-1] if which == "last" else named[0]
+        for name in backup.pages:
+            for row in (await shelf.page(backup.span, name)).rows:
+                print(json.dumps(_row_json(row)))  # in ASCII: a terminal obeys some codes
+
+    _run(work())
+
+
+def _row_json(row: Row) -> dict[str, Any]:
+    content = None if row.version is None else content_of(row)
+    ends = row.ends if content is None else content.ends
+    verb = "delete" if content is None else "create" if row.version == row.entity else "update"
+    told: dict[str, Any] = {
+        "op": f"{verb}_{'node' if ends is None else 'edge'}",
+        "timestamp": format_timestamp(row.written),
+        "cid": cid_text(row.entity),
+        "version": None if row.version is None else cid_text(row.version),
+    }
+    if ends is not None:
+        told["label"] = ends.label
+        told["source_cid"], told["target_cid"] = cid_text(ends.source), cid_text(ends.target)
+    elif content is not None:
+        told["labels"] = content.labels
+    if content is not None:
+        told["properties"] = properties_to_json(content.properties)
+    return told
+
+
+def expire(target: str, cluster: str | None, kept_s: int, *, dry_run: bool, as_json: bool) -> None:
+    """Delete what no moment of the last ``kept_s`` needs."""
+    shelf, now_ms = _shelf(target), time.time_ns() // 1_000_000
+
+    async def work() -> list[str]:
+        found = await shelf.catalogue(cluster)
+        folders = found.expired(first_of_ms(max(0, now_ms - kept_s * 1000)), first_of_ms(now_ms))
+        with metered() as meter:
+            meter.begin("deleting", float(len(folders)), unit="backups")
+            for done, folder in enumerate(() if dry_run else folders, start=1):
+                await shelf.remove(folder)
+                meter.advance(float(done), 1)
+        return folders
+
+    folders = _run(work())
+    if as_json:
+        print_json({"expired": folders})
+    elif dry_run:
+        print("\n".join(f"{folder} would go" for folder in folders) or "nothing would go")
+    else:
+        print(f"deleted: {len(folders)} of the backups in {shelf.target.url}")
+
+
+def check(target: str, cluster: str | None, as_of: str | None, *, as_json: bool) -> None:
+    """Fails with the first thing that is wrong."""
+    shelf = _shelf(target)
+
+    async def work() -> dict[str, Any]:
+        moment = None if as_of is None else parse_timestamp(as_of, where="as-of")
+        chain = await shelf.chain(cluster, moment)
+        with metered() as meter:
+            meter.begin("verifying", float(sum(one.rows for one in chain.backups)))
+            found = await verify(shelf, chain, lambda rows: meter.advance(meter.rows + rows, rows))
+        return {
+            "as_of": format_timestamp(chain.as_of),
+            "nodes": found.vertices,
+            "edges": found.edges,
+            "sum": f"{found.total:064x}",
+            "backups": [one.span.folder for one in chain.backups],
+        }
+
+    told = _run(work())
+    if as_json:
+        print_json(told)
+        return
+    more = len(told["backups"]) - 1
+    nodes, edges, increments = (
+        f"{count:,} {what}{'s' * (count != 1)}"
+        for count, what in ((told["nodes"], "node"), (told["edges"], "edge"), (more, "increment"))
+    )
+    moment = rfc3339(parse_timestamp(told["as_of"]))
+    print(f"whole as of {moment}: {nodes} and {edges}, of a full backup and {increments}")

@@ -1,0 +1,198 @@
+"""``kotoba``: the client's commands, over the public API of any node."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import orjson
+from rich.console import Console, ConsoleOptions, RenderableType
+from rich.segment import Segment
+
+from kotoba_client import AsyncClient, KotobaError, Resolved
+from kotoba_server.cli.commands.tables import print_events_line, print_result, print_status
+from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.single_request import failure_line, request
+from kotoba_server.cli.connection.tls_trust import tls_for
+from kotoba_server.command_errors import CommandFailed, Misused
+
+__all__ = [
+    "Output",
+    "console",
+    "events",
+    "op",
+    "print_json",
+    "query",
+    "read_argument",
+    "status",
+]
+
+_PIPE_WIDTH: Final = 1_000_000
+_CODE: Final = re.compile("[\\x00-\\x08\\x0b-\\x1f\\x7f-\\x9f]")
+"""Begins what a terminal obeys."""
+
+
+def status(url: str, *, as_json: bool) -> None:
+    """Show members, leaders, partitions and health."""
+    answer = request(url, "GET", "/v1/status")
+    health = request(url, "GET", "/v1/health", accept=(503,))
+    if as_json:
+        print_json({**answer, "health": health})
+    else:
+        print_status(console(), answer, health)
+
+
+def query(
+    url: str,
+    text: str,
+    *,
+    as_json: bool,
+    every_page: bool = False,
+    columns: str | None = None,
+    consistency: str | None,
+    as_of: str | None,
+    timeout_ms: int | None,
+) -> None:
+    """Ask a question: a query object, or a whole request with one in it. Of the rows only
+    ``columns``, with commas between them, where they are given."""
+    asked = _require_object(_parse(text))
+    body: dict[str, Any] = asked if "query" in asked else {"query": asked}
+    given = {"consistency": consistency, "as_of": as_of, "timeout_ms": timeout_ms}
+    body |= {name: value for name, value in given.items() if value is not None}
+    with _typed_by_hand():
+        answer = request(url, "POST", "/v1/query", body=body)
+    while every_page and answer.get("cursor"):
+        body["query"] = {**body["query"], "cursor": answer["cursor"]}
+        following = request(url, "POST", "/v1/query", body=body)
+        answer = {**following, "rows": answer["rows"] + following["rows"]}
+    if as_json:
+        print_json(answer)
+        return
+    wanted = [name.strip() for name in (columns or "").split(",") if name.strip()]
+    for name in print_result(console(), answer, wanted):
+        print(f"kotoba: no row has {name!r}", file=sys.stderr)
+
+
+def op(url: str, text: str, *, idempotency_key: str | None, consistency: str | None) -> None:
+    """Write: one operation, or a list of them as a batch."""
+    operation = _parse(text)
+    parameters = {} if consistency is None else {"consistency": consistency}
+    if isinstance(operation, list):
+        path, body = "/v1/operations/batch", {"operations": operation}
+    else:
+        path, body = "/v1/operations", _require_object(operation)
+        parameters["forward"] = "true"
+    with _typed_by_hand():
+        answer = request(
+            url, "POST", path, body=body, idempotency_key=idempotency_key, parameters=parameters
+        )
+    print_json(answer)
+    if answer.get("failed"):
+        raise CommandFailed(f"{answer['failed']} of {len(answer['results'])} operations failed")
+
+
+def events(
+    url: str,
+    *,
+    types: str | None,
+    since: str | None,
+    as_json: bool,
+    entities: bool = False,
+    cluster: bool = False,
+) -> None:
+    """Print what happens, as it happens, until Ctrl-C; with ``cluster`` only to the cluster, with
+    ``entities`` what each change made of its node or edge."""
+    if cluster:
+        from cluster_core.graph.events import EventType
+
+        types = ",".join(EventType)
+    asyncio.run(_follow(url, types, since, entities=entities, as_json=as_json))
+
+
+async def _follow(
+    url: str, types: str | None, since: str | None, *, entities: bool, as_json: bool
+) -> None:
+    """On at another node where this one ends, for as long as one answers."""
+    import msgspec
+
+    chosen = [name for name in (types or "").split(",") if name]
+    output = console()
+    try:
+        async with AsyncClient(url, api_key=api_key(), tls=tls_for(url)) as cluster:
+            async for event in cluster.events(*chosen, since=since, entities=entities):
+                if as_json:
+                    print(msgspec.json.encode(event).decode(), flush=True)
+                elif not isinstance(event, Resolved) or "Resolved" in chosen:
+                    print_events_line(output, msgspec.to_builtins(event))
+    except KotobaError as error:
+        raise CommandFailed(failure_line(error)) from None
+
+
+def read_argument(text: str) -> str:
+    """The argument itself, the file that ``@name`` names, or stdin for ``-``."""
+    if text == "-":
+        return sys.stdin.read()
+    if text.startswith("@"):
+        try:
+            return Path(text[1:]).read_text(encoding="utf-8")
+        except (OSError, UnicodeDecodeError) as error:
+            why = getattr(error, "strerror", None) or str(error)
+            raise CommandFailed(f"cannot read {text[1:]}: {why.lower()}", exit_code=2) from None
+    return text
+
+
+@contextmanager
+def _typed_by_hand() -> Iterator[None]:
+    """What the cluster finds invalid was typed wrongly."""
+    try:
+        yield
+    except CommandFailed as error:
+        if str(error).startswith("invalid_request: "):
+            raise Misused(str(error)) from None
+        raise
+
+
+def _parse(text: str) -> Any:
+    from kotoba_server.cli.connection.json_input import BadJson, read_json
+
+    try:
+        return read_json(read_argument(text))
+    except BadJson as error:
+        raise Misused(f"this cannot be sent: {error}") from None
+
+
+def _require_object(value: Any) -> dict[str, Any]:
+    if not isinstance(value, dict):
+        raise Misused("a JSON object is needed")
+    return value
+
+
+class Output(Console):
+    """What others have written may be made to be obeyed by a terminal, as codes that fill its
+    clipboard are: they are only shown."""
+
+    def render(
+        self, renderable: RenderableType, options: ConsoleOptions | None = None
+    ) -> Iterable[Segment]:
+        for one in super().render(renderable, options):
+            is_plain = one.control or one.text.isprintable()
+            yield one if is_plain else Segment(_CODE.sub("", one.text), one.style)
+
+
+def console() -> Console:
+    """Where tables go. Nothing is wrapped for a reader that is a program. What others have named,
+    labels and zones, may look like rich's markup, and is none."""
+    made = Output(highlight=False, markup=False, emoji=False)
+    if made.is_terminal:
+        return made
+    return Output(highlight=False, markup=False, emoji=False, width=_PIPE_WIDTH)
+
+
+def print_json(value: Any) -> None:
+    """For ``--json``."""
+    print(orjson.dumps(value, option=orjson.OPT_INDENT_2).decode())

@@ -1,0 +1,93 @@
+"""``kotoba delete``: step by step, at whichever node answers."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import time
+from typing import Any, Final, Literal
+
+from kotoba_server.cli.bulk_io.progress import duration_text, metered
+from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.connection.api import Answer, Api, GaveUp
+from kotoba_server.cli.connection.single_request import request
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["delete_all"]
+
+Kind = Literal["nodes", "edges"]
+
+_INTERRUPTED: Final = 130
+_COUNT_MS: Final = 60_000
+_STEP_MS: Final = 20_000
+"""For a thousand nodes with their edges; a step that needs longer ends half-way, and says so."""
+_PATIENCE_S: Final = 300.0
+
+
+def delete_all(url: str, kind: Kind, label: str | None, *, yes: bool, as_json: bool) -> None:
+    """Delete all nodes with their edges, or all edges, or those with ``label``, once somebody has
+    said that he wants it."""
+    count = _count(url, kind, label)
+    which = kind if label is None else f"{kind} with the label {label}"
+    if count and not yes:
+        with_edges = ", with all their edges" if kind == "nodes" else ""
+        _ask(f"{count:,} {which} are to be deleted{with_edges}.", as_json=as_json)
+    try:
+        summary = asyncio.run(_delete(url, kind, label, count, quiet=as_json))
+    except KeyboardInterrupt:
+        raise CommandFailed(
+            "interrupted; the same command deletes the rest", exit_code=_INTERRUPTED
+        ) from None
+    except GaveUp as error:
+        raise CommandFailed(f"{error}; the same command deletes the rest") from None
+    if as_json:
+        print_json(summary)
+        return
+    with_edges = f" and {summary['edges']:,} edges" if kind == "nodes" else ""
+    took = duration_text(summary["seconds"])
+    console().print(f"deleted {summary[kind]:,} {which}{with_edges} in {took}")
+
+
+def _count(url: str, kind: Kind, label: str | None) -> int:
+    query: dict[str, Any] = {"kind": "count", "of": kind}
+    if label is not None:
+        query |= {"labels": [label]} if kind == "nodes" else {"label": label}
+    answer = request(url, "POST", "/v1/query", body={"query": query, "timeout_ms": _COUNT_MS})
+    count: int = answer["rows"][0]["count"]
+    return count
+
+
+def _ask(question: str, *, as_json: bool) -> None:
+    """Raises CommandFailed unless the answer is yes."""
+    if as_json or not sys.stdin.isatty():
+        raise CommandFailed(f"{question} Add --yes to go on", exit_code=2)
+    if console().input(f"{question}\ntype yes to go on: ").strip() != "yes":
+        raise CommandFailed("nothing was deleted")
+
+
+async def _delete(
+    url: str, kind: Kind, label: str | None, count: int, *, quiet: bool
+) -> dict[str, Any]:
+    began = time.monotonic()
+    done = {"nodes": 0, "edges": 0}
+    given = {"all": "true"} if label is None else {"label": label}
+    given["timeout_ms"] = str(_STEP_MS)
+    with metered(quiet=quiet) as meter:
+        meter.begin("deleting", float(count), unit="entities")
+        async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting) as api:
+            while count:  # of nothing nobody was asked, and what has come since then stays
+                answer = await api.request(
+                    "DELETE", f"/v1/{kind}", parameters=given, accept=(409,), unsettled=_lost
+                )
+                step = answer.json()
+                done = {name: count + step[name] for name, count in done.items()}
+                meter.advance(float(done[kind]), step["nodes"] + step["edges"])
+                if step["cursor"] is None:
+                    break
+                given["cursor"] = step["cursor"]
+    return {**done, "seconds": round(time.monotonic() - began, 3)}
+
+
+def _lost(answer: Answer) -> str | None:
+    """Others held all that the step wanted to delete."""
+    return "conflict with other writers" if answer.status == 409 else None

@@ -1,0 +1,34 @@
+"""``kotoba distribution``: who has how much."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from rich.console import Console, RenderableType
+
+from kotoba_server.cli.commands.views import Notice, page, show, table
+from kotoba_server.cli.connection.single_request import request
+
+__all__ = ["distribution"]
+
+_PATH: Final = "/v1/distribution"
+
+_COUNTS: Final = ("virtual nodes", "replicas", "leads")
+
+
+def distribution(url: str, *, as_json: bool, watch: bool) -> None:
+    """The replicas and leaderships of each node, and how even that is."""
+
+    def view(_: Console) -> RenderableType:
+        return _page(request(url, "GET", _PATH))
+
+    show(lambda: request(url, "GET", _PATH), view, as_json=as_json, watch=watch)
+
+
+def _page(answer: dict[str, Any]) -> RenderableType:
+    made = table("node", *_COUNTS, right=_COUNTS)
+    for node in answer["nodes"]:
+        counts = (node["virtual_nodes"], node["replicas"], node["leads"])
+        made.add_row(node["node_id"], *map(str, counts))
+    variances = f"{answer['variance']:.1f} of replicas, {answer['leads_variance']:.1f} of leaders"
+    return page([Notice(f"variance: {variances}; 0 is even")], made)

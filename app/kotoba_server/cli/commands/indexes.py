@@ -1,0 +1,75 @@
+"""``kotoba indexes``: which property indexes there are, one more, one less."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Any, Final
+from urllib.parse import quote
+
+from rich.table import Table
+
+from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.connection.single_request import request
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["add", "drop", "show"]
+
+_POLL_S: Final = 0.2
+
+
+def show(url: str, *, as_json: bool) -> None:
+    """All that are declared, and how far they are."""
+    answer = request(url, "GET", "/v1/indexes")
+    if as_json:
+        print_json(answer)
+        return
+    if not answer["indexes"]:
+        console().print("no property index is declared; labels are always indexed")
+        return
+    table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
+    for name in ("label", "property", "", "state"):
+        table.add_column(name)
+    table.add_column("partitions", justify="right")
+    for index in answer["indexes"]:
+        done = f"{index['partitions_done']} of {index['partition_count']}"
+        kind = "unique" if index["unique"] else ""
+        table.add_row(index["label"], ", ".join(index["properties"]), kind, index["state"], done)
+    console().print(table)
+    for index in answer["indexes"]:
+        for one, other in index["twins"]:
+            same = " and ".join(index["properties"])
+            console().print(f"{one} and {other} have the same {same}")
+
+
+def add(url: str, label: str, names: Sequence[str], *, unique: bool, wait_s: float) -> None:
+    """Declare one; with ``wait_s`` until queries use it, or CommandFailed."""
+    name = ",".join(names)
+    body: dict[str, Any] = {"label": label}
+    body |= {"property": name} if len(names) == 1 else {"properties": list(names)}
+    body |= {"unique": True} if unique else {}
+    index = request(url, "POST", "/v1/indexes", body=body)
+    deadline = time.monotonic() + wait_s
+    while wait_s and index["state"] != "ready":
+        if time.monotonic() >= deadline:
+            raise CommandFailed(f"{label}.{name} is still {index['state']} after {wait_s:g} s")
+        time.sleep(_POLL_S)
+        index = _find(url, label, names, unique=unique)
+    console().print(f"{label}.{name}: {index['state']}")
+
+
+def _find(url: str, label: str, names: Sequence[str], *, unique: bool) -> dict[str, Any]:
+    for index in request(url, "GET", "/v1/indexes")["indexes"]:
+        same = (index["label"], index["properties"], index["unique"])
+        if same == (label, sorted(names), unique):
+            found: dict[str, Any] = index
+            return found
+    raise CommandFailed(f"{label}.{','.join(names)} was dropped meanwhile")
+
+
+def drop(url: str, label: str, names: Sequence[str], *, unique: bool) -> None:
+    """Queries stop using it at once; what it takes on the disk goes in the background."""
+    path = f"/v1/indexes/{quote(label, safe='')}/{','.join(quote(name, safe='') for name in names)}"
+    parameters = {"unique": "true"} if unique else {}
+    index = request(url, "DELETE", path, parameters=parameters)
+    console().print(f"{label}.{','.join(names)}: {index['state']}")

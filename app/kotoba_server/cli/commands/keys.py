@@ -1,0 +1,71 @@
+"""``kotoba keys``: who may ask the cluster, and what for."""
+
+from __future__ import annotations
+
+import re
+import sys
+from datetime import UTC, datetime, timedelta
+from typing import Final
+from urllib.parse import quote
+
+from rich.table import Table
+
+from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.single_request import request
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["create", "revoke", "show"]
+
+_UNITS: Final = {"m": "minutes", "h": "hours", "d": "days"}
+
+
+def create(url: str, name: str, role: str, expires: str | None) -> None:
+    """Print a new key, alone on stdout; what there is to say of it goes to stderr."""
+    expires_at = None if expires is None else _time_of(expires)
+    body = {"name": name, "role": role, "expires_at": expires_at}
+    made = request(url, "POST", "/v1/keys", body=body)
+    print(made["key"])
+    until = f", until {made['expires_at']}" if made["expires_at"] else ""
+    print(f"{role} key {made['id']} of {name}{until}; it is not shown again", file=sys.stderr)
+    if api_key() is None:
+        print("from now on everybody needs a key: set KOTOBA_API_KEY to this one", file=sys.stderr)
+
+
+def show(url: str, *, as_json: bool) -> None:
+    """All that were not revoked."""
+    answer = request(url, "GET", "/v1/keys")
+    if as_json:
+        print_json(answer)
+        return
+    if not answer["keys"]:
+        console().print(
+            "there are no keys: everybody may do everything; the first is made with\n"
+            "  kotoba keys create NAME --role admin"
+        )
+        return
+    table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
+    for column in ("id", "name", "role", "created", "expires"):
+        table.add_column(column)
+    for key in answer["keys"]:
+        expires = key["expires_at"] or "never"
+        table.add_row(key["id"], key["name"], key["role"], key["created_at"], expires)
+    console().print(table)
+
+
+def revoke(url: str, id: str) -> None:
+    """Returns when it is decided."""
+    key = request(url, "DELETE", f"/v1/keys/{quote(id, safe='')}")
+    console().print(f"{key['role']} key {key['id']} of {key['name']} is revoked")
+
+
+def _time_of(text: str) -> str:
+    """``90d`` from now, or a time as the API takes it."""
+    span = re.fullmatch(r"([1-9][0-9]{0,4})([mhd])", text)
+    if span is None:
+        if "T" not in text:
+            why = "must be like 90d, 12h, 30m or 2030-01-31T12:00:00Z"
+            raise CommandFailed(f"--expires: {why}, not {text!r}", exit_code=2)
+        return text
+    until = datetime.now(UTC) + timedelta(**{_UNITS[span[2]]: int(span[1])})
+    return until.isoformat(timespec="seconds").replace("+00:00", "Z")

@@ -1,0 +1,258 @@
+"""``kotoba members``: who belongs to the cluster, who answers, and who comes or goes."""
+
+from __future__ import annotations
+
+import time
+from typing import Any, Final
+from urllib.parse import quote
+
+from rich.console import Console, RenderableType
+from rich.text import Text
+
+from kotoba_server.cli.commands.client import console
+from kotoba_server.cli.commands.views import Notice, duration, names, page, show, table
+from kotoba_server.cli.connection.single_request import request
+from kotoba_server.command_errors import CommandFailed, Misused
+
+__all__ = ["change", "give_up", "keep", "list_members", "remove"]
+
+_POLL_S: Final = 0.5
+
+SAID_WHEN_REMOVED: Final = "this node was removed from its cluster"
+"""How a node that is no member any more begins to refuse all requests."""
+
+Member = dict[str, Any]
+
+_STATES: Final = {
+    "joining": ("joining", "cyan"),
+    "active": ("active", "green"),
+    "draining": ("leaving", "yellow"),
+    "lost": ("forced out", "red"),
+}
+
+
+def list_members(url: str, *, as_json: bool, watch: bool) -> None:
+    """All that are not removed."""
+
+    def view(_: Console) -> RenderableType:
+        members = request(url, "GET", "/v1/members")["members"]
+        waiting = [one for one in members if one["state"] in ("draining", "lost")]
+        notices = _notices(members) or [_verdict(url, members)]
+        return page([*notices, *_pause(url, waiting)], _table(members))
+
+    show(lambda: request(url, "GET", "/v1/members"), view, as_json=as_json, watch=watch)
+
+
+def _notices(members: list[Member]) -> list[Notice]:
+    """What is out of the ordinary, the worst first."""
+    silent = [one for one in members if one["heard"] == "failed" and one["state"] != "lost"]
+    notices = [_silence(silent, members)] if silent else []
+    slow = [one["node_id"] for one in members if one["heard"] == "suspected"]
+    if slow:
+        notices.append(Notice(f"{names(slow)} just stopped answering", "yellow"))
+    for member in members:
+        notices += _move(member) if member not in silent else []
+    return notices
+
+
+def _verdict(url: str, members: list[Member]) -> Notice:
+    """All members answer, which does not mean that they hold the replicas that they should."""
+    reasons = request(url, "GET", "/v1/health", accept=(503,))["reasons"]
+    if not reasons:
+        return Notice(f"{_count(members)}, all well", "green")
+    advice = (*reasons, "what to do: kotoba issues")
+    return Notice(f"{_count(members)}, but the cluster is not healthy", "yellow", advice)
+
+
+def _silence(silent: list[Member], members: list[Member]) -> Notice:
+    who, first = names([one["node_id"] for one in silent]), silent[0]
+    if 2 * len(silent) >= len(members) > 2:
+        return Notice(
+            f"{who} do not answer this node: is it cut off, or are they down?",
+            "red",
+            (
+                "ask one of them:",
+                f"kotoba --url http://{first['address']} members",
+                "if they are lost for good: kotoba-cluster recover --help",
+            ),
+        )
+    verb = "do" if len(silent) > 1 else "does"
+    return Notice(
+        f"{who} {verb} not answer, for {duration(first['silent_s'])}",
+        "red",
+        (
+            "start it again; if the machine or its disk is gone for good:",
+            f"kotoba members remove {first['node_id']} --force",
+        ),
+    )
+
+
+def _pause(url: str, waiting: list[Member]) -> list[Notice]:
+    """Why nothing moves away from members that wait for it, where somebody wants that so."""
+    if not any(one["replicas"] for one in waiting):
+        return []
+    try:
+        is_paused = request(url, "GET", "/v1/rebalance")["paused"]
+    except CommandFailed:  # the node that we ask may be the one that leaves
+        is_paused = False
+    if not is_paused:
+        return []
+    return [Notice("rebalancing is paused: nothing moves", "red", (_RESUME,))]
+
+
+def _move(member: Member) -> list[Notice]:
+    name, left = member["node_id"], _replicas(member["replicas"])
+    match member["state"]:
+        case "joining":
+            return [Notice(f"{name} is joining", "cyan")]
+        case "draining":
+            still = f"{left} still to move" if member["replicas"] else "all it had has moved"
+            keep = f"to keep it: kotoba members keep {name}"
+            return [Notice(f"{name} is leaving: {still}", "yellow", (keep, _HOW_LONG))]
+        case "lost":
+            still = f"{left} still to replace" if member["replicas"] else "all is replaced"
+            return [Notice(f"{name} was forced out: {still}", "yellow", (_HOW_LONG,))]
+        case _:
+            return []
+
+
+_HOW_LONG: Final = "how long it takes: kotoba rebalance"
+_RESUME: Final = "to go on: kotoba rebalance --resume"
+
+
+def _table(members: list[Member]) -> RenderableType:
+    """With the columns that tell these members apart."""
+    optional = {
+        "role": any(one["role"] != "voter" for one in members),
+        "zone": any(one["zone"] for one in members),
+    }
+    shown = [name for name, is_needed in optional.items() if is_needed]
+    made = table(
+        "node",
+        "address",
+        "state",
+        "heard",
+        *shown,
+        "leads",
+        "replicas",
+        right=("leads", "replicas"),
+    )
+    for one in members:
+        is_heard = one["heard"] == "active"
+        is_silent = one["state"] == "active" and not is_heard
+        state, style = ("silent", "red") if is_silent else _STATES[one["state"]]
+        heard = "now" if is_heard else f"{duration(one['silent_s'])} ago"
+        made.add_row(
+            one["node_id"],
+            one["address"],
+            Text(state, style),
+            Text(heard, "green" if is_heard else "red"),
+            *(one[name] or "" for name in shown),
+            str(one["leads"]),
+            str(one["replicas"]),
+        )
+    return made
+
+
+def _count(members: list[Member]) -> str:
+    return f"{len(members)} node{'s' * (len(members) != 1)}"
+
+
+def _replicas(count: int) -> str:
+    return f"{count} replica{'s' * (count != 1)}"
+
+
+def remove(url: str, name: str, *, force: bool, wait_s: float) -> None:
+    """Let a node go; with ``wait_s`` until it has gone, or CommandFailed."""
+    parameters = {"force": "true"} if force else {}
+    member = request(url, "DELETE", _path(name), parameters=parameters)
+    output = console()
+    if wait_s:
+        member = _wait_until_removed(url, member, wait_s, output)
+    output.print(page([_removal(member), *_pause(url, [member])]))
+
+
+def _wait_until_removed(url: str, member: Member, wait_s: float, output: Console) -> Member:
+    """On a terminal it says meanwhile how much is left."""
+    from rich.live import Live
+
+    deadline = time.monotonic() + wait_s
+    with Live(console=output, auto_refresh=False, transient=True) as live:
+        while member["state"] != "removed":
+            if time.monotonic() >= deadline:
+                name, left = member["node_id"], _replicas(member["replicas"])
+                raise CommandFailed(
+                    f"after {wait_s:g} s {name} still has {left}; it goes on leaving"
+                )
+            live.update(page([*_move(member), *_pause(url, [member])]), refresh=True)
+            time.sleep(_POLL_S)
+            member = _as_of_now(url, member)
+            if member["state"] == "active":
+                raise CommandFailed(f"{member['node_id']} stays: its removal was taken back")
+    return member
+
+
+def _removal(member: Member) -> Notice:
+    name = member["node_id"]
+    if member["state"] == "removed":
+        return Notice(f"{name} is removed: it can be switched off")
+    follow = "how far it is: kotoba members --watch"
+    if member["state"] == "lost":
+        again = "started with an empty data folder and --peers of any member, it joins anew"
+        return Notice(f"{name} is forced out; others replace it", advice=(again, follow))
+    left = _replicas(member["replicas"])
+    return Notice(
+        f"{name} leaves when its {left} have moved; until then it has to run",
+        advice=(follow, f"to keep it: kotoba members keep {name}"),
+    )
+
+
+def _as_of_now(url: str, member: Member) -> Member:
+    """What has become of it; as it was, where nobody can say."""
+    try:
+        listed = request(url, "GET", "/v1/members", parameters={"removed": "true"})["members"]
+    except CommandFailed as error:  # the node that we ask may be the one that leaves
+        return _removed_if_asked(url, member) if SAID_WHEN_REMOVED in str(error) else member
+    return next((one for one in listed if one["member_id"] == member["member_id"]), member)
+
+
+def _removed_if_asked(url: str, member: Member) -> Member:
+    """The server at ``url`` was removed. That says nothing about any other member."""
+    asked = request(url, "GET", "/v1/status")["node_id"]
+    if asked != member["node_id"]:
+        raise CommandFailed(
+            f"{asked} was removed and cannot report on {member['node_id']}: ask another server"
+        )
+    return {**member, "state": "removed"}
+
+
+def keep(url: str, name: str) -> None:
+    """Take a removal back."""
+    member = request(url, "PATCH", _path(name), body={"state": "active"})
+    console().print(f"{member['node_id']} stays")
+
+
+def give_up(url: str, name: str) -> None:
+    """Have others replace what a dead node has."""
+    member = request(url, "PATCH", _path(name), body={"given_up": True})
+    again = "it stays a member, and gets its share again when it comes back"
+    follow = "how far it is: kotoba rebalance --watch"
+    left = _replicas(member["replicas"])
+    console().print(page([Notice(f"others replace {left} of {name}", advice=(again, follow))]))
+
+
+def change(
+    url: str, name: str, *, zone: str | None, role: str | None, virtual_nodes: int | None
+) -> None:
+    """Say where a node stands, whether it votes, or as how many it counts."""
+    changes = {"zone": zone, "role": role, "virtual_nodes": virtual_nodes}
+    if all(change is None for change in changes.values()):
+        raise Misused("say what to change: --zone, --role or --virtual-nodes")
+    member = request(url, "PATCH", _path(name), body=changes)
+    where = f"zone {member['zone']}" if member["zone"] else "no zone"
+    counts = "" if virtual_nodes is None else f", with {member['virtual_nodes']} virtual nodes"
+    console().print(f"{member['node_id']} is a {member['role']} in {where}{counts}")
+
+
+def _path(name: str) -> str:
+    return f"/v1/members/{quote(name, safe='')}"

@@ -1,0 +1,294 @@
+"""``kotoba-cluster recover``: go on with what is left when a majority is lost for good.
+
+How that is safe is said in :mod:`cluster_core.jobs.disaster_recovery`. Here people are told what it means, and
+asked, before anything changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import time
+from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+from rich.table import Table
+from rich.text import Text
+
+from cluster_core.common.data_format import has_data
+from cluster_core.common.hlc import first_of_ms, rfc3339
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import Timestamp
+from cluster_core.common.wire import UNREADABLE
+from cluster_core.errors import KotobaError, StorageFailed
+from cluster_core.jobs.disaster_recovery import (
+    FORMAT,
+    Fate,
+    Refounding,
+    Remains,
+    inspect,
+    plan,
+    rewrite,
+)
+from cluster_core.server.migration import needs_migration
+from cluster_core.storage.sidecar import IDENTITY_COPY
+from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.commands.salvage import recoverable_store
+from kotoba_server.cli.connection.single_request import listens_at
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.private_files import give_to_owner, write_privately
+
+__all__ = ["apply_plan", "inspect_node", "make_plan", "recover"]
+
+T = TypeVar("T")
+
+
+def recover(data_dir: Path, *, yes: bool, as_json: bool) -> None:
+    """All steps for a node that is the only one left."""
+    _run(_recover(data_dir, yes=yes, as_json=as_json))
+
+
+async def _recover(data_dir: Path, *, yes: bool, as_json: bool) -> None:
+    async with _store(data_dir) as engine:
+        refounding = await _planned([await inspect(engine, _now())])
+        _show(refounding, as_json=as_json)
+        if _may_go_on(yes=yes, as_json=as_json):
+            await rewrite(engine, refounding)
+            if not as_json:
+                _say_how_to_go_on(refounding)
+
+
+def inspect_node(data_dir: Path) -> None:
+    """Print what :func:`make_plan` reads."""
+
+    async def look() -> Remains:
+        async with _store(data_dir) as engine:
+            return await inspect(engine, _now())
+
+    print(msgspec.json.encode(_run(look())).decode())
+
+
+def make_plan(files: Sequence[Path], out: Path, *, yes: bool, as_json: bool) -> None:
+    """Write what :func:`apply_plan` reads."""
+    refounding = _run(_planned([_read(file, Remains) for file in files]))
+    _show(refounding, as_json=as_json)
+    if not _may_go_on(yes=yes, as_json=as_json):
+        return
+    write_privately()
+    try:
+        out.write_bytes(msgspec.json.encode(refounding))
+    except OSError as error:
+        raise CommandFailed(f"--out: cannot write {out}: {error.strerror}", exit_code=2) from None
+    if not as_json:
+        names = ", ".join(member.node_id for member in refounding.founding.members)
+        console().print(f"\nnothing has changed yet: apply {out} at each of {names}")
+
+
+def apply_plan(file: Path, data_dir: Path) -> None:
+    """Carry it out at one node."""
+    refounding = _read(file, Refounding)
+
+    async def carry_out() -> bool:
+        async with _store(data_dir) as engine:
+            return await rewrite(engine, refounding)
+
+    if _run(carry_out()):
+        _say_how_to_go_on(refounding)
+    else:
+        console().print("this was done before: start the node as ever")
+
+
+# Stores and files.
+
+
+def _run(work: Coroutine[Any, Any, T]) -> T:
+    try:
+        return asyncio.run(work)
+    except KotobaError as error:
+        raise CommandFailed(str(error)) from None
+
+
+@asynccontextmanager
+async def _store(data_dir: Path) -> AsyncIterator[Engine]:
+    """Raises CommandFailed where there is none, or a node runs on it."""
+    if not has_data(data_dir) and not (data_dir / IDENTITY_COPY).exists():
+        raise CommandFailed(f"--data-dir: there is no data of a node in {data_dir}", exit_code=2)
+    write_privately()
+    try:
+        if needs_migration(data_dir):
+            raise CommandFailed(
+                f"the data folder {data_dir} has format 1: start the server on it once, which "
+                "migrates it even without its peers, stop it, and run this command again"
+            )
+        async with recoverable_store(data_dir) as engine:
+            yield engine
+    except StorageFailed as error:
+        runs = "another process" in error.detail
+        raise CommandFailed(f"{error}{'; stop the node first' if runs else ''}") from None
+    finally:
+        give_to_owner(data_dir)  # an opening that fails makes files too
+
+
+def _now() -> Timestamp:
+    return first_of_ms(int(time.time() * 1000))
+
+
+class _Versioned(msgspec.Struct):
+    format: int
+
+
+def _read(file: Path, kind: type[T]) -> T:
+    """Raises CommandFailed."""
+    try:
+        data = file.read_bytes()
+        found = msgspec.json.decode(data, type=_Versioned).format
+        if found == FORMAT:
+            return msgspec.json.decode(data, type=kind)
+    except OSError as error:
+        raise CommandFailed(f"cannot read {file}: {error.strerror}", exit_code=2) from None
+    except UNREADABLE:
+        wanted = "plan prints to --out" if kind is Refounding else "inspect prints"
+        raise CommandFailed(f"{file} is not what recover {wanted}", exit_code=2) from None
+    raise CommandFailed(
+        f"{file} has format {found}, and this program reads format {FORMAT}: use the same version "
+        "for all steps",
+        exit_code=2,
+    )
+
+
+# The lost.
+
+
+async def _planned(remains: Sequence[Remains]) -> Refounding:
+    """Raises CommandFailed where somebody lives who is said to be lost."""
+    refounding = plan(remains)
+    alive = await asyncio.gather(
+        *(asyncio.to_thread(listens_at, one.address) for one in refounding.gone)
+    )
+    for one, answers in zip(refounding.gone, alive, strict=True):
+        if answers:
+            raise CommandFailed(
+                f"{one.name} is not lost, for somebody answers at {one.address}: start this node "
+                f"as ever, so that they go on together; or stop {one.name} first"
+            )
+    return refounding
+
+
+# What people are told.
+
+
+def _may_go_on(*, yes: bool, as_json: bool) -> bool:
+    """Whether somebody says so. Raises CommandFailed where not."""
+    if yes or as_json:
+        return yes
+    if not sys.stdin.isatty():
+        raise CommandFailed("nothing was changed, for nobody can be asked: add --yes to go on")
+    if console().input("\ntype yes to go on: ").strip() != "yes":
+        raise CommandFailed("nothing was changed")
+    return True
+
+
+def _show(refounding: Refounding, *, as_json: bool) -> None:
+    if as_json:
+        print_json(_document(refounding))
+        return
+    out = console()
+    names = ", ".join(member.node_id for member in refounding.founding.members)
+    if refounding.gone:
+        out.print(f"{names} will be a new cluster, and these nodes are given up for good:\n")
+        for one in refounding.gone:
+            out.print(f"  {one.name}  {one.address}")
+        out.print(
+            "\nThey must never run again on the disks that they had: together they would go on as "
+            "the old cluster.\n"
+        )
+    else:
+        out.print(f"{names} will continue as a new cluster.\n")
+    out.print(_table(refounding.partitions))
+    for line in _warnings(refounding):
+        out.print(f"\n{line}")
+
+
+def _warnings(refounding: Refounding) -> Iterator[str]:
+    if any(fate.loss != "nothing" for fate in refounding.partitions):
+        yield (
+            "Of a transaction or an edge a part may be lost; writes that were refused may be there."
+        )
+    if refounding.decisions in ("damaged parts", "everything"):
+        yield "API keys and index definitions may be lost. A cluster without keys is open to all."
+    if refounding.decisions != "nothing":
+        yield (
+            "API keys that were revoked lately may let people in again: look at `kotoba keys list`."
+        )
+
+
+def _table(fates: Iterable[Fate]) -> Table:
+    """Partitions of which the same is to be said are one row; ``--json`` has each."""
+    rows: dict[tuple[str, str, bool], list[Fate]] = {}
+    for fate in fates:
+        rows.setdefault((fate.node, fate.loss, fate.differs), []).append(fate)
+    table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
+    for name in ("partitions", "go on at", "what may be lost"):
+        table.add_column(name)
+    for (node, _, _), alike in rows.items():
+        table.add_row(_ranges([fate.partition for fate in alike]), node, _loss(alike))
+    return table
+
+
+def _loss(alike: Sequence[Fate]) -> Text:
+    first = alike[0]
+    if first.loss == "nothing":
+        said = Text("nothing", "green")
+    elif first.loss == "everything":
+        said = Text("everything: nothing is left, and they begin empty", "red")
+    else:
+        since = min(fate.written_at for fate in alike)
+        said = Text(f"what was written after {rfc3339(since)}" if since else "any write", "yellow")
+        if first.loss == "damaged parts":
+            said = Text("records in unreadable blocks, and ", "red") + said
+    return said if not first.differs else said + Text("; this copy differed from others", "red")
+
+
+def _ranges(numbers: Sequence[int]) -> str:
+    """``0-3, 7``."""
+    found: list[list[int]] = []
+    for number in numbers:
+        if found and found[-1][-1] == number - 1:
+            found[-1][1:] = [number]
+        else:
+            found.append([number])
+    return ", ".join("-".join(map(str, one)) for one in found)
+
+
+def _document(refounding: Refounding) -> dict[str, Any]:
+    """The same for programs."""
+    return {
+        "cluster_id": refounding.founding.cluster_id,
+        "replaces": refounding.replaces,
+        "nodes": [member.node_id for member in refounding.founding.members],
+        "given_up": [{"node_id": one.name, "address": one.address} for one in refounding.gone],
+        "decisions_lost": refounding.decisions,
+        "partitions": [
+            {
+                "partition": fate.partition,
+                "node_id": fate.node,
+                "learners": fate.learners,
+                "lost": fate.loss,
+                "written_at": rfc3339(fate.written_at) if fate.written_at else None,
+                "differs": fate.differs,
+            }
+            for fate in refounding.partitions
+        ],
+    }
+
+
+def _say_how_to_go_on(refounding: Refounding) -> None:
+    (first, *_) = refounding.founding.members
+    console().print(
+        f"\nthis node belongs to cluster {refounding.founding.cluster_id[:12]} now: start it as "
+        "ever. New nodes join when they start with empty folders and "
+        f"--peers={first.address_for_peers}"
+    )

@@ -1,0 +1,116 @@
+"""``kotoba restore``: begin one, look on, insist, give up.
+
+Exit codes: 0 the cluster is as was asked for; 1 it is not, and the sentence says what to do; 2
+asked for wrongly; 130 interrupted, while the restore goes on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import Any, Final, Literal, get_args
+
+from cluster_core.common.hlc import parse_timestamp, rfc3339
+from cluster_core.common.status import Obstacle
+from kotoba_server.cli.bulk_io.progress import metered
+from kotoba_server.cli.bulk_io.restore_progress import PATH, Status, counts_of, require_done, watch
+from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.connection.api import Api
+from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.single_request import request
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["begin", "go_on", "show"]
+
+_INTERRUPTED: Final = 130
+_PATIENCE_S: Final = 300.0
+_CATALOGUE_S: Final = 120.0
+"""A node reads what the target says of all its backups before it answers."""
+
+
+def begin(url: str, target: str, options: dict[str, Any], *, as_json: bool) -> None:
+    """Returns when the cluster is open."""
+    body = {"target": target if "://" in target else os.path.abspath(target), **options}
+    status = request(url, "POST", PATH, body=body, answer_s=_CATALOGUE_S)
+    if not as_json:
+        console().print(f"restoring {_what(status)}")
+        for key in status["api_keys"]:
+            console().print(f"  with the API key {key}, also if it was revoked since", markup=False)
+    _end(_watched(url, status), as_json=as_json)
+
+
+def go_on(url: str, how: Literal["watch", "insist", "give_up"], *, as_json: bool) -> None:
+    """With the restore that there is, to its end."""
+    status = request(url, "DELETE" if how == "give_up" else "GET", PATH)
+    if how == "insist":
+        if status["state"] not in get_args(Obstacle):
+            raise CommandFailed(f"nothing is in the way of the restore: it is {status['state']}")
+        status = request(url, "POST", f"{PATH}/insist", body={"state": status["state"]})
+    status = _watched(url, status)
+    if how == "give_up":
+        _print(status, as_json=as_json)
+    else:
+        _end(status, as_json=as_json)
+
+
+def show(url: str, *, as_json: bool) -> None:
+    """As it is now."""
+    _print(request(url, "GET", PATH), as_json=as_json)
+
+
+def _watched(url: str, status: Status) -> Status:
+    async def look_on() -> Status:
+        with metered() as meter:
+            async with Api(url, patience_s=_PATIENCE_S, waiting=meter.waiting) as api:
+                return await watch(api, meter, status)
+
+    try:
+        return asyncio.run(look_on())
+    except CommandFailed as error:
+        if not (status["api_keys"] and api_key() is None and str(error).startswith("unauthorized")):
+            raise
+        # The very last step brings these keys, and so locks out who has none.
+        return {**status, "state": "done", "nodes": None, "edges": None}
+    except KeyboardInterrupt:
+        why = "interrupted; the restore goes on, and kotoba restore --watch shows it"
+        raise CommandFailed(why, exit_code=_INTERRUPTED) from None
+
+
+def _end(status: Status, *, as_json: bool) -> None:
+    if as_json or status["state"] == "done":
+        _print(status, as_json=as_json)
+    require_done(status)
+
+
+def _print(status: Status, *, as_json: bool) -> None:
+    if as_json:
+        print_json(status)
+        return
+    console().print(_told(status), markup=False)
+    if status["problem"]:
+        console().print(status["problem"], style="yellow", markup=False)
+
+
+def _told(status: Status) -> str:
+    match status["state"]:
+        case "done" if status["nodes"] is None:
+            return "the cluster is open, for who has one of these API keys"
+        case "done":
+            return f"opened with {counts_of(status)}, as of {_moment(status)}"
+        case "given_up":
+            return "the restore was given up: the cluster is open, and has nothing of it"
+        case "waiting":
+            return f"restoring {_what(status)}: waiting until {status['opens_at']}"
+        case state:
+            far = f", {status['done']:,} of {status['count']:,}" if status["count"] else ""
+            return f"restoring {_what(status)}: {state}{far}"
+
+
+def _what(status: Status) -> str:
+    if status["initial"]:
+        return "a first load, whose pages kotoba import --initial sends"
+    return f"cluster {status['cluster'][:12]} as of {_moment(status)}"
+
+
+def _moment(status: Status) -> str:
+    return rfc3339(parse_timestamp(status["as_of"]))

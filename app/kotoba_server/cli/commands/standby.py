@@ -1,0 +1,125 @@
+"""``kotoba follow``: begin, look, switch, promote, stop.
+
+Exit codes: 0 the cluster is as was asked for; 1 it is not, or not yet, and the sentence says what
+is in the way; 2 asked for wrongly; 130 interrupted, while the cluster goes on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final
+
+from cluster_core.common.hlc import parse_timestamp, rfc3339, wall_of
+from kotoba_server.cli.commands.client import console, print_json
+from kotoba_server.cli.connection.api import Api
+from kotoba_server.cli.connection.single_request import request
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["begin", "change", "show"]
+
+PATH: Final = "/v1/follow"
+
+_INTERRUPTED: Final = 130
+_LOOK_EVERY_S: Final = 0.1
+_PATIENCE_S: Final = 30.0
+"""With one and the same problem."""
+_LASTING: Final = ("open", "following", "stopped", "fenced", "promoted")
+
+Status = dict[str, Any]
+
+
+def begin(url: str, source: str, *, as_json: bool) -> None:
+    """Returns when that is decided: the copy may take hours, and need another key to be watched."""
+    status = request(url, "POST", PATH, body={"source": source.rstrip("/")}, answer_s=30.0)
+    _print(status, as_json=as_json)
+
+
+def show(url: str, *, as_json: bool) -> None:
+    """As it is now."""
+    _print(request(url, "GET", PATH), as_json=as_json)
+
+
+def change(url: str, how: str, *, as_json: bool) -> None:
+    """Returns when the cluster has come to a state that lasts."""
+    method, path = ("DELETE", PATH) if how == "empty" else ("POST", f"{PATH}/{how}")
+    status = _awaited(url, request(url, method, path), lambda now: now["state"] in _LASTING)
+    _print(status, as_json=as_json)
+    if how == "switch" and status["state"] != "open":
+        raise CommandFailed(f"there was no switch: {status['switch_refused'] or status['state']}")
+
+
+def _awaited(url: str, status: Status, is_over: Callable[[Status], bool]) -> Status:
+    async def look_on(status: Status) -> Status:
+        now = asyncio.get_running_loop().time
+        since = now()
+        async with Api(url, patience_s=_PATIENCE_S) as api:
+            while not is_over(status):
+                await asyncio.sleep(_LOOK_EVERY_S)
+                status = (await api.request("GET", PATH)).json()
+                since = since if status["problem"] else now()
+                if now() > since + _PATIENCE_S:
+                    raise CommandFailed(f"still {status['state']}, and trying: {status['problem']}")
+        return status
+
+    try:
+        return asyncio.run(look_on(status))
+    except KeyboardInterrupt:
+        why = "interrupted; the cluster goes on, and kotoba follow status shows it"
+        raise CommandFailed(why, exit_code=_INTERRUPTED) from None
+
+
+def _print(status: Status, *, as_json: bool) -> None:
+    if as_json:
+        print_json(status)
+        return
+    for line in _told(status):
+        console().print(line, markup=False)
+    if status["problem"]:
+        console().print(status["problem"], style="yellow", markup=False)
+
+
+def _told(status: Status) -> list[str]:
+    other = status["source"] or f"the cluster {status['cluster']}"
+    match status["state"]:
+        case "copying":
+            return [f"copying {other}: {status['rows_copied']:,} rows so far"]
+        case "following" | "switching" as state:
+            return [f"{state}: {status['lag_ms'] / 1000:,.1f} s behind {other}"]
+        case "stopped":
+            return [f"stopped: read-only, with what {other} had at {_moment(status['applied'])}"]
+        case "fenced" if status["unplanned"]:
+            return [f"fenced at {_moment(status['fenced_at'])}: {other} was promoted in its place"]
+        case "fenced":
+            return [f"fenced at {_moment(status['fenced_at'])}, for a switch to {other}"]
+        case "open" | "promoted" if status["unplanned"]:
+            return _told_of_loss(status)
+        case "open":
+            return ["open: this cluster takes writes"]
+        case state:
+            return [state.replace("_", " ")]
+
+
+def _told_of_loss(status: Status) -> list[str]:
+    applied, seen = (wall_of(parse_timestamp(status[name] or status["applied"])) for name in _TIMES)
+    lines = [
+        f"open: this cluster takes writes, and has all of its source up to {status['applied']}",
+        f"that is {_moment(status['applied'])}, {max(0, seen - applied) / 1000:,.1f} s before the "
+        "source was last heard; what it wrote later is not here",
+    ]
+    if status["state"] == "promoted":
+        return [
+            *lines,
+            "the old cluster may take writes too: it is fenced as soon as it is reached",
+        ]
+    if status["fenced_at"]:
+        saving = f"kotoba backup TARGET --after {status['applied']}"
+        return [*lines, f"the old cluster is fenced; there, {saving} saves what only it has"]
+    return lines
+
+
+_TIMES: Final = ("applied", "source_seen")
+
+
+def _moment(timestamp: str) -> str:
+    return rfc3339(parse_timestamp(timestamp))

@@ -1,0 +1,120 @@
+"""Completion by the Tab key: ``kotoba completion bash``, and what it proposes.
+
+Each script hands over the command line up to the cursor, and gets a proposal a line, with its help
+behind a tab. That is what typer answers to fish. Its own scripts do less: in that for bash a URL
+ends all completion, since bash takes it apart at its colons.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Annotated, Any, Final, Literal
+
+import typer
+
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["completion", "keys", "labels", "members", "prepare"]
+
+ANSWER_S: Final = 1.0
+"""Nobody waits longer for a proposal."""
+
+_VARIABLES: Final = ("_KOTOBA_COMPLETE", "_KOTOBA_CLUSTER_COMPLETE")
+"""Typer looks for the one that is named for the program."""
+
+_ASK: Final = f"""\
+{" ".join(f"{name}=complete_fish" for name in _VARIABLES)} _TYPER_COMPLETE_FISH_ACTION=get-args \
+_TYPER_COMPLETE_ARGS="""
+
+_SCRIPTS: Final = {
+    "bash": f"""\
+_kotoba() {{
+    local line
+    COMPREPLY=()
+    while IFS= read -r line; do
+        [[ -n $line ]] || continue
+        printf -v line %q "${{line%%$'\\t'*}}"  # else a label could be a command
+        COMPREPLY+=("$line")
+    done < <({_ASK}"${{COMP_LINE:0:COMP_POINT}}" "$1" 2>/dev/null)
+}}
+complete -o default -F _kotoba kotoba kotoba-cluster
+""",
+    "zsh": f"""\
+#compdef kotoba kotoba-cluster
+_kotoba() {{
+    local line
+    local -a found
+    for line in "${{(@f)$({_ASK}"${{(j: :)words[1,CURRENT]}}" $words[1] 2>/dev/null)}}"; do
+        [[ $line = *$'\\t'* ]] || line+=$'\\t'
+        [[ $line = $'\\t' ]] || found+=("${{${{line%%$'\\t'*}}//:/\\\\:}}:${{line#*$'\\t'}}")
+    done
+    if (( $#found )); then _describe kotoba found; else _files; fi
+}}
+compdef _kotoba kotoba kotoba-cluster
+""",
+    "fish": f"""\
+function __kotoba
+    set --local line (commandline --cut-at-cursor --current-process)
+    set --local found ({_ASK}$line $argv 2>/dev/null)
+    if test -n "$found"
+        printf '%s\\n' $found
+    else
+        __fish_complete_path (commandline --current-token)
+    end
+end
+for program in kotoba kotoba-cluster
+    complete --command $program --no-files --arguments "(__kotoba $program)"
+end
+""",
+}
+
+
+def completion(
+    shell: Annotated[Literal["bash", "zsh", "fish"], typer.Argument(metavar="bash|zsh|fish")],
+) -> None:
+    """Print what lets your shell complete kotoba and kotoba-cluster by the Tab key.
+
+    \b
+    From the next shell on:
+      echo 'eval "$(kotoba completion bash)"' >> ~/.bashrc
+      echo 'eval "$(kotoba completion zsh)"' >> ~/.zshrc           # behind compinit
+      kotoba completion fish > ~/.config/fish/completions/kotoba.fish
+    """
+    print(_SCRIPTS[shell], end="")
+
+
+def prepare() -> None:
+    """Before a command line is run: let typer answer, if it was asked by one of these scripts."""
+    if any(name in os.environ for name in _VARIABLES):
+        from typer.completion import completion_init  # type: ignore[attr-defined]
+
+        completion_init()
+
+
+def members(context: typer.Context) -> list[str]:
+    """The names of cluster nodes."""
+    return [one["node_id"] for one in _ask(context, "/v1/members", "members")]
+
+
+def labels(context: typer.Context) -> list[str]:
+    """The labels with an index."""
+    return sorted({one["label"] for one in _ask(context, "/v1/indexes", "indexes")})
+
+
+def keys(context: typer.Context) -> list[tuple[str, str]]:
+    """The ids of API keys, and whose they are."""
+    return [(one["id"], one["name"]) for one in _ask(context, "/v1/keys", "keys")]
+
+
+def _ask(context: typer.Context, path: str, field: str) -> list[dict[str, Any]]:
+    """Nothing, where the cluster that the options name does not answer."""
+    from kotoba_server.cli.connection.connect import connect
+    from kotoba_server.cli.connection.single_request import request
+
+    try:
+        found: list[dict[str, Any]] = request(
+            connect(context.find_root().params), "GET", path, answer_s=ANSWER_S
+        )[field]
+    except CommandFailed:
+        return []
+    return found

@@ -1,0 +1,1 @@
+"""How the commands talk to a cluster: over the public API, as any other program does."""

@@ -1,0 +1,182 @@
+"""A cluster that is loaded or exported: requests go around all nodes, and are repeated while they
+may be.
+
+Only what is certainly or harmlessly repeatable goes through here: reads, and writes under an
+Idempotency-Key.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import time
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from types import TracebackType
+from typing import Any, Final, NamedTuple, TypeVar, cast
+
+import orjson
+
+from kotoba_client import AsyncClient, KotobaError, Request, RetryError, Unreachable
+from kotoba_client.routing import pause_s
+from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.single_request import failure_line
+from kotoba_server.cli.connection.tls_trust import tls_for
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["TRANSIENT", "Answer", "Api", "GaveUp", "one_ahead", "together"]
+
+TRANSIENT: Final = frozenset(kind.code for kind in RetryError.__subclasses__())
+"""Codes after which the same request may succeed."""
+
+_ANSWER_S: Final = 60.0
+"""As long as a node takes for anything: each request says itself how long it may take."""
+_TOLD_AFTER_S: Final = 5.0
+"""Without any success, before somebody is told: an election takes less."""
+
+T = TypeVar("T")
+
+
+class GaveUp(CommandFailed):
+    """The cluster did not take it for longer than we were willing to wait."""
+
+
+class Answer(NamedTuple):
+    status: int
+    headers: Mapping[str, str]
+    """By their names in any case."""
+    content: bytes
+
+    def json(self) -> Any:
+        return orjson.loads(self.content)
+
+
+Unsettled = Callable[[Answer], str | None]
+
+
+def _settled(answer: Answer) -> str | None:
+    return None
+
+
+def _nobody(why: str) -> None:
+    pass
+
+
+class Api:
+    """See the module; an async context manager. ``patience_s``: for how long a request is repeated
+    before GaveUp; while none at all succeeds ``waiting`` is told why, again and again."""
+
+    def __init__(
+        self, url: str, *, patience_s: float, waiting: Callable[[str], None] = _nobody
+    ) -> None:
+        self.cluster_id = ""
+        self.retried = 0
+        self._patience_s = patience_s
+        self._waiting = waiting
+        self._last_success = time.monotonic()
+        self._cluster = AsyncClient(
+            url,
+            api_key=api_key(),
+            tls=tls_for(url),
+            timeout_s=patience_s,
+            on_retry=lambda error: self._repeat(failure_line(error)),
+        )
+
+    async def __aenter__(self) -> Api:
+        try:
+            self.cluster_id = (await self.request("GET", "/v1/status")).json()["cluster_id"] or ""
+        except BaseException:
+            await self._cluster.aclose()
+            raise
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        await self._cluster.aclose()
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        body: Any = None,
+        content_type: str = "application/json",
+        idempotency_key: str | None = None,
+        parameters: Mapping[str, str] | None = None,
+        accept: tuple[int, ...] = (),
+        unsettled: Unsettled = _settled,
+        patience_s: float | None = None,
+    ) -> Answer:
+        """The answer, from whichever node gives one. A ``body`` of bytes is sent as it is.
+        ``accept``: statuses that are an answer, beside those of success. ``unsettled`` says of an
+        answer why it has to be asked for again. Raises CommandFailed for one that will not
+        change."""
+        request = Request(
+            method=method,
+            path=path,
+            parameters=parameters or {},
+            body=body if body is None or isinstance(body, bytes) else orjson.dumps(body),
+            content_type=content_type,
+            idempotency_key=idempotency_key,
+            repeatable=True,
+            accept=frozenset(accept),
+            everywhere=True,
+            answer_s=_ANSWER_S,
+            timed=False,
+        )
+        patience_s = self._patience_s if patience_s is None else patience_s
+        began = time.monotonic()
+        for tries in itertools.count():
+            answer = await self._ask(request, patience_s, began)
+            undone = unsettled(answer)
+            if undone is None:
+                self._last_success = time.monotonic()
+                return answer
+            if time.monotonic() - began > patience_s:
+                raise _gave_up(began, undone)
+            self._repeat(undone)
+            await asyncio.sleep(pause_s(tries))
+        raise AssertionError("endless")
+
+    async def _ask(self, request: Request, patience_s: float, began: float) -> Answer:
+        try:
+            answer = await self._cluster.using(timeout_s=patience_s).ask(request)
+        except (RetryError, Unreachable) as error:
+            raise _gave_up(began, failure_line(error)) from None
+        except KotobaError as error:
+            raise CommandFailed(failure_line(error)) from None
+        return Answer(answer.status_code, answer.headers, answer.content)
+
+    def _repeat(self, why: str) -> None:
+        self.retried += 1
+        if time.monotonic() - self._last_success >= _TOLD_AFTER_S:
+            self._waiting(why)
+
+
+def _gave_up(began: float, why: str) -> GaveUp:
+    return GaveUp(f"gave up after {time.monotonic() - began:.0f} s: {why}")
+
+
+async def together(works: Iterable[Coroutine[Any, Any, None]]) -> None:
+    """Run all; the first that fails ends the others, and its error is raised."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            for work in works:
+                group.create_task(work)
+    except BaseExceptionGroup as failures:
+        raise failures.exceptions[0] from None
+
+
+async def one_ahead(items: AsyncIterator[T]) -> AsyncIterator[T]:
+    """``items``; while each is worked on, the next one is on its way."""
+    ended = object()
+    coming = asyncio.ensure_future(anext(items, ended))
+    try:
+        while (item := await coming) is not ended:
+            coming = asyncio.ensure_future(anext(items, ended))
+            yield cast("T", item)
+    finally:
+        coming.cancel()

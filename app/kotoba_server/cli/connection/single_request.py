@@ -1,0 +1,129 @@
+"""One node, asked once: its answer, or its problem in one line."""
+
+from __future__ import annotations
+
+import re
+import ssl
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import httpx
+import orjson
+
+from kotoba_client import Client, KotobaError, ProblemError, Request, Unreachable
+from kotoba_client.routing import ANSWER_S_MAX
+from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.tls_trust import tls_for
+from kotoba_server.command_errors import CommandFailed
+
+__all__ = ["failure_line", "first_in_reach", "listens_at", "request"]
+
+_PROBE_S: Final = 1.0
+"""The client allows another second for the way."""
+
+_ADVICE: Final = {
+    "unauthorized": "; set KOTOBA_API_KEY, or say kotoba --key-file FILE",
+    "no_leader": "; who is missing: kotoba members",
+    "forbidden": "; an admin makes one: kotoba keys create NAME --role ROLE",
+}
+"""What to do, where it is another command."""
+
+
+def first_in_reach(urls: Sequence[str]) -> str:
+    """The first node that serves; else the first that answers at all, or the first."""
+    answering = None
+    for url in urls:
+        try:
+            _probe(url, "/readyz", tls_for(url))
+        except Unreachable:
+            continue
+        except ProblemError:
+            answering = answering or url
+        else:
+            return url
+    return answering or urls[0]
+
+
+def listens_at(address: str) -> bool:
+    """Whether a node of any cluster does, be it too busy to answer."""
+    anybody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
+    for scheme in ("http", "https"):
+        try:
+            if b"is_live" in _probe(f"{scheme}://{address}", "/livez", anybody):
+                return True
+        except Unreachable as error:
+            if isinstance(error.why, httpx.ReadTimeout | httpx.WriteTimeout):
+                return True
+        except ProblemError:
+            continue
+    return False
+
+
+def _probe(url: str, path: str, tls: ssl.SSLContext | None) -> bytes:
+    with Client(url, tls=tls, timeout_s=0) as node:
+        return node.ask(Request(method="GET", path=path, once_s=_PROBE_S, timed=False)).content
+
+
+def request(
+    url: str,
+    method: str,
+    path: str,
+    *,
+    body: Any = None,
+    idempotency_key: str | None = None,
+    parameters: Mapping[str, str] | None = None,
+    accept: tuple[int, ...] = (),
+    answer_s: float = ANSWER_S_MAX,
+) -> dict[str, Any]:
+    """The answer. ``accept``: statuses that are one, beside those of success. Raises CommandFailed
+    with a problem, and where there is none within ``answer_s`` and a moment."""
+    try:
+        content = None if body is None else orjson.dumps(body)
+    except orjson.JSONEncodeError as error:
+        raise CommandFailed(f"this cannot be sent: {error}", exit_code=2) from None
+    asked = Request(
+        method=method,
+        path=path,
+        parameters=parameters or {},
+        body=content,
+        idempotency_key=idempotency_key,
+        accept=frozenset(accept),
+        once_s=answer_s,
+        timed=False,
+    )
+    try:
+        with Client(url, api_key=api_key(), tls=tls_for(url), timeout_s=0) as node:
+            answer = node.ask(asked)
+    except KotobaError as error:
+        raise CommandFailed(failure_line(error)) from None
+    result: dict[str, Any] = orjson.loads(answer.content)
+    return result
+
+
+def failure_line(error: KotobaError) -> str:
+    """What went wrong in one line: of a problem its code, its detail, where, and whether to
+    retry."""
+    if isinstance(error, Unreachable):
+        return _unreachable(error.url, error.why)
+    if not isinstance(error, ProblemError):
+        return str(error)
+    problem = error.problem
+    told = [mistake for mistake in problem.errors or () if mistake.why not in problem.detail]
+    where = "; ".join(f"{mistake.where}: {mistake.why}" for mistake in told[:3])
+    return (
+        f"{problem.code or 'no answer of a node'}: {problem.detail}"
+        + (f" ({where})" if where else "")
+        + (f" (retry in {error.retry_after_s:g} s)" if error.retry_after_s else "")
+        + _ADVICE.get(problem.code, "")
+    )
+
+
+def _unreachable(url: str, why: Exception) -> str:
+    if "CERTIFICATE_VERIFY_FAILED" in str(why):
+        reason = str(why).partition("verify failed: ")[2].partition(" (_ssl")[0]
+        return f"the certificate of {url} is not trusted: {reason}; --tls-ca names its authority"
+    reason = re.sub(r"^\[Errno -?\d+\] ", "", str(why)) or type(why).__name__
+    asked = isinstance(why, httpx.TimeoutException)
+    hint = "" if asked else "; does a node run there? --url asks another one"
+    return f"cannot reach {url}: {reason.lower()}{hint}"

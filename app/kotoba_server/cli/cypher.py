@@ -1,0 +1,56 @@
+"""``kotoba cypher``."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from kotoba_server.cli.options import AS_JSON
+
+__all__ = ["cypher"]
+
+
+def cypher(
+    context: typer.Context,
+    statements: Annotated[
+        str | None,
+        typer.Argument(
+            help="Cypher, or @file, or - for stdin; semicolons part statements. Without: a prompt.",
+            metavar="[STATEMENTS]",
+        ),
+    ] = None,
+    *,
+    param: Annotated[
+        list[str] | None,
+        typer.Option(help="What $NAME stands for: JSON, or else a string.", metavar="NAME=VALUE"),
+    ] = None,
+    as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
+    consistency: Annotated[
+        str | None,
+        typer.Option(help="strong (default), read_your_writes or eventual.", metavar="LEVEL"),
+    ] = None,
+    as_of: Annotated[
+        str | None, typer.Option(help="Read the past: a timestamp or RFC 3339.", metavar="TIME")
+    ] = None,
+    timeout_ms: Annotated[
+        int | None, typer.Option(help="How long a statement may take.", metavar="N")
+    ] = None,
+) -> None:
+    """Read and write in Cypher.
+
+    \b
+      kotoba cypher "MATCH (p:Person) RETURN p.name, p.age ORDER BY p.age"
+      kotoba cypher "CREATE (:Person {name: 'Ada'})-[:KNOWS]->(:Person {name: 'Bob'})"
+      kotoba cypher 'MATCH (p:Person {name: $name})-->(q) RETURN q' --param name=Ada
+      kotoba cypher "EXPLAIN MATCH (p:Person)-->(q) RETURN count(q)"
+      kotoba cypher @movies.cypher
+
+    Each statement is a transaction; the first that fails is the last. Without any there is a prompt
+    that remembers what you typed, and completes labels, types and properties with Tab.
+    """
+    from kotoba_server.cli.shell.runner import run
+
+    given = {"consistency": consistency, "as_of": as_of, "timeout_ms": timeout_ms}
+    settings = {name: value for name, value in given.items() if value is not None}
+    raise typer.Exit(run(context.obj, statements, param or [], settings, as_json=as_json))

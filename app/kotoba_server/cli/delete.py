@@ -1,0 +1,50 @@
+"""``kotoba delete``."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+import typer
+
+from kotoba_server.cli.options import YES
+from kotoba_server.command_errors import Misused
+
+__all__ = ["delete"]
+
+
+def delete(
+    context: typer.Context,
+    *,
+    label: Annotated[
+        str | None, typer.Option(help="All nodes that have this label.", metavar="LABEL")
+    ] = None,
+    edges: Annotated[
+        str | None,
+        typer.Option(help="All edges that have this label; the nodes stay.", metavar="LABEL"),
+    ] = None,
+    everything: Annotated[
+        bool, typer.Option("--all", help="All nodes, so that the graph is empty.")
+    ] = False,
+    yes: Annotated[bool, typer.Option("--yes", help=YES)] = False,
+    as_json: Annotated[
+        bool, typer.Option("--json", help="Print the summary as JSON; needs --yes.")
+    ] = False,
+) -> None:
+    """Delete all nodes with their edges, or all of a label.
+
+    \b
+      kotoba delete --label Person
+      kotoba delete --edges KNOWS
+      kotoba delete --all --yes
+
+    Others may write meanwhile: what they add stays. Interrupted, the same command goes on. One node
+    or edge is deleted with kotoba op.
+    """
+    if [label is not None, edges is not None, everything].count(True) != 1:
+        raise Misused("say one of --label LABEL, --edges LABEL and --all")
+    if "" in (label, edges):  # a variable of the shell that is not set, most likely
+        raise Misused("a label must not be empty")
+    from kotoba_server.cli.commands.delete import delete_all
+
+    kind: Literal["nodes", "edges"] = "nodes" if edges is None else "edges"
+    delete_all(context.obj, kind, label if edges is None else edges, yes=yes, as_json=as_json)

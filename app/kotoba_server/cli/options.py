@@ -1,0 +1,34 @@
+"""What several commands say of their options, and the apps that they hang on."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import typer
+
+__all__ = ["AS_JSON", "WATCH", "YES", "Version", "new_app"]
+
+AS_JSON: Final = "Print the answer as JSON."
+WATCH: Final = "Keep it up to date, until Ctrl-C."
+YES: Final = "Do not ask whether to go on."
+
+
+def _show_version(wanted: bool) -> None:
+    if wanted:
+        from kotoba_server.version import package_version
+
+        print(package_version())
+        raise typer.Exit
+
+
+Version = Annotated[
+    bool,
+    typer.Option("--version", help="Print the version.", is_eager=True, callback=_show_version),
+]
+
+
+def new_app(cls: type[typer.core.TyperGroup] | None = None) -> typer.Typer:
+    """For a command of its own: with plain help, and errors that :func:`kotoba_server.cli.run` tells."""
+    return typer.Typer(
+        cls=cls, rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False
+    )

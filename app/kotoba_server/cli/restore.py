@@ -1,0 +1,84 @@
+"""``kotoba restore``."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+import typer
+
+from kotoba_server.cli.options import AS_JSON
+from kotoba_server.command_errors import Misused
+
+__all__ = ["restore"]
+
+
+def restore(
+    context: typer.Context,
+    target: Annotated[
+        str | None,
+        typer.Argument(help="The folder or bucket with the backups.", metavar="[TARGET]"),
+    ] = None,
+    *,
+    as_of: Annotated[
+        str | None,
+        typer.Option(help="A timestamp or RFC 3339. Default: the last moment.", metavar="TIME"),
+    ] = None,
+    cluster: Annotated[
+        str | None,
+        typer.Option(help="Whose backups, where there are those of several.", metavar="ID"),
+    ] = None,
+    with_keys: Annotated[
+        bool, typer.Option("--with-keys", help="The API keys of then are valid here too.")
+    ] = False,
+    forget_keys: Annotated[
+        bool,
+        typer.Option(
+            "--forget-keys", help="Open although retries of the last hour may be executed again."
+        ),
+    ] = False,
+    watch: Annotated[
+        bool, typer.Option("--watch", help="Show the restore under way, until its end.")
+    ] = False,
+    insist: Annotated[
+        bool, typer.Option("--insist", help="Let it pass what it has said is in its way.")
+    ] = False,
+    give_up: Annotated[
+        bool, typer.Option("--give-up", help="End it: the cluster is emptied, and opens.")
+    ] = False,
+    as_json: Annotated[bool, typer.Option("--json", help=AS_JSON)] = False,
+) -> None:
+    """Give a cluster without data the graph of a backup.
+
+    \b
+      kotoba restore /var/backups/kotoba
+      kotoba restore s3://backups/graph --as-of 2030-01-31T11:59:00Z
+      kotoba restore --watch
+
+    The cluster does it, and goes on when this command or any node is stopped. It may have other
+    nodes than the one that was backed up, and as many partitions or a multiple. Without TARGET it
+    shows how far the last restore is. See docs/disaster.md.
+    """
+    from kotoba_server.cli.commands.restore import begin, go_on, show
+
+    ways: dict[Literal["watch", "insist", "give_up"], bool] = {
+        "watch": watch,
+        "insist": insist,
+        "give_up": give_up,
+    }
+    chosen = [way for way, is_chosen in ways.items() if is_chosen]
+    options = {
+        "as_of": as_of,
+        "cluster": cluster,
+        "with_keys": with_keys,
+        "forget_keys": forget_keys,
+    }
+    if len(chosen) + (target is not None) > 1:
+        raise Misused("say one of TARGET, --watch, --insist and --give-up")
+    if target is not None:
+        begin(context.obj, target, options, as_json=as_json)
+    elif any(options.values()):
+        raise Misused("these options go with a TARGET")
+    elif chosen:
+        go_on(context.obj, chosen[0], as_json=as_json)
+    else:
+        show(context.obj, as_json=as_json)

@@ -1,0 +1,171 @@
+"""``kotoba-cluster``: runs a node or a local cluster, and prepares what they need."""
+
+from __future__ import annotations
+
+import inspect
+from pathlib import Path
+from typing import Annotated, Any, Literal, get_args, get_origin
+
+import typer
+
+from kotoba_server.cli.options import Version, new_app
+from kotoba_server.cli.recover import recover_app
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.settings import VARIABLES_ONLY, NodeSettings, option_of
+
+__all__ = ["server_app"]
+
+server_app = new_app()
+server_app.add_typer(recover_app, name="recover")
+
+
+def _serve(context: typer.Context, **given: Any) -> None:
+    """Run one node of a kotoba-db cluster, or a whole local cluster.
+
+    \b
+    Three nodes on this machine:
+      kotoba-cluster --node-id=node1 --address=127.0.0.1:8080 --peers=127.0.0.1:8081,127.0.0.1:8082 &
+      kotoba-cluster --node-id=node2 --address=127.0.0.1:8081 --peers=127.0.0.1:8080,127.0.0.1:8082 &
+      kotoba-cluster --node-id=node3 --address=127.0.0.1:8082 --peers=127.0.0.1:8080,127.0.0.1:8081 &
+
+    The same in one command: kotoba-cluster dev
+
+    \b
+    Another one joins them, with the address of any:
+      kotoba-cluster --node-id=node4 --address=127.0.0.1:8083 --peers=127.0.0.1:8080 &
+
+    Every option is also an environment variable: KOTOBA_NODE_ID is --node-id.
+    """  # noqa: E501
+    del given["version"]  # it was printed, and that was all
+    if context.invoked_subcommand is not None:
+        _refuse_node_options(context.invoked_subcommand, given)
+        return
+    from kotoba_server.daemon.serve import serve
+
+    serve(given)
+
+
+def _refuse_node_options(command: str, given: dict[str, Any]) -> None:
+    for name, value in given.items():
+        if value is not None:
+            raise CommandFailed(f"{option_of(name)} does not go with {command}", exit_code=2)
+
+
+def _options_of_settings() -> inspect.Signature:
+    """The signature that gives ``_serve`` an option for every setting of a node."""
+    parameters = [
+        inspect.Parameter("context", inspect.Parameter.KEYWORD_ONLY, annotation=typer.Context)
+    ]
+    for name, field in NodeSettings.model_fields.items():
+        if name in VARIABLES_ONLY:
+            continue
+        option = typer.Option(
+            *_declarations(name, field.annotation),
+            help=_help(field.description or "", field.default),
+            show_default=False,
+            metavar=_metavar(field.annotation),
+        )
+        kind = bool if field.annotation is bool else str
+        parameters.append(
+            inspect.Parameter(
+                name,
+                inspect.Parameter.KEYWORD_ONLY,
+                default=None,
+                annotation=Annotated[kind | None, option],
+            )
+        )
+    keyword = inspect.Parameter.KEYWORD_ONLY
+    parameters.append(inspect.Parameter("version", keyword, default=False, annotation=Version))
+    return inspect.Signature(parameters)
+
+
+def _help(description: str, default: object) -> str:
+    return description if default in (None, (), False) else f"{description}  [{default}]"
+
+
+def _declarations(name: str, annotation: Any) -> tuple[str, ...]:
+    option = option_of(name)
+    has_opposite = annotation is bool and not name.startswith("no_")
+    return (f"{option}/--no-{option[2:]}",) if has_opposite else (option,)
+
+
+def _metavar(annotation: Any) -> str | None:
+    if annotation is bool:
+        return None
+    if get_origin(annotation) is Literal:
+        return "|".join(get_args(annotation))
+    return "N" if annotation in (int, int | None) else "TEXT"
+
+
+_serve.__signature__ = _options_of_settings()  # type: ignore[attr-defined]
+server_app.callback(invoke_without_command=True)(_serve)
+
+
+@server_app.command("dev")
+def _dev(
+    nodes: Annotated[int, typer.Option(min=1, max=9, help="How many nodes.")] = 3,
+    port: Annotated[
+        int, typer.Option(min=1, max=65_000, help="Port of the first node; the others follow it.")
+    ] = 8080,
+    data_dir: Annotated[
+        Path | None,
+        typer.Option(help="Keep the data here. Default: a temporary folder, removed at the end."),
+    ] = None,
+    bolt_port: Annotated[
+        int | None,
+        typer.Option(
+            min=1, max=65_000, help="Its port for Bolt. Default: 7687, or where that is taken any."
+        ),
+    ] = None,
+) -> None:
+    """Start a local cluster in one command; Ctrl-C stops it."""
+    from kotoba_server.cli.commands.dev import dev
+
+    dev(nodes, port, data_dir, bolt_port)
+
+
+@server_app.command("certs")
+def _certs(
+    out: Annotated[Path, typer.Option(help="The folder for all files.", metavar="FOLDER")],
+    node: Annotated[
+        list[str],
+        typer.Option(
+            help="A node with the names and IP addresses under which it is reached; may be given "
+            "several times.",
+            metavar="NODE=HOST,…",
+        ),
+    ],
+    cluster: Annotated[
+        str | None,
+        typer.Option(
+            help="Tells clusters of the same authority apart. Default: the one it was made for, "
+            "kotoba.",
+            metavar="NAME",
+        ),
+    ] = None,
+    days: Annotated[
+        int, typer.Option(min=1, max=3650, help="How long the nodes' certificates are valid.")
+    ] = 365,
+    renew: Annotated[
+        bool, typer.Option("--renew", help="Replace certificates, by the same authority.")
+    ] = False,
+) -> None:
+    """Make an authority and certificates for nodes, for a lab or a small company.
+
+    \b
+      kotoba-cluster certs --out certs --node node1=10.0.0.1,node1.example --node node2=10.0.0.2
+      kotoba-cluster certs --out certs --renew --node node1=10.0.0.1,node1.example
+
+    A node added later gets its certificate by the same command: the authority stays.
+    """
+    from kotoba_server.cli.commands.certs import certs
+
+    certs(out, node, cluster=cluster, days=days, renew=renew)
+
+
+@server_app.command("demo")
+def _demo() -> None:
+    """See it work: a real graph, a killed leader (2-3 minutes)."""
+    from kotoba_server.cli.demo.scenario import demo
+
+    raise typer.Exit(demo())

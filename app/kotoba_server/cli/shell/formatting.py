@@ -1,0 +1,143 @@
+"""Answers for people: values as Cypher writes them, tables, plans, and where a mistake is."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any, Final
+
+import orjson
+from rich.cells import cell_len
+from rich.console import Console
+from rich.text import Text
+
+from kotoba_server.cli.commands.tables import print_rows
+from kotoba_server.cli.commands.views import table
+
+__all__ = ["literal", "pointer", "print_answer", "quoted_name"]
+
+_PLAIN_NAME: Final = re.compile(r"[^\W\d]\w*")
+_LINE_WIDTH: Final = 100
+"""Of a longer line only what is around a mistake is shown."""
+_COSTS: Final = ("scanned", "elapsed_ms", "consistency")
+_MEASURES: Final = {"estimated_rows": "estimated", "rows": "rows", "scanned": "scanned"}
+
+
+def print_answer(console: Console, answer: dict[str, Any]) -> None:
+    """Of ``POST /v1/cypher``."""
+    columns, rows = answer["columns"], answer["rows"]
+    if rows:
+        cells = [dict(zip(columns, map(_cell, row), strict=True)) for row in rows]
+        print_rows(console, cells, columns)
+        console.print()
+    if "plan" in answer:
+        _print_plan(console, answer["plan"])
+        console.print()
+    console.print(Text(", ".join(_summary(answer)), "dim"), soft_wrap=True)
+
+
+def _summary(answer: dict[str, Any]) -> Iterator[str]:
+    statistics, count = answer["statistics"], len(answer["rows"])
+    changes = {name: number for name, number in statistics.items() if name not in _COSTS and number}
+    if "plan" in answer and answer["plan"]["rows"] is None:
+        yield "not run"
+    elif answer["columns"]:
+        yield f"{count:,} row{'s' * (count != 1)}"
+    elif not changes:
+        yield "nothing changed"
+    if answer["truncated"]:
+        yield f"more exist ({answer['bound']} was reached)"
+    for name, number in changes.items():
+        what, _, how = name.partition("_")
+        one = {"properties": "property", "indexes": "index"}.get(what, what[:-1])
+        yield f"{number:,} {one if number == 1 else what} {how}"
+    yield f"{statistics['elapsed_ms']:.1f} ms"
+
+
+def _print_plan(console: Console, plan: dict[str, Any]) -> None:
+    steps = list(_steps(plan, "", ""))
+    measures = [name for name in _MEASURES if any(step[name] is not None for _, step in steps)]
+    titles = [_MEASURES[name] for name in measures]
+    drawn = table("operator", "details", *titles, right=titles)
+    drawn.columns[0].no_wrap = True
+    for lines, step in steps:
+        numbers = ("" if step[name] is None else f"{step[name]:,.0f}" for name in measures)
+        drawn.add_row(Text.assemble((lines, "dim"), step["name"]), step["details"], *numbers)
+    console.print(drawn)
+
+
+def _steps(step: dict[str, Any], own: str, below: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Rows flow upwards. What feeds a step first stands right below it; other inputs branch off."""
+    yield own, step
+    first, *others = step["children"] or (None,)
+    for other in others:
+        yield from _steps(other, f"{below}├─ ", f"{below}│  ")
+    if first is not None:
+        yield from _steps(first, below, below)
+
+
+def _cell(value: Any) -> str:
+    return value if isinstance(value, str) and value.isprintable() else literal(value)
+
+
+def literal(value: Any) -> str:
+    """A value of the API's JSON as Cypher writes it."""
+    if isinstance(value, list):
+        return f"[{', '.join(map(literal, value))}]"
+    if not isinstance(value, dict):
+        return orjson.dumps(value).decode()
+    if value.keys() != {"/"}:
+        return _map(value)
+    if isinstance(value["/"], str):
+        return value["/"]
+    ((kind, content),) = value["/"].items()
+    return str(_TYPED.get(kind, str)(content))
+
+
+def quoted_name(name: str) -> str:
+    return name if _PLAIN_NAME.fullmatch(name) else f"`{name.replace('`', '``')}`"
+
+
+def _map(entries: dict[str, Any]) -> str:
+    return (
+        f"{{{', '.join(f'{quoted_name(key)}: {literal(item)}' for key, item in entries.items())}}}"
+    )
+
+
+def _content(labels: list[str], properties: dict[str, Any]) -> str:
+    names = "".join(f":{quoted_name(label)}" for label in labels)
+    return f"{names} {_map(properties)}".lstrip() if properties else names
+
+
+def _node(node: dict[str, Any]) -> str:
+    return f"({_content(node['labels'], node['properties'])})"
+
+
+def _edge(edge: dict[str, Any]) -> str:
+    return f"[{_content([edge['label']], edge['properties'])}]"
+
+
+def _path(path: dict[str, Any]) -> str:
+    first, *others = path["nodes"]
+    parts = [_node(first)]
+    for edge, node in zip(path["edges"], others, strict=True):
+        is_forward = edge["target_cid"] == node["cid"]
+        parts += [f"-{_edge(edge)}->" if is_forward else f"<-{_edge(edge)}-", _node(node)]
+    return "".join(parts)
+
+
+_TYPED: Final[dict[str, Any]] = {
+    "node": _node,
+    "edge": _edge,
+    "path": _path,
+    "map": _map,
+    "bytes": lambda text: f"bytes({text})",
+}
+
+
+def pointer(statement: str, line: int, column: int) -> str:
+    """That line of ``statement``, and one that points at the column."""
+    text = "".join(c if c.isprintable() else " " for c in statement.split("\n")[line - 1])
+    start = max(0, column - 1 - _LINE_WIDTH // 2) if len(text) > _LINE_WIDTH else 0
+    shown = text[start : start + _LINE_WIDTH].rstrip()
+    return f"  {shown}\n  {' ' * cell_len(text[start : column - 1])}^"

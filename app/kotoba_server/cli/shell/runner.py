@@ -1,0 +1,124 @@
+"""Sends statements, and prints what comes of them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import httpx
+import orjson
+
+from kotoba_client import (
+    Client,
+    InvalidRequest,
+    KotobaError,
+    ProblemError,
+    Request,
+    Timeout,
+    Unreachable,
+)
+from kotoba_client.routing import ANSWER_S_MAX
+from kotoba_server.cli.commands.client import console, print_json, read_argument
+from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.json_input import BadJson, read_json
+from kotoba_server.cli.connection.single_request import failure_line
+from kotoba_server.cli.connection.tls_trust import tls_for
+from kotoba_server.cli.shell.formatting import pointer, print_answer
+from kotoba_server.cli.shell.scripts import Statement, statements_in
+from kotoba_server.command_errors import Misused
+
+__all__ = ["Runner", "run"]
+
+_NOT_KNOWN: Final = "; if the statement writes, look whether it has, before you run it again"
+
+
+def run(
+    url: str,
+    text: str | None,
+    parameters: Sequence[str],
+    settings: Mapping[str, Any],
+    *,
+    as_json: bool,
+) -> int:
+    """The statements that ``text`` is or names, else those of a prompt; the exit code."""
+    with Client(url, api_key=api_key(), tls=tls_for(url), timeout_s=0) as node:
+        runner = Runner(node, settings, as_json=as_json)
+        for parameter in parameters:
+            runner.set(parameter)
+        if text is None and sys.stdin.isatty():
+            from kotoba_server.cli.shell.prompt import converse
+
+            return converse(runner, url)
+        script = read_argument("-" if text is None else text)
+        if not any(statements_in(script)):
+            raise Misused("there is no statement")
+        return runner.run(script)
+
+
+class Runner:
+    """Asks one node, each thing once. ``settings`` go with every statement."""
+
+    def __init__(self, node: Client, settings: Mapping[str, Any], *, as_json: bool) -> None:
+        self.parameters: dict[str, Any] = {}
+        self._node = node
+        self._settings = settings
+        self._as_json = as_json
+
+    def set(self, assignment: str) -> None:
+        """``name=value``. Raises Misused."""
+        name, equals, value = (part.strip() for part in assignment.partition("="))
+        if not (name and equals):
+            raise Misused("a parameter is NAME=VALUE")
+        try:
+            self.parameters[name] = read_json(value)
+        except BadJson as error:
+            if value.startswith(("[", "{", '"')) or not str(error).startswith("no JSON"):
+                raise Misused(f"the parameter {name} cannot be sent: {error}") from None
+            self.parameters[name] = value
+
+    def run(self, script: str) -> int:
+        """Until one of its statements fails; the exit code."""
+        for statement in statements_in(script):
+            try:
+                answer = self.ask(statement.text)
+            except KotobaError as error:
+                print(_complaint(error, statement), file=sys.stderr)
+                return 2 if isinstance(error, InvalidRequest) else 1
+            if self._as_json:
+                print_json(answer)
+            else:
+                print_answer(console(), answer)
+        return 0
+
+    def ask(self, statement: str) -> dict[str, Any]:
+        """Raises KotobaError."""
+        body = {"statement": statement, "parameters": self.parameters, **self._settings}
+        try:
+            content = orjson.dumps(body)
+        except orjson.JSONEncodeError as error:
+            raise Misused(f"this cannot be sent: {error}") from None
+        request = Request(
+            method="POST", path="/v1/cypher", body=content, answer_s=ANSWER_S_MAX, timed=False
+        )
+        answer: dict[str, Any] = orjson.loads(self._node.ask(request).content)
+        return answer
+
+
+def _complaint(error: KotobaError, statement: Statement) -> str:
+    problem = error.problem if isinstance(error, ProblemError) else None
+    if problem is None or problem.cypher is None:
+        is_lost = isinstance(error, Unreachable) and not isinstance(error.why, httpx.ConnectError)
+        is_unknown = is_lost or isinstance(error, Timeout)
+        return _printable(f"kotoba: {failure_line(error)}{_NOT_KNOWN * is_unknown}")
+    fault = problem.cypher
+    told = _printable(f"kotoba: {fault.type}: {problem.detail}")
+    if fault.line is None or fault.column is None:
+        return told
+    line = statement.line + fault.line - 1
+    return f"{told} (line {line})\n{pointer(statement.text, fault.line, fault.column)}"
+
+
+def _printable(text: str) -> str:
+    """An error may quote what others have written into the graph."""
+    return "".join(filter(str.isprintable, text))

@@ -1,0 +1,162 @@
+"""The settings of ``kotoba``, and what they have in common with those of a node.
+
+They are read without pydantic: its import and the models of :mod:`kotoba_server.settings` take 0.2 s, longer
+than what most commands do.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, fields
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from cluster_core.compat.aliases import SETTINGS
+
+__all__ = [
+    "PREFIX",
+    "VARIABLES_ONLY",
+    "ClientSettings",
+    "SettingError",
+    "check_key",
+    "key_in",
+    "option_of",
+    "variable_of",
+]
+
+PREFIX: Final = "KOTOBA_"
+VARIABLES_ONLY: Final = frozenset({"admin_key", "api_key"})
+"""Settings without an option: a command line is visible to every user of the machine."""
+
+KEY_CHARACTERS_MIN: Final = 32
+"""128 bits in hexadecimal: fewer may be a password, and the cluster keeps but a plain hash."""
+KEY_CHARACTERS_MAX: Final = 256
+
+_HOST_NAME: Final = re.compile(r"(?:[\w-]{1,63}\.)*(?![0-9]+$)[\w-]{1,63}\.?")
+
+
+class SettingError(ValueError):
+    """A setting that cannot be: one line that names the option and says why."""
+
+
+def variable_of(name: str) -> str:
+    """Return the environment variable of a setting: an old one, if only that is set."""
+    current = PREFIX + name.upper()
+    old = (PREFIX + old.upper() for old, new in SETTINGS.items() if new == name)
+    return next(filter(os.environ.get, (current, *old)), current)
+
+
+def option_of(name: str) -> str:
+    """The command line's name of the setting ``name``."""
+    return "--" + name.replace("_", "-")
+
+
+def check_key(key: str) -> str:
+    """Raise ValueError for an API key that could be guessed, or cannot be sent."""
+    if not (KEY_CHARACTERS_MIN <= len(key) <= KEY_CHARACTERS_MAX and key.isascii()):
+        raise ValueError(
+            f"an API key has {KEY_CHARACTERS_MIN} to {KEY_CHARACTERS_MAX} ASCII characters; "
+            "make one with: openssl rand -hex 32"
+        )
+    if not key.isprintable() or " " in key:
+        raise ValueError("an API key has no spaces and no line breaks in it")
+    return key
+
+
+def key_in(path: Path) -> str:
+    """The API key that is all that the file has. Raises ValueError."""
+    try:
+        key = path.read_text(encoding="ascii").strip()
+    except (OSError, UnicodeDecodeError) as error:
+        why = getattr(error, "strerror", None) or "it is no ASCII text"
+        raise ValueError(f"cannot read {path}: {why.lower()}") from None
+    return check_key(key)
+
+
+def _urls(text: str) -> str:
+    urls = [one.strip() for one in text.split(",")]
+    for url in urls:
+        if not re.fullmatch(r"https?://[^/\s]+/?", url) or not _names_a_place(url):
+            raise ValueError(f"must be like http://127.0.0.1:8080, not {url!r}")
+    return ",".join(url.rstrip("/") for url in urls)
+
+
+def _names_a_place(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        if not _HOST_NAME.fullmatch(host := parts.hostname or ""):
+            ip_address(host)
+        return parts.port != 0
+    except ValueError:
+        return False
+
+
+def _key_file(text: str) -> Path:
+    key_in(Path(text))
+    return Path(text)
+
+
+def _read_by(read: Callable[[str], Any], description: str) -> Mapping[str, Any]:
+    """``read`` makes the value of what was given, or raises ValueError."""
+    return {"description": description, "read": read}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClientSettings:
+    """The client, ``kotoba``."""
+
+    url: str = field(
+        default="http://127.0.0.1:8080",
+        metadata=_read_by(
+            _urls,
+            "Any node of the cluster, or several with commas between them: the first that answers "
+            "is asked. Redirects are followed.",
+        ),
+    )
+    tls_ca: Path | None = field(
+        default=None,
+        metadata=_read_by(
+            Path,
+            "Authorities to trust, beside those of the system, with an https:// URL: a PEM file.",
+        ),
+    )
+    key_file: Path | None = field(
+        default=None, metadata=_read_by(_key_file, "File with your API key.")
+    )
+    api_key: str | None = field(
+        default=None,
+        metadata=_read_by(check_key, "The same key itself; a file wins."),
+        repr=False,
+    )
+
+    @classmethod
+    def load(cls, given: Mapping[str, Any]) -> ClientSettings:
+        """From what the command line gave (None: not given), else environment, else default.
+
+        Raises :class:`SettingError` with one line for the first thing that is wrong.
+        """
+        values = {}
+        for one in fields(cls):
+            option, variable = given.get(one.name), variable_of(one.name)
+            text = option if option is not None else os.environ.get(variable) or None
+            if text is None:
+                continue
+            try:
+                values[one.name] = one.metadata["read"](text)
+            except ValueError as error:
+                where = variable if option is None else option_of(one.name)
+                raise SettingError(f"{where}: {error}") from None
+        return cls(**values)
+
+    @property
+    def key(self) -> str | None:
+        """The API key to ask with."""
+        return self.api_key if self.key_file is None else key_in(self.key_file)
+
+    @property
+    def urls(self) -> list[str]:
+        return self.url.split(",")

@@ -1,0 +1,384 @@
+"""``kotoba-cluster``: run one node, or those of a machine, until SIGTERM or Ctrl-C."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import logging
+import os
+import random
+import signal
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from importlib import import_module
+from importlib.metadata import version
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from cluster_core.common.data_format import check_folder
+from cluster_core.common.descriptors import raise_limit
+from cluster_core.common.supervision import Supervisor, spawn
+from cluster_core.errors import CannotListen, KotobaError, StorageDamaged, StorageFailed
+from cluster_core.server.migration import migrate, needs_migration
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.daemon.exposure import is_exposed, missing_defences, way_past_keys
+from kotoba_server.daemon.multi_process import check_folders, nodes_of
+from kotoba_server.daemon.systemd import tell_manager
+from kotoba_server.logs import configure_logs
+from kotoba_server.private_files import close_to_others, write_privately
+from kotoba_server.settings import NodeSettings, SettingError, load_settings
+from kotoba_server.tls import BadCertificate, NodeTls, TlsFiles
+from kotoba_server.traces import start_traces
+
+if TYPE_CHECKING:
+    from cluster_core.cluster import KotobaCluster
+    from kotoba_server.gateway.main import Gateway
+    from kotoba_server.http.server import Reception
+    from kotoba_server.peers.transport import HttpTransport
+
+__all__ = ["serve"]
+
+log = logging.getLogger("kotoba.node")
+
+_STORE_FILE: Final = "CURRENT"
+"""In every folder in which RocksDB has a store."""
+
+_FIRST_REMINDER_S: Final = 3.0
+_REMINDER_S: Final = 15.0
+"""How often a node that waits for its peers says again what is missing."""
+
+
+def serve(given: dict[str, Any]) -> None:
+    """Run the node that the settings describe; returns after a graceful stop."""
+    try:
+        settings = load_settings(NodeSettings, given)
+        check_folders(settings)
+        nodes = [] if settings.processes is None else nodes_of(settings)
+    except SettingError as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+    write_privately()
+    if nodes:
+        configure_logs(settings.log_level, settings.log_format)
+        asyncio.run(_serve_machine(settings, nodes))
+    else:
+        _run_node(settings)
+
+
+async def _serve_machine(settings: NodeSettings, nodes: list[NodeSettings]) -> None:
+    from kotoba_server.daemon.supervisor import Processes
+
+    stopped = asyncio.Event()
+    processes = Processes(nodes, stopped)
+    _stop_on_signals(stopped, processes.kill)
+    if settings.stop_on_stdin_eof:
+        await _stop_on_stdin_eof(stopped)
+    await processes.run()
+
+
+def _run_node(settings: NodeSettings) -> None:
+    tls = _tls(settings)
+    _check_data_path(settings.data_path)
+    raise_limit()
+    # A restore loads numpy, which would start a thread for each core that only algebra needs.
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+    configure_logs(settings.log_level, settings.log_format)
+    _close_data_path(settings.data_path)
+    _migrate(settings.data_path)
+    send_last_traces = _start_traces(settings.node_id)
+    try:
+        with asyncio.Runner(loop_factory=_loop_factory()) as runner:
+            runner.run(_serve(settings, tls))
+    finally:
+        send_last_traces()
+
+
+def _start_traces(node_id: str) -> Callable[[], None]:
+    try:
+        return start_traces(node_id)
+    except ImportError as error:
+        raise CommandFailed(
+            f"OTEL_* variables ask for traces, and {error.name} is not installed: "
+            "pip install 'kotoba-db-cluster[telemetry]'",
+            exit_code=2,
+        ) from None
+
+
+def _tls(settings: NodeSettings) -> NodeTls | None:
+    if settings.tls_cert is None or settings.tls_key is None:
+        return None
+    authorities = settings.tls_ca if settings.peer_address else None
+    try:
+        return NodeTls(TlsFiles(settings.tls_cert, settings.tls_key, authorities), settings.node_id)
+    except BadCertificate as error:
+        raise CommandFailed(str(error), exit_code=2) from None
+
+
+def _loop_factory() -> Any:
+    try:
+        from kotoba_server.peers.dns import LookupLoop
+    except ImportError:  # uvloop does not exist for every platform
+        return None
+    return LookupLoop
+
+
+async def _serve(settings: NodeSettings, tls: NodeTls | None) -> None:
+    stopped = asyncio.Event()
+    _stop_on_signals(stopped)
+    if settings.stop_on_stdin_eof:
+        await _stop_on_stdin_eof(stopped)
+    transport = _transport(settings, tls)
+    try:
+        bound = await transport.bind(settings.address)
+        if settings.bolt_address is not None:
+            bound += await transport.bind_beside(settings.bolt_address, _bolt_of(transport))
+        lacks = _judge_exposure(settings, bound)
+        wants_keys = is_exposed(bound) and not settings.insecure
+        cluster = _compose(settings, transport, tls, lacks, wants_keys=wants_keys)
+        if tls is not None:
+            tls.on_refused = cluster.report_certificate
+        _print_introduction(settings, _insecurity(lacks))
+        await cluster.start(settings.address)
+    except CannotListen as error:
+        options = {settings.address: "--address", settings.bolt_address: "--bolt-address"}
+        option = options.get(error.extra["address"], "--peer-address")
+        raise CommandFailed(f"{option}: {error}", exit_code=2) from None
+    except KotobaError as error:
+        raise CommandFailed(f"cannot start: {error}") from None
+    following = _follow_certificates(tls, transport.supervisor)
+    announcing = spawn(_announce(cluster, settings))
+    try:
+        await stopped.wait()
+        _say("stopping: handing over leaderships, finishing requests in flight")
+    finally:
+        tell_manager(state="STOPPING")
+        announcing.cancel()
+        following.cancel()
+        await cluster.stop()
+    _say("stopped")
+
+
+def _judge_exposure(settings: NodeSettings, bound: list[str]) -> list[str]:
+    """What a node that other machines reach lacks. Raises CommandFailed where nobody said that it
+    may."""
+    missing = missing_defences(settings) if is_exposed(bound) else []
+    if not missing or settings.insecure:
+        return missing
+    raise CommandFailed(
+        f"other machines would reach this node: add {'; '.join(missing)}; or --insecure to do "
+        "without",
+        exit_code=2,
+    )
+
+
+def _insecurity(lacks: list[str]) -> list[str]:
+    """What to warn of for as long as the node runs."""
+    return lacks and [f"insecure: reachable from other machines without {'; '.join(lacks)}"]
+
+
+def _follow_certificates(tls: NodeTls | None, supervisor: Supervisor) -> asyncio.Future[None]:
+    loop = asyncio.get_running_loop()
+    if tls is None:
+        return loop.create_future()
+    loop.add_signal_handler(signal.SIGHUP, tls.reload)
+    return supervisor.start("certificate reload", tls.follow)
+
+
+def _transport(settings: NodeSettings, tls: NodeTls | None) -> HttpTransport:
+    # Here, so that a wrong option is reported before half a second of imports.
+    from kotoba_server.peers.transport import HttpTransport
+
+    secret, accepted = settings.cluster_secret, settings.accepted_secret
+    return HttpTransport(
+        secret=secret.get_secret_value() if secret else "",
+        accepted_secret=accepted.get_secret_value() if accepted else "",
+        config=settings.cluster_config().raft,
+        random=random.Random(),
+        peer_address=settings.peer_address,
+        tls=tls,
+    )
+
+
+def _bolt_of(transport: HttpTransport) -> Reception:
+    """Bolt is served by what serves HTTP, which is there before anybody can connect."""
+    from kotoba_server.bolt.connection import BoltConnection
+
+    # Otherwise the first statement loads the Cypher engine, and delays heartbeats meanwhile.
+    import_module("cluster_core.coordinator.statements.statements")
+
+    return lambda *server: BoltConnection(cast("Gateway", transport.app), *server)
+
+
+def _compose(
+    settings: NodeSettings,
+    transport: HttpTransport,
+    tls: NodeTls | None,
+    lacks: list[str],
+    *,
+    wants_keys: bool,
+) -> KotobaCluster:
+    from cluster_core.cluster import KotobaCluster
+    from cluster_core.server.diagnostics import Certificate, Surroundings
+    from kotoba_server.gateway.main import create_app
+    from kotoba_server.peers.standby_client import HttpCluster
+
+    def surroundings() -> Surroundings:
+        known = Surroundings(lacks, keys_bypassed=bool(keys_bypassed()))
+        if tls is not None:
+            known.certificate = Certificate(int(tls.left_s), is_refused=tls.problem is not None)
+        return known
+
+    cluster = KotobaCluster(
+        settings.node_id,
+        settings.cluster_config(),
+        data_dir=settings.data_path,
+        peers=settings.peers,
+        advertise=settings.advertise,
+        peer_address=settings.peer_advertised,
+        bolt_address=settings.bolt_advertised,
+        transport=transport,
+        other_cluster=HttpCluster(settings.follow_sources, settings.follow_key, settings.follow_ca),
+        surroundings=surroundings,
+    )
+
+    def keys_bypassed() -> list[str]:
+        has_keys = cluster.identify(None, may_be_old=True) is None
+        return way_past_keys(settings) if has_keys else []
+
+    def cautions() -> list[str]:
+        return [
+            *_insecurity(lacks),
+            *(tls.cautions() if tls else []),
+            *keys_bypassed(),
+            *cluster.cautions(),
+        ]
+
+    transport.app = gateway = create_app(
+        cluster,
+        forward_default=settings.forward,
+        hosts=settings.hosts,
+        root_path=settings.root_path or "",
+        trusted_proxies=settings.trusted_proxies,
+        cautions=cautions,
+        wants_keys=wants_keys,
+        certificate_expires_at=lambda: None if tls is None else tls.expires_at,
+    )
+    transport.prompt = gateway.prompt
+    return cluster
+
+
+def _stop_on_signals(stopped: asyncio.Event, last: Callable[[], None] = lambda: None) -> None:
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        # A shell that puts us in the background without job control ignores SIGINT on purpose.
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            loop.add_signal_handler(number, _stop_or_exit, stopped, number, last)
+
+
+def _stop_or_exit(stopped: asyncio.Event, number: int, last: Callable[[], None]) -> None:
+    if stopped.is_set():
+        _say("stopping at once")
+        last()
+        os._exit(128 + number)
+    stopped.set()
+
+
+class _StdinEnd(asyncio.Protocol):
+    def __init__(self, stopped: asyncio.Event) -> None:
+        self._stopped = stopped
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._stopped.set()
+
+
+async def _stop_on_stdin_eof(stopped: asyncio.Event) -> None:
+    await asyncio.get_running_loop().connect_read_pipe(lambda: _StdinEnd(stopped), sys.stdin)
+
+
+async def _announce(cluster: KotobaCluster, settings: NodeSettings) -> None:
+    """Say when the node is ready; until then, now and then, what is missing."""
+    loop = asyncio.get_running_loop()
+    began = loop.time()
+    remind_at = began + _FIRST_REMINDER_S
+    ready = await cluster.readiness()
+    if not ready.joined:  # those that it waits for may be started after it
+        tell_manager(state="READY", status="waiting for a cluster")
+    while not (ready := await cluster.readiness()).is_ready:
+        if ready.joined and loop.time() >= remind_at:  # why there is no cluster yet is logged
+            remind_at += _REMINDER_S
+            missing = "; ".join(ready.missing) or "not ready yet"
+            _say(f"still waiting: {missing}")
+            tell_manager(status=missing)
+        await asyncio.sleep(0.05)
+    status = await cluster.get_status()
+    names = ", ".join(member.node_id for member in status.membership.nodes)
+    tell_manager(state="READY", status=f"cluster of {names}")
+    _say(f"ready in {loop.time() - began:.1f} s: cluster of {names}; see {settings.url}")
+    # What lives now lives as long as the process: the collector need not look at it again.
+    gc.collect()
+    gc.freeze()
+    gc.set_threshold(50_000, 20, 50)
+
+
+def _print_introduction(settings: NodeSettings, cautions: list[str]) -> None:
+    _say(f"kotoba-db-cluster {version('kotoba-db-cluster')}: {settings.node_id}")
+    _say(f"  listening on  {settings.url.partition(':')[0]}://{settings.address}")
+    if settings.advertised != settings.address:
+        _say(f"  reachable at  {settings.url}")
+    if settings.bolt_address is not None:
+        _say(f"  for drivers   {settings.bolt_url}")
+    if settings.peer_address is not None:
+        _say(f"  for peers at  {settings.peer_advertised}")
+    _say(f"  data in       {settings.data_path}")
+    own = settings.peer_advertised or settings.advertised
+    peers = [peer for peer in settings.peers if peer != own]
+    if peers:
+        _say(f"  peers         {', '.join(peers)}")
+    for caution in cautions:
+        log.warning("%s", caution)
+
+
+def _say(line: str) -> None:
+    try:
+        print(line, flush=True)
+    except OSError:  # whoever read our output is gone; a node goes on without
+        sys.stdout = open(os.devnull, "w")  # noqa: SIM115
+
+
+def _migrate(path: Path) -> None:
+    """Runs before the signal handlers are installed, so that a signal interrupts it."""
+    try:
+        migrate(path)
+    except StorageFailed as error:
+        raise CommandFailed(f"cannot start: {error}") from None
+
+
+def _check_data_path(path: Path) -> None:
+    try:
+        if not needs_migration(path):
+            with suppress(StorageDamaged):  # the server repairs or reports it
+                check_folder(path)
+    except StorageFailed as error:
+        raise CommandFailed(f"cannot start: {error}") from None
+    probe = path / ".writable"
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+        probe.touch()
+        probe.unlink()
+    except OSError as error:
+        why = (error.strerror or str(error)).lower()
+        raise CommandFailed(f"--data-dir: cannot write in {path}: {why}", exit_code=2) from None
+
+
+def _close_data_path(path: Path) -> None:
+    """A folder that was there may be open to all users. One with something else in it, and no store
+    yet, is none of ours: ``/tmp`` must not be closed by a mistake."""
+    try:
+        found = list(path.iterdir())
+        is_ours = not found or path / _STORE_FILE in found
+        closed = close_to_others(path.resolve(), *found) if is_ours else []
+    except OSError as error:
+        log.warning("others may read what is in %s: %s", path, error.strerror)
+        return
+    if closed:
+        log.warning("%s was open to other users of this machine, and is not any more", path)

@@ -1,0 +1,185 @@
+"""``kotoba-cluster --processes``: is to the nodes of a machine what systemd is to it.
+
+It takes no part in requests. Each node holds a pipe from it and stops gracefully when that is
+closed, so none outlives it, not even after SIGKILL. A node that ends is started again, while the
+others go on; but one that refuses its first start ends them all, for somebody is there to read why.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import signal
+import socket
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from subprocess import PIPE
+from typing import Final, TextIO
+
+from kotoba_server.command_errors import CommandFailed
+from kotoba_server.daemon.dev_cluster import node_command, node_environment
+from kotoba_server.daemon.systemd import tell_manager
+from kotoba_server.settings import NodeSettings, variables_of
+
+__all__ = ["Processes"]
+
+log = logging.getLogger("kotoba.processes")
+
+_PAUSE_S_MIN: Final = 0.5
+_PAUSE_S_MAX: Final = 30.0
+"""Before a node is started again: twice as long each time, until it has lived for so long."""
+_STOP_S: Final = 30.0
+"""Who has not stopped by then is killed; half of what ``systemd/kotoba.service`` gives us."""
+_CHUNK_BYTES: Final = 1 << 16
+
+
+class Processes:
+    """Those of ``nodes``, until ``stopped`` is set."""
+
+    def __init__(self, nodes: Sequence[NodeSettings], stopped: asyncio.Event) -> None:
+        self._stopped = stopped
+        self._children = [_Child(node, stopped, self._report) for node in nodes]
+
+    async def run(self) -> None:
+        """Returns when all have ended. Raises CommandFailed where one of them cannot start."""
+        asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._reload)
+        with tempfile.TemporaryDirectory(prefix="kotoba-") as sockets:
+            lives = [
+                asyncio.create_task(child.keep_running(Path(sockets, str(place))))
+                for place, child in enumerate(self._children)
+            ]
+            await self._stopped.wait()
+            tell_manager(state="STOPPING")
+            await asyncio.wait(lives, timeout=_STOP_S)
+            self.kill()
+            for outcome in await asyncio.gather(*lives, return_exceptions=True):
+                if outcome is not None:
+                    raise outcome
+
+    def kill(self) -> None:
+        """All that still run, at once."""
+        for child in self._children:
+            child.send(signal.SIGKILL)
+
+    def _reload(self) -> None:
+        """SIGHUP would end a node that has no certificate, or is still starting."""
+        for child in self._children:
+            if child.is_ready and child.settings.tls_cert is not None:
+                child.send(signal.SIGHUP)
+
+    def _report(self) -> None:
+        """The machine is ready when all its nodes are."""
+        if self._stopped.is_set():
+            return
+        said = {child.name: child.status for child in self._children}
+        alike = set(said.values())
+        status = alike.pop() if len(alike) == 1 else "; ".join(map(": ".join, said.items()))
+        is_ready = all(child.is_ready for child in self._children)
+        tell_manager(state="READY" if is_ready else None, status=status)
+
+
+class _Child:
+    """One node, through all its restarts."""
+
+    def __init__(
+        self, settings: NodeSettings, stopped: asyncio.Event, on_change: Callable[[], None]
+    ) -> None:
+        self.settings = settings
+        self.name = settings.node_id
+        self.status = "starting"
+        self.is_ready = False
+        self._stopped = stopped
+        self._on_change = on_change
+        self._has_started = False
+        self._process: asyncio.subprocess.Process | None = None
+
+    async def keep_running(self, notify: Path) -> None:
+        """``notify``: where it says how it is, as it would to systemd."""
+        loop = asyncio.get_running_loop()
+        try:
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as heard:
+                heard.bind(str(notify))
+                loop.add_reader(heard, self._hear, heard)
+                try:
+                    await self._run_again_and_again(notify)
+                finally:
+                    loop.remove_reader(heard)
+        except OSError as error:
+            raise CommandFailed(f"{self.name} cannot be started: {error}") from None
+        finally:
+            self._stopped.set()
+
+    def send(self, number: signal.Signals) -> None:
+        if self._process is not None:
+            with contextlib.suppress(ProcessLookupError):
+                self._process.send_signal(number)
+
+    async def _run_again_and_again(self, notify: Path) -> None:
+        pause_s = _PAUSE_S_MIN
+        while not self._stopped.is_set():
+            began = time.monotonic()
+            code = await self._run_once(notify)
+            if self._stopped.is_set():
+                return
+            if code > 0 and not self._has_started:
+                raise CommandFailed(f"{self.name} cannot start, so none runs", exit_code=code)
+            if time.monotonic() - began > _PAUSE_S_MAX:
+                pause_s = _PAUSE_S_MIN
+            self.is_ready = False
+            self.status = f"ended by signal {-code}" if code < 0 else f"ended with code {code}"
+            log.error("%s %s, and is started again in %g s", self.name, self.status, pause_s)
+            self._on_change()
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._stopped.wait(), pause_s)
+            pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+
+    async def _run_once(self, notify: Path) -> int:
+        """Its exit code. Only its name is on the command line, which all users can read."""
+        own = variables_of(self.settings, but="processes")
+        process = self._process = await asyncio.create_subprocess_exec(
+            *node_command({"node_id": self.name}),
+            env={**node_environment(), **own, "NOTIFY_SOCKET": str(notify)},
+            stdin=PIPE,
+            stdout=PIPE,
+            stderr=PIPE,
+            start_new_session=True,  # Ctrl-C is for us
+        )
+        log.info("%s runs as process %d", self.name, process.pid)
+        leash = process.stdin
+        assert leash is not None
+        stopping = asyncio.create_task(self._stopped.wait())
+        stopping.add_done_callback(lambda _: leash.close())
+        try:
+            await asyncio.gather(
+                self._relay(process.stdout, sys.stdout), self._relay(process.stderr, sys.stderr)
+            )
+            return await process.wait()
+        finally:
+            stopping.cancel()
+
+    def _hear(self, heard: socket.socket) -> None:
+        self._has_started = True
+        for line in heard.recv(_CHUNK_BYTES).decode(errors="replace").splitlines():
+            self.is_ready |= line == "READY=1"
+            if line.startswith("STATUS="):
+                self.status = line.removeprefix("STATUS=")
+        self._on_change()
+
+    async def _relay(self, source: asyncio.StreamReader | None, target: TextIO) -> None:
+        """In whole lines, so that those of two nodes do not mix."""
+        assert source is not None
+        rest = b""
+        while chunk := await source.read(_CHUNK_BYTES):
+            *lines, rest = (rest + chunk).split(b"\n")
+            with contextlib.suppress(OSError):  # whoever read our output is gone
+                target.writelines(self._signed(line.decode(errors="replace")) for line in lines)
+                target.flush()
+
+    def _signed(self, line: str) -> str:
+        if self.settings.log_format == "json" and line.startswith('{"'):
+            return f'{{"process": "{self.name}", {line[1:]}\n'
+        return f"{self.name} | {line}\n"

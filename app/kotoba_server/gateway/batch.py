@@ -1,0 +1,428 @@
+"""A batch, from its bytes to the operations that can be tried, each for itself.
+
+An operation that is malformed, or that names the ``ref`` of a failed one, gets its error here; all
+others go to the database in one call, and their results back to where they stood.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from pydantic import BaseModel, ValidationError
+from pydantic_core import from_json
+
+from cluster_core.errors import DependencyFailed, KotobaError, TooLarge
+from cluster_core.graph.keyed_operations import FindingOperation
+from cluster_core.graph.operations import BatchOperation as CoreBatchOperation
+from cluster_core.graph.operations import OperationResult, work_of
+from kotoba_server.gateway.problems import invalid, invalid_body
+from kotoba_server.gateway.schemas.operations import (
+    BATCH,
+    BATCH_OPERATION,
+    BatchOperation,
+    read_operation,
+)
+from kotoba_server.gateway.time_slice import Pace
+
+__all__ = [
+    "Batch",
+    "keys_of",
+    "read_json_batch",
+    "read_ndjson_batch",
+    "refuse_repeated_keys",
+    "refuse_very_many_values",
+]
+
+VALUES_PER_OPERATION: Final = 10
+"""So many values are at most as much work as an operation without any."""
+
+BYTES_PER_OPERATION: Final = 4 << 10
+"""So many bytes of a line are as much work as a short line."""
+
+BYTES_PER_TURN: Final = 512 << 10
+"""White space looked through between two pauses, at 10 ns a byte."""
+
+VALUES_MAX: Final = 34_000
+"""JSON values in one request or operation, not counting the lists in an operation's properties. A
+query has up to 10,000 literals, and a bytes literal counts as three values."""
+
+CONTAINERS_MAX: Final = 64_000
+"""JSON objects and arrays in one operation; each costs 30 times as much as a number. This is enough
+to fill an entity with links (one object each) or with 32-byte hashes (two each)."""
+
+SHORT_BYTES: Final = 64 << 10
+"""A body that is no longer is parsed in one piece: some milliseconds."""
+
+RUN_BYTES: Final = 8 << 10
+"""Of a longer one at least so much is: some 40 edges."""
+
+_TEXT: Final = re.compile(rb"[^ \t\r\n]")
+_HEAD: Final = re.compile(rb'\s*+\{\s*+"operations"\s*+:\s*+\[\s*+')
+_TAIL: Final = re.compile(rb"\s*+\}\s*+")
+_BETWEEN: Final = re.compile(rb"\}[ \t\r\n]*+,[ \t\r\n]*+\{")
+_RAW: Final = msgspec.json.Decoder(msgspec.Raw)
+_TRAILING: Final = re.compile(r"trailing characters \(byte (\d+)\)")
+_MANY: Final = re.compile(
+    rb'(?:[^",\[{]*+(?:"[^"]*+"[^",\[{]*+){0,2}+[,\[{]){%d}+' % (VALUES_MAX + 1)
+)
+"""Commas and opening brackets outside of strings, in which nothing is escaped. In JSON at most two
+strings, a key and a value, stand between two of them; what is none is found out by the parser."""
+_MANY_CONTAINERS: Final = re.compile(
+    rb'(?:[^"\[{]*+(?:"[^"]*+"[^"\[{]*+)*+[\[{]){%d}+' % (CONTAINERS_MAX + 1)
+)
+
+
+class _Properties(msgspec.Struct):
+    """The fields of an operation that may hold long lists, unparsed."""
+
+    properties: msgspec.Raw = msgspec.Raw()
+    on_create: msgspec.Raw = msgspec.Raw()
+
+
+_PROPERTIES: Final = msgspec.json.Decoder(_Properties)
+_NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
+
+
+class Malformed(NamedTuple):
+    """An operation that cannot be tried; its ``ref``, where it has one, fails who names it."""
+
+    error: KotobaError
+    ref: str | None = None
+
+
+Line = BatchOperation | Malformed
+
+
+async def read_json_batch(
+    body: bytes, operations_max: int, bytes_max: int, pace: Pace, *, what: str = "batch"
+) -> Sequence[Line]:
+    """The operations of ``{"operations": […]}``, of at most ``bytes_max`` each."""
+    if len(body) <= SHORT_BYTES:
+        lines = _all_at_once(body)
+        if lines is not None:
+            _check_count(len(lines), operations_max, what)
+            return lines
+    elif (lines := await _in_runs(body, operations_max, bytes_max, pace)) is not None:
+        return lines
+    await pace.turn()
+    texts: list[bytes] = []
+    for text in _texts(body, bytes_max):
+        texts.append(text)
+        _check_count(len(texts), operations_max, what)
+        await pace.before(_work_in(text))
+    return await _read_all(texts, _line, pace)
+
+
+def _all_at_once(body: bytes) -> Sequence[Line] | None:
+    """A third of the work for each operation; None where something is wrong."""
+    try:
+        request = BATCH.validate_json(body)
+    except ValidationError:
+        return None
+    request.refuse_unknown()
+    if 1 + sum(map(keys_of, request.operations)) != body.count(b":"):
+        refuse_repeated_keys(body)
+    return request.operations
+
+
+async def _in_runs(
+    body: bytes, operations_max: int, bytes_max: int, pace: Pace
+) -> Sequence[Line] | None:
+    """A long body as several short ones; None where something is wrong, or an operation long.
+
+    Where one operation ends and the next begins is guessed. A cut anywhere else leaves a string or
+    a bracket open, so what is before it is no JSON.
+    """
+    lines: list[Line] = []
+    head, position = b"", 0
+    await pace.turn()
+    while position < len(body):
+        cut = _BETWEEN.search(body, position + RUN_BYTES, position + SHORT_BYTES)
+        end, tail = (len(body), b"") if cut is None else (cut.start() + 1, b"]}")
+        if end - position > min(SHORT_BYTES, bytes_max):
+            return None
+        text = head + body[position:end] + tail
+        await pace.before(_work_in(text) + text.count(b"{") + text.count(b"}"))
+        try:
+            run = _all_at_once(text)
+        except KotobaError:
+            return None
+        if run is None or len(lines) + len(run) > operations_max:
+            return None
+        lines += run
+        head, position = b'{"operations":[', end if cut is None else cut.end() - 1
+    return lines
+
+
+def _texts(body: bytes, bytes_max: int) -> Iterator[bytes]:
+    """The texts of the operations, one after the other: to parse them all at once would take a
+    second, in which no heartbeat leaves."""
+    head = _HEAD.match(body)
+    if head is None:
+        raise _no_batch(body, 'must be {"operations": […]}')
+    position = head.end()
+    separator = b"]" if body.startswith(b"]", position) else b","
+    if separator == b"]":
+        position += 1
+    while separator == b",":
+        end = position + _length(body, position, bytes_max)
+        yield body[position:end]
+        separator, position = body[end : end + 1], end + 1
+    if separator != b"]" or _TAIL.fullmatch(body, position) is None:
+        raise _no_batch(body, f"is no JSON, or has more than operations (byte {position})")
+
+
+def _length(body: bytes, begin: int, bytes_max: int) -> int:
+    """How long the JSON at ``begin`` is, with the white space behind it.
+
+    msgspec looks over it without making anything of it (1 µs), and complains about what follows.
+    """
+    window = memoryview(body)[begin : begin + bytes_max + 1]
+    try:
+        _RAW.decode(window)
+    except (msgspec.DecodeError, RecursionError) as error:
+        found = _TRAILING.search(str(error))
+        if found is not None:
+            return int(found[1]) - 1  # it counts from one
+        if len(window) <= bytes_max:
+            raise _no_batch(body, f"{error}, of what begins at byte {begin}") from None
+    if len(window) <= bytes_max:
+        raise _no_batch(body, "ends too early")
+    detail = f"An operation may have {bytes_max} bytes, this has more, or is no JSON"
+    raise TooLarge(detail, limit=bytes_max)
+
+
+def _no_batch(body: bytes, why: str) -> KotobaError:
+    """What is wrong with ``body`` as a whole; in detail where that takes little time."""
+    if len(body) > SHORT_BYTES:
+        return invalid("body", why)
+    try:
+        BATCH.validate_json(body).refuse_unknown()
+        refuse_repeated_keys(body)
+    except ValidationError as error:
+        return invalid_body(error, body)
+    except KotobaError as error:
+        return error
+    return invalid("body", why)
+
+
+async def read_ndjson_batch(
+    body: bytes, operations_max: int, bytes_max: int, pace: Pace
+) -> Sequence[Line]:
+    """One operation a line, of at most ``bytes_max``; empty lines are nothing."""
+    if len(body) > SHORT_BYTES:
+        await pace.turn()
+    texts: list[bytes] = []
+    async for text in _lines(body, pace):
+        texts.append(text)
+        _check_count(len(texts), operations_max)
+    return await _read_all(texts, partial(_line_alone, bytes_max), pace)
+
+
+async def _read_all(
+    texts: Sequence[bytes], read: Callable[[bytes], Line], pace: Pace
+) -> Sequence[Line]:
+    lines: list[Line] = []
+    for text in texts:
+        await pace.before(_work_in(text))
+        lines.append(read(text))
+    return lines
+
+
+def _work_in(text: bytes) -> int:
+    return 1 + len(text) // BYTES_PER_OPERATION + text.count(b",") // VALUES_PER_OPERATION
+
+
+async def _lines(body: bytes, pace: Pace) -> AsyncIterator[bytes]:
+    """The lines that are not empty, one after the other: who has enough need not see millions."""
+    position = skipped = 0
+    while position < len(body):
+        text = _TEXT.search(body, position, position + BYTES_PER_TURN)
+        begin = position + BYTES_PER_TURN if text is None else text.start()
+        skipped += begin - position
+        position = begin
+        if skipped >= BYTES_PER_TURN:
+            skipped = 0
+            await pace.turn()
+        if text is not None:
+            position = body.find(b"\n", begin) + 1 or len(body)
+            yield body[begin:position]
+
+
+def _line_alone(bytes_max: int, text: bytes) -> Line:
+    """As :func:`_line`, but what is no good JSON, or too long, spoils nothing else."""
+    if len(text) > bytes_max:
+        detail = f"An operation may have {bytes_max} bytes, this has more"
+        return Malformed(TooLarge(detail, limit=bytes_max))
+    try:
+        return _line(text)
+    except KotobaError as error:
+        return Malformed(error, _ref_of(text))
+
+
+def _line(text: bytes) -> Line:
+    try:
+        refuse_very_many_values(text)
+    except KotobaError as error:
+        return Malformed(error)
+    try:
+        line = BATCH_OPERATION.validate_json(text)
+    except ValidationError as error:
+        problem = invalid_body(error, text)
+        if error.errors(include_url=False)[0]["type"] == "json_invalid":
+            raise problem from None
+        return Malformed(problem, _ref_of(text))
+    if keys_of(line) != text.count(b":"):
+        refuse_repeated_keys(text)
+    return line
+
+
+def _ref_of(text: bytes) -> str | None:
+    try:
+        ref = from_json(text).get("ref")
+    except (ValueError, AttributeError):
+        return None
+    return ref if isinstance(ref, str) else None
+
+
+def _check_count(count: int, operations_max: int, what: str = "batch") -> None:
+    if count > operations_max:
+        detail = f"A {what} may have {operations_max} operations, this has more"
+        raise TooLarge.beyond(f"{what}_operations_max", operations_max, detail)
+
+
+def refuse_very_many_values(text: bytes) -> None:
+    """Raise TooLarge for JSON of more values than a request, or an operation of several, needs.
+
+    To pydantic each costs up to 10 µs: together many seconds, in which nobody else has a turn.
+    """
+    if not _has_many_values(text):
+        return
+    if _has_many_values(_without_property_lists(text)):
+        detail = f"An operation, or a query, may have {VALUES_MAX} values in its JSON"
+        raise TooLarge(detail, limit=VALUES_MAX)
+    if _MANY_CONTAINERS.match(_without_escapes(text)):
+        detail = f"An operation may have {CONTAINERS_MAX} objects and arrays in its JSON"
+        raise TooLarge(detail, limit=CONTAINERS_MAX)
+
+
+def _has_many_values(text: bytes) -> bool:
+    if len(text) <= VALUES_MAX or sum(map(text.count, (b",", b"[", b"{"))) <= VALUES_MAX:
+        return False
+    return _MANY.match(_without_escapes(text)) is not None
+
+
+def _without_escapes(text: bytes) -> bytes:
+    return text.replace(b"\\\\", b"").replace(b'\\"', b"")
+
+
+def _without_property_lists(text: bytes) -> bytes:
+    """Return an operation's JSON without its property values, which the entity limits bound."""
+    try:
+        operation = _PROPERTIES.decode(text)
+        for properties in filter(None, (operation.properties, operation.on_create)):
+            names = len(_NAMES.decode(properties))
+            text = text.replace(bytes(properties), b"," * names, 1)
+    except (ValueError, RecursionError):
+        pass
+    return text
+
+
+# Repeated keys: pydantic takes the last of them, silently
+
+
+def keys_of(model: BaseModel) -> int:
+    """How many keys the JSON object of ``model`` had, where no value of it is an object."""
+    count = len(model.__pydantic_fields_set__)
+    properties = getattr(model, "properties", None)
+    return count + len(properties) if properties else count
+
+
+def refuse_repeated_keys(body: bytes) -> None:
+    """Raise InvalidRequest where an object in ``body``, which is valid JSON, repeats a key.
+
+    It costs a second parse with a call for every object, so callers first compare the number of
+    colons with the number of keys that they saw: equal numbers leave no room for a repeated key.
+    """
+    json.loads(body, object_pairs_hook=_once_each)
+
+
+def _once_each(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    document = dict(pairs)
+    if len(document) != len(pairs):
+        raise invalid("body", f"the key {_first_repeated(pairs)!r} stands twice in one object")
+    return document
+
+
+def _first_repeated(pairs: list[tuple[str, Any]]) -> str:
+    seen: set[str] = set()
+    for name, _ in pairs:
+        if name in seen:
+            break
+        seen.add(name)
+    return name
+
+
+# References
+
+
+class Batch:
+    """The operations of a batch that can be tried, and the place of each result."""
+
+    def __init__(self, entity_items_max: int) -> None:
+        self._entity_items_max = entity_items_max
+        self.operations: list[CoreBatchOperation | FindingOperation] = []
+        self._results: list[KotobaError | None] = []
+        self._known: set[str] = set()
+        self._failed: set[str] = set()
+
+    async def add_all(self, lines: Sequence[Line], pace: Pace) -> None:
+        for line in lines:
+            await pace.before(work_of(line))
+            self._add(line)
+
+    def results(
+        self, tried: Sequence[OperationResult | KotobaError]
+    ) -> list[OperationResult | KotobaError]:
+        """All results in the order of the request; ``tried`` are those of ``operations``."""
+        assert len(tried) == len(self.operations)
+        rest = iter(tried)
+        return [next(rest) if own is None else own for own in self._results]
+
+    def _add(self, line: Line) -> None:
+        if isinstance(line, Malformed):
+            self._fail(line.error, line.ref)
+            return
+        try:
+            operation = self._resolve(line)
+        except KotobaError as error:
+            self._fail(error, line.ref)
+            return
+        self.operations.append(operation)
+        self._results.append(None)
+        if line.ref is not None:
+            self._known.add(line.ref)
+
+    def _fail(self, error: KotobaError, ref: str | None) -> None:
+        self._results.append(error)
+        if ref is not None and ref not in self._known:
+            self._failed.add(ref)
+
+    def _resolve(self, line: BatchOperation) -> CoreBatchOperation | FindingOperation:
+        line.refuse_unknown()
+        ref = line.ref
+        if ref is not None and (ref in self._known or ref in self._failed):
+            raise invalid("ref", f"{ref!r} is the ref of an earlier operation")
+        return read_operation(line, self._entity_items_max, ref, self._reference)
+
+    def _reference(self, name: str, where: str) -> str:
+        if name in self._failed:
+            raise DependencyFailed(f"The operation that ${name} names failed", ref=name)
+        if name not in self._known:
+            raise invalid(where, f"${name} names no earlier operation")
+        return name

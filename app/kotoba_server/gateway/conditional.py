@@ -1,0 +1,26 @@
+"""Conditional reads with If-None-Match (RFC 9110, section 13.1.2)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from starlette.types import Scope
+
+from kotoba_server.gateway.problems import Answer
+
+__all__ = ["IF_NONE_MATCH", "unless_cached"]
+
+IF_NONE_MATCH: Final = b"if-none-match"
+
+
+def unless_cached(answer: Answer, scope: Scope) -> Answer:
+    """Return 304 instead of ``answer`` if the request lists its entity tag.
+
+    Our tags are CIDs, which contain no quotes or commas, so a substring search is the weak
+    comparison that the RFC asks for.
+    """
+    for name, tags in scope["headers"]:
+        if name == IF_NONE_MATCH and (tags == b"*" or dict(answer.headers)[b"etag"] in tags):
+            headers = [it for it in answer.headers if not it[0].startswith(b"content-")]
+            return Answer(304, headers, b"")
+    return answer

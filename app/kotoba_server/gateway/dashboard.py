@@ -1,0 +1,92 @@
+"""``/`` for browsers: the dashboard, a page with its files.
+
+Its sources are in ``clients/dashboard``. The folder ``page`` is built from them when the project is
+installed, and by ``make dashboard``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from fastapi import FastAPI, Request
+from fastapi.responses import FileResponse, HTMLResponse, RedirectResponse, Response
+from fastapi.staticfiles import StaticFiles
+from starlette.types import Scope
+
+from kotoba_server.gateway.origin_checks import guards
+from kotoba_server.gateway.proxies import public_prefix
+
+__all__ = ["DASHBOARD", "add_dashboard", "wants_dashboard"]
+
+DASHBOARD: Final = "/dashboard"
+PAGE: Final = Path(__file__).with_name("page")
+MISSING: Final = """\
+<!doctype html><html lang="en"><meta charset="utf-8"><title>Kotoba</title>
+<p>The dashboard is not built: run <code>make dashboard</code> where this node is installed from,
+then load this page again. <a href="docs">The API</a> is there.</p></html>
+"""
+
+
+def wants_dashboard(scope: Scope) -> bool:
+    """Whether ``/`` is asked for by a browser that opens a page; programs get JSON there."""
+    return scope["method"] in ("GET", "HEAD") and any(
+        name == b"accept" and b"text/html" in value for name, value in scope["headers"]
+    )
+
+
+def add_dashboard(api: FastAPI) -> None:
+    """Serve the page, to everybody: it has nothing of the cluster in it."""
+
+    @api.get(DASHBOARD, include_in_schema=False)
+    async def dashboard(request: Request) -> Response:
+        prefix = public_prefix(request.scope)
+        if prefix and request.scope.get("raw_path") == prefix.encode():
+            return RedirectResponse(f"{prefix}/")  # the page links to its files by relative paths
+        headers = _headers(request, request.app.state.database.addresses())
+        index = PAGE / "index.html"
+        if not index.exists():
+            return HTMLResponse(MISSING, status_code=503, headers=headers)
+        return FileResponse(index, headers=headers)
+
+    api.mount(f"{DASHBOARD}/", _Files(directory=PAGE, check_dir=False), name="dashboard-files")
+
+
+class _Files(StaticFiles):
+    async def check_config(self) -> None:
+        """Without the folder no file is found, which is no failure of the node."""
+
+    def file_response(self, *args: object, **options: object) -> Response:
+        """Kept, but asked for again: another version of the node has other ones.
+
+        The page is among them, and would work in a stranger's frame as ``/dashboard%2Findex.html``:
+        as a file it may do nothing.
+        """
+        response: Response = super().file_response(*args, **options)  # type: ignore[arg-type]
+        response.headers["Cache-Control"] = "no-cache"
+        response.headers.update(guards(("default-src 'none'", "frame-ancestors 'none'")))
+        return response
+
+
+def _headers(request: Request, members: Iterable[str]) -> dict[str, str]:
+    """The page runs its own files, and talks to members: to another one when this one is lost."""
+    scheme = request.url.scheme
+    others = "".join(f" {scheme}://{one} {_socket(scheme)}://{one}" for one in members)
+    own = f"{_socket(scheme)}://{request.url.netloc}"
+    policy = (
+        "default-src 'none'",
+        "script-src 'self'",
+        "style-src 'self'",
+        "img-src 'self' data:",
+        "worker-src 'self'",
+        f"connect-src 'self' {own}{others}",
+        "base-uri 'none'",
+        "form-action 'none'",
+        "frame-ancestors 'none'",
+    )
+    return guards(policy)
+
+
+def _socket(scheme: str) -> str:
+    return "wss" if scheme == "https" else "ws"

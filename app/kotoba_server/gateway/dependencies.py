@@ -1,0 +1,64 @@
+"""What the endpoints that FastAPI serves get from their application and their request.
+
+All are coroutines: FastAPI calls what is none in a thread.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import Depends, Header, Request
+
+from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.types import Timestamp
+from kotoba_server.gateway.metrics import Metrics
+from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.requests import given_in, headers_of, parameters_of
+from kotoba_server.gateway.schemas.reads import NoParameters
+from kotoba_server.gateway.schemas.values import Omissible, TimestampText
+from kotoba_server.gateway.time_slice import Pace
+
+__all__ = ["OwnPace", "ServedDatabase", "ServedMetrics", "Session", "given_once", "no_parameters"]
+
+
+async def _database(request: Request) -> Database:
+    database: Database = request.app.state.database
+    return database
+
+
+async def _metrics(request: Request) -> Metrics:
+    metrics: Metrics = request.app.state.metrics
+    return metrics
+
+
+async def _pace(request: Request) -> Pace:
+    return Pace(request.app.state.hot_path.turns)
+
+
+async def _session(
+    kotoba_session: Annotated[
+        Omissible[TimestampText],
+        Header(alias="Kotoba-Session", description="A timestamp that the answer must include."),
+    ] = None,
+) -> Timestamp | None:
+    if kotoba_session is None:
+        return None
+    return parse_timestamp(kotoba_session, where="header.kotoba-session")
+
+
+async def given_once(request: Request) -> None:
+    """Refuse parameters and headers that are repeated: the framework would take the last."""
+    headers_of(request.scope)
+    given_in(request.scope["query_string"])
+
+
+async def no_parameters(request: Request) -> None:
+    """Refuse query parameters where none are known."""
+    if request.scope["query_string"]:
+        parameters_of(request.scope["query_string"], NoParameters)
+
+
+ServedDatabase = Annotated[Database, Depends(_database)]
+OwnPace = Annotated[Pace, Depends(_pace)]
+ServedMetrics = Annotated[Metrics, Depends(_metrics)]
+Session = Annotated[Timestamp | None, Depends(_session)]

@@ -1,0 +1,411 @@
+"""The gateway of one node: the ASGI application that clients talk to.
+
+::
+
+    request ──► Gateway ──► browsers                     403 where a foreign page may have sent it
+                   ├──────► hot path (a dictionary)      operations, batch, query, Cypher, nodes
+                   └──────► FastAPI                      everything else, and all of OpenAPI
+
+Everybody is asked for his API key before he comes to either of the last two. Peers do not come
+here: the transport answers them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from time import perf_counter
+from typing import Any, Final
+
+from fastapi import Depends, FastAPI, Request, Response
+from fastapi.exceptions import RequestValidationError
+from fastapi.routing import APIRoute
+from starlette.exceptions import HTTPException
+from starlette.routing import Match, Mount
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from cluster_core.common.tracing import is_traced
+from cluster_core.errors import KotobaError, NotFound
+from kotoba_server.audit import AuditLog
+from kotoba_server.gateway.access import OPEN, ROLES, Access
+from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
+from kotoba_server.gateway.dependencies import no_parameters
+from kotoba_server.gateway.docs import add_docs
+from kotoba_server.gateway.fast_path import HotPath
+from kotoba_server.gateway.metrics import Metrics
+from kotoba_server.gateway.origin_checks import Browsers, MemberPages, from_page
+from kotoba_server.gateway.paths import NODE_PREFIX
+from kotoba_server.gateway.point_reads import PromptNodes
+from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.problems import (
+    MethodNotAllowed,
+    error_answer,
+    invalid_framework_request,
+    stopped_answer,
+)
+from kotoba_server.gateway.proxies import ReverseProxy, public_prefix
+from kotoba_server.gateway.rendering import NO_STORE, as_response, json_answer
+from kotoba_server.gateway.routes import (
+    backups,
+    cypher,
+    delete_all,
+    distribution,
+    entities,
+    events,
+    indexes,
+    issues,
+    keys,
+    members,
+    operations,
+    partitions,
+    queries,
+    restore,
+    standby,
+    status,
+    transactions,
+)
+from kotoba_server.gateway.schemas.events import event_schemas
+from kotoba_server.gateway.schemas.keys import document_access
+from kotoba_server.gateway.schemas.status import Root
+from kotoba_server.gateway.schemas.values import say_widths
+from kotoba_server.gateway.websockets import serve_socket
+from kotoba_server.request_ids import with_id
+from kotoba_server.version import package_version
+
+__all__ = ["Gateway", "create_api", "create_app"]
+
+TITLE: Final = "Kotoba"
+DESCRIPTION: Final = """\
+A distributed property-graph database. Every node of the cluster answers every request.
+
+Errors are problem documents (RFC 9457) with a `code`; 307 and 503 mean: certainly not executed.
+Unknown fields and parameters are errors, and types are strict.
+
+Values: null, bool, int (64 bits), float (finite), string, lists of these, bytes as
+`{"/": {"bytes": "<base64, no padding>"}}`, links as `{"/": "<cid>"}`, and dates, times and
+durations as `{"/": {"date": "1984-10-11"}}`.
+
+`WS /v1/events` sends events as JSON text (`EventMessage`): what happens in the cluster, and every
+change of the graph. Its own document, in AsyncAPI, is at `/asyncapi.json`.
+
+Where the cluster has API keys, send yours as `Authorization: Bearer <key>`; browsers send
+`{"key": "<key>"}` as the first message of a WebSocket. Of the roles `reader`, `writer` and `admin`
+each may do what those before it do.
+"""
+METHODS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")
+_ASKED_ALL_THE_TIME: Final = ("/livez", "/readyz", "/metrics", "/metrics/targets")
+"""By machines, so that no trace is to tell of it."""
+
+
+def create_app(
+    database: Database,
+    *,
+    forward_default: bool = False,
+    cautions: Callable[[], Sequence[str]] = tuple,
+    wants_keys: bool = False,
+    hosts: Collection[str] = (),
+    certificate_expires_at: Callable[[], float | None] = lambda: None,
+    root_path: str = "",
+    trusted_proxies: Collection[str] = (),
+    internal: ASGIApp | None = None,
+) -> Gateway:
+    """The application that serves ``database``.
+
+    ``forward_default``: pass operations on to their leader unless the client says otherwise.
+    ``cautions``: what the status tells whoever runs this node to see to.
+    ``wants_keys``: let nobody in without an API key, though the cluster may have none yet.
+    ``hosts``: names of this node, beside those of the loopback and the address that a request came
+    to; browsers are refused that know it by others.
+    ``certificate_expires_at``: for the metrics; None without TLS.
+    ``root_path``: the path prefix under which a reverse proxy serves this server, like ``/graph``.
+    ``trusted_proxies``: addresses and networks whose X-Forwarded-For header is believed.
+    ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
+    """
+    metrics = Metrics(certificate_expires_at)
+    api = create_api()
+    access = Access(database, api.routes, AuditLog(), wants_keys=wants_keys)
+    hot_path = HotPath(database, access, metrics, forward_default=forward_default)
+    api.state.database = database
+    api.state.metrics = metrics
+    api.state.cautions = cautions
+    api.state.hot_path = hot_path
+    proxy = ReverseProxy(root_path, trusted_proxies) if root_path or trusted_proxies else None
+    browsers = Browsers(hosts, database.addresses)
+    return Gateway(api, access, hot_path, metrics, browsers, internal, proxy)
+
+
+class _Api(FastAPI):
+    """Its OpenAPI document has the schemas of events too, since FastAPI leaves out WebSockets, and
+    says which role each operation needs."""
+
+    def openapi(self) -> dict[str, Any]:
+        if self.openapi_schema is None:
+            document = super().openapi()
+            document["components"]["schemas"].update(event_schemas())
+            document_access(document, ROLES)
+            say_widths(document)
+        return super().openapi()
+
+
+def create_api() -> FastAPI:
+    """All endpoints, without a database to serve: enough for OpenAPI."""
+    api = _Api(
+        title=TITLE,
+        version=package_version(),
+        description=DESCRIPTION,
+        license_info={"name": "MIT", "identifier": "MIT"},
+        openapi_url=None,
+        docs_url=None,
+        redoc_url=None,
+        redirect_slashes=False,
+        generate_unique_id_function=_operation_id,
+        telemetry={
+            "tracing": is_traced(),
+            "metrics": False,
+            "logs": False,
+            "operation_spans": False,
+            "exclude": lambda scope: scope["path"] in _ASKED_ALL_THE_TIME,
+        },
+        exception_handlers={
+            KotobaError: _answer_error,
+            RequestValidationError: _answer_invalid,
+            HTTPException: _answer_http,
+            Exception: _answer_error,
+        },
+    )
+    for router in (
+        operations.router,
+        transactions.router,
+        delete_all.router,
+        queries.router,
+        cypher.router,
+        indexes.hot_router,
+        indexes.router,
+        restore.hot_router,
+        restore.router,
+        standby.hot_router,
+        standby.router,
+        keys.hot_router,
+        keys.router,
+        entities.hot_router,
+        entities.router,
+        status.router,
+        issues.router,
+        members.hot_router,
+        members.router,
+        distribution.router,
+        partitions.hot_router,
+        partitions.router,
+        backups.hot_router,
+        backups.router,
+        events.router,
+    ):
+        api.include_router(router)
+    api.add_api_route(
+        "/",
+        _root,
+        response_model=Root,
+        tags=["cluster"],
+        summary="Where to begin",
+        dependencies=[Depends(no_parameters)],
+    )
+    add_docs(api)
+    add_dashboard(api)
+    return api
+
+
+async def _root(request: Request) -> Response:
+    links = {
+        "docs": "/docs",
+        "openapi": "/openapi.json",
+        "asyncapi": "/asyncapi.json",
+        "status": "/v1/status",
+    }
+    document = {
+        "name": TITLE,
+        "version": package_version(),
+        "node_id": request.app.state.database.node_id,
+        "links": {name: public_prefix(request.scope) + path for name, path in links.items()},
+    }
+    return as_response(json_answer(document))
+
+
+def _operation_id(route: APIRoute) -> str:
+    return route.name.lstrip("_")
+
+
+class Gateway:
+    """Sends each request to who answers it; the hot ones past the framework. What is
+    public of it is shared with Bolt."""
+
+    def __init__(
+        self,
+        api: FastAPI,
+        access: Access,
+        hot_path: HotPath,
+        metrics: Metrics,
+        browsers: Browsers,
+        internal: ASGIApp | None = None,
+        proxy: ReverseProxy | None = None,
+    ) -> None:
+        self.api = api
+        self.database: Database = api.state.database
+        self.turns = hot_path.turns
+        self.access = access
+        self._hot = hot_path.by_method_and_path
+        self._node = hot_path.node
+        self.metrics = metrics
+        self._browsers = browsers
+        self._proxy = proxy
+        self._internal = internal
+        self._pages = MemberPages(self._admit, browsers)
+        nodes = PromptNodes(self.database, (browsers, access), metrics, self._admitted)
+        self.prompt: Final = None if is_traced() else nodes.take
+        """For a server that can do without a task."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        # Before the root path is removed: a proxy that blocks /internal/ would miss it there.
+        if (
+            self._internal is not None
+            and scope["type"] == "http"
+            and scope["path"].startswith("/internal/")
+        ):
+            await self._internal(scope, receive, send)
+            return
+        if self._proxy is not None and scope["type"] != "lifespan":
+            scope = self._proxy.rewritten(scope)
+        if scope["type"] == "lifespan":
+            await self.api(scope, receive, send)
+        elif scope["type"] == "websocket":
+            await serve_socket(self.api, self._browsers, self.access, scope, receive, send)
+        elif from_page(scope):
+            await self._pages(scope, receive, send)
+        else:
+            await self._admit(scope, receive, send)
+
+    async def _admit(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Ask who it is, before the body is read."""
+        if scope["path"] == "/" and wants_dashboard(scope):
+            scope = {**scope, "path": DASHBOARD}
+        try:
+            self._browsers.check(scope)
+            self.access.admit(scope)
+        except Exception as exception:
+            self.access.note_refusal(scope, exception)
+            status, headers, body = error_answer(exception, scope)
+            await send({"type": "http.response.start", "status": status, "headers": headers})
+            await send({"type": "http.response.body", "body": body})
+            self.metrics.observe("refused", scope["method"], status, 0.0)
+            return
+        if scope["state"]["need"] is OPEN and (yields := scope.get("yields")):
+            yields()
+        await self._admitted(scope, receive, send)
+
+    async def _admitted(self, scope: Scope, receive: Receive, send: Send) -> None:
+        send = self.access.audited(scope, send)
+        try:
+            if "request_id" in scope:
+                await with_id(self._serve, scope, receive, send)
+            else:
+                await self._serve(scope, receive, send)
+        finally:
+            self.access.leave(scope)
+
+    def _serve(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        path: str = scope["path"]
+        handler = self._hot.get((scope["method"], path))
+        if handler is not None:
+            return handler(scope, receive, send)
+        if scope["method"] == "HEAD":
+            scope, send = {**scope, "method": "GET"}, _without_body(send)
+        if scope["method"] == "GET" and path.startswith(NODE_PREFIX) and _is_last(path):
+            return self._node(scope, receive, send)
+        return self._through_framework(scope, receive, send)
+
+    async def _through_framework(self, scope: Scope, receive: Receive, send: Send) -> None:
+        started = perf_counter()
+        status = 0
+
+        async def send_and_note(message: Message) -> None:
+            nonlocal status
+            if message["type"] == "http.response.start":
+                status = message["status"]
+                message = _not_to_be_kept(message)
+            await send(message)
+            self.access.answered(scope, len(message.get("body", b"")))
+
+        try:
+            await self.api(scope, receive, send_and_note)
+        except asyncio.CancelledError:
+            if status:
+                raise
+            await as_response(stopped_answer(scope))(scope, receive, send_and_note)
+        except Exception:
+            # Starlette raises again what our handler has answered and logged already.
+            if status != 500:
+                raise
+        if status:  # else the client was gone before there was an answer
+            route = getattr(scope.get("route"), "path", "other")
+            self.metrics.observe(route, scope["method"], status, perf_counter() - started)
+
+
+def _not_to_be_kept(start: Message) -> Message:
+    """The start of an answer, with the contract's Cache-Control where it has none of its own."""
+    if any(name == b"cache-control" for name, _ in start["headers"]):
+        return start
+    return {**start, "headers": [*start["headers"], NO_STORE]}
+
+
+def _is_last(path: str) -> bool:
+    """Whether ``path`` ends in the one segment after the prefix of nodes."""
+    return len(path) > len(NODE_PREFIX) and path.find("/", len(NODE_PREFIX)) < 0
+
+
+def _without_body(send: Send) -> Send:
+    """For HEAD: the headers of GET, nothing else (RFC 9110, 9.3.2)."""
+
+    async def send_headers(message: Message) -> None:
+        if message["type"] == "http.response.body":
+            message = {**message, "body": b""}
+        await send(message)
+
+    return send_headers
+
+
+async def _answer_error(request: Request, exception: Exception) -> Response:
+    return as_response(error_answer(exception, request.scope))
+
+
+async def _answer_invalid(request: Request, exception: Exception) -> Response:
+    assert isinstance(exception, RequestValidationError)
+    error = invalid_framework_request(exception.errors())
+    return as_response(error_answer(error, request.scope))
+
+
+async def _answer_http(request: Request, exception: Exception) -> Response:
+    """What the router refuses: a path or a method that is not there."""
+    assert isinstance(exception, HTTPException)
+    scope = request.scope
+    error: KotobaError
+    if exception.status_code == 404:
+        error = NotFound(f"There is nothing at {scope['path'][:200]}")
+    elif exception.status_code == 405:
+        allow = _methods_of(scope)
+        error = MethodNotAllowed(f"This path has {', '.join(allow)}", allow=allow)
+    else:
+        return as_response(error_answer(exception, scope))
+    return as_response(error_answer(error, scope))
+
+
+def _methods_of(scope: Scope) -> list[str]:
+    """Every method that the path has; the router knows only those of its first match.
+
+    Mounted files match with every method, and have the two of reading.
+    """
+    routes = [route for route in scope["app"].routes if not isinstance(route, Mount)]
+    found = [
+        method
+        for method in METHODS
+        if any(route.matches({**scope, "method": method})[0] is Match.FULL for route in routes)
+    ]
+    return ["GET", "HEAD", *found[1:]] if "GET" in found else found or ["GET", "HEAD"]

@@ -1,0 +1,372 @@
+"""What this node counts, in the text format of Prometheus.
+
+The hot routes count with two dictionary look-ups (0.5 µs a request); the histogram of
+prometheus-client takes locks for threads that we do not have. It still writes the text.
+
+Which of these numbers should worry whom is in ``docs/alerts.md``.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple, get_args
+
+from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client.core import (
+    CounterMetricFamily,
+    GaugeMetricFamily,
+    HistogramMetricFamily,
+    InfoMetricFamily,
+    Metric,
+)
+
+from cluster_core.common.metrics import BUCKETS_S, Durations, Measures
+from cluster_core.common.status import (
+    BackupJobStatus,
+    ClusterStatus,
+    DamageState,
+    FollowStatus,
+    HealthStatus,
+    TaskStatus,
+)
+from cluster_core.compat.aliases import METRICS
+
+__all__ = ["Metrics", "Seen"]
+
+
+class Seen(NamedTuple):
+    """What the database says of itself; None where it cannot."""
+
+    is_ready: bool
+    health: HealthStatus | None = None
+    status: ClusterStatus | None = None
+    measures: Measures | None = None
+
+
+class Metrics:
+    """Requests by route, method and status; durations by route; the rest is :class:`Seen`.
+
+    ``certificate_expires_at``: in seconds since 1970; None: there is no certificate.
+    """
+
+    def __init__(self, certificate_expires_at: Callable[[], float | None] = lambda: None) -> None:
+        self._certificate_expires_at = certificate_expires_at
+        self._requests: Counter[tuple[str, str, int]] = Counter()
+        self._durations: dict[str, Durations] = {}
+        self._process: CollectorRegistry = CollectorRegistry()
+        ProcessCollector(registry=self._process)
+
+    def observe(self, route: str, method: str, status: int, seconds: float) -> None:
+        """Count one answered request. ``route`` is a template, never a path with a CID in it."""
+        self._requests[route, method, status] += 1
+        durations = self._durations.get(route)
+        if durations is None:
+            durations = self._durations[route] = Durations()
+        durations.add(seconds)
+
+    def text(self, seen: Seen) -> bytes:
+        """The page for Prometheus."""
+        families = [*self._of_gateway(), *_of_node(seen)]
+        if seen.status is not None:
+            families += _of_cluster(seen.status)
+        if seen.measures is not None:
+            families += _of_work(seen.measures)
+        families += _under_old_names(families)
+        registry = CollectorRegistry(auto_describe=False)
+        registry.register(_Families(families))
+        return generate_latest(registry) + generate_latest(self._process)
+
+    def _of_gateway(self) -> Iterator[Metric]:
+        requests = CounterMetricFamily(
+            "kotoba_http_requests",
+            "Requests answered by this node.",
+            labels=("route", "method", "status"),
+        )
+        for (route, method, status), count in sorted(self._requests.items()):
+            requests.add_metric((route, method, str(status)), count)
+        yield requests
+        yield _histogram(
+            "kotoba_http_request_duration_seconds",
+            "Time from the first byte of a request to the last of its answer.",
+            self._durations,
+            label="route",
+        )
+        expires_at = self._certificate_expires_at()
+        if expires_at is not None:
+            yield _gauge(
+                "kotoba_certificate_expiry_timestamp_seconds",
+                "When the TLS certificate in use expires, in seconds since 1970.",
+                expires_at,
+            )
+
+
+class _Families:
+    """Families that are computed already, as a collector."""
+
+    def __init__(self, families: list[Metric]) -> None:
+        self._families = families
+
+    def collect(self) -> Iterator[Metric]:
+        return iter(self._families)
+
+
+def _under_old_names(families: Iterable[Metric]) -> list[Metric]:
+    """Return a copy of each renamed family under its old name."""
+    by_name = {family.name: family for family in families}
+    copies = []
+    for old, new in METRICS.items():
+        if (family := by_name.get(new)) is not None:
+            copy = Metric(old, f"Old name of {new}.", family.type)
+            copy.samples = [one._replace(name=old + one.name[len(new) :]) for one in family.samples]
+            copies.append(copy)
+    return copies
+
+
+def _of_node(seen: Seen) -> Iterator[Metric]:
+    yield _gauge("kotoba_ready", "1 when this node can serve, as /readyz says.", seen.is_ready)
+    if seen.health is not None:
+        yield _gauge(
+            "kotoba_health_reasons",
+            "Reasons why the cluster is not healthy; /v1/health has them in words.",
+            len(seen.health.reasons),
+        )
+
+
+def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
+    replication, members, partitions = status.replication, status.membership, status.partitions
+    node = InfoMetricFamily("kotoba_node", "Who this is.")
+    node.add_metric((), {"node_id": status.node_id, "version": status.version})
+    yield node
+    yield _counter(
+        "kotoba_operations_processed",
+        "Operations that succeeded for clients of this node.",
+        replication.operations_processed,
+    )
+    yield _gauge(
+        "kotoba_operations_in_flight",
+        "Operations that wait for their outcome in a partition that is led here.",
+        replication.total_queued_operations,
+    )
+    own = next((node for node in members.nodes if node.node_id == status.node_id), None)
+    yield _gauge("kotoba_partitions", "Partitions of the cluster.", partitions.partition_count)
+    yield _gauge("kotoba_partitions_led", "Partitions led here.", own.leads if own else 0)
+    yield _gauge(
+        "kotoba_partitions_without_leader",
+        "Partitions of which this node knows no living leader: they take no writes.",
+        partitions.without_leader,
+    )
+    yield _gauge(
+        "kotoba_partitions_under_replicated",
+        "Partitions with fewer working voters than they should have, as far as this server knows.",
+        partitions.under_replicated,
+    )
+    yield _gauge(
+        "kotoba_partitions_moving",
+        "Partitions with a move under way or planned.",
+        partitions.moving,
+    )
+    yield _gauge("kotoba_replicas", "Replicas of partitions here.", own.replicas if own else 0)
+    yield _gauge(
+        "kotoba_meta_leader",
+        "1 at the leader of the meta group, which decides about members, indexes and keys; else 0.",
+        status.leader == status.node_id,
+    )
+    yield _gauges(
+        "kotoba_cluster_nodes",
+        "Members, by how they are heard.",
+        "state",
+        {
+            "active": members.active_nodes,
+            "suspected": members.suspected_nodes,
+            "failed": members.failed_nodes,
+        },
+    )
+    yield _gauges(
+        "kotoba_replication_lag_seconds",
+        "How long ago the slowest replica of a peer was level with what is led here.",
+        "peer",
+        {peer: ms / 1_000 for peer, ms in sorted(replication.replication_lag_ms.items())},
+    )
+    storage = status.storage
+    yield _gauges(
+        "kotoba_storage_state",
+        "1 for the state of this node's disk, 0 for the others; it takes writes while it is ok.",
+        "state",
+        {state: storage.state == state for state in ("ok", "full", "failed")},
+    )
+    yield _gauge("kotoba_storage_bytes", "Bytes that the store takes.", storage.disk_bytes)
+    yield _gauge(
+        "kotoba_storage_free_bytes", "Bytes that the disk has left.", storage.disk_free_bytes
+    )
+    yield _gauges(
+        "kotoba_damaged_stores",
+        "Damaged stores that this server knows of, by the state of their repair. A finished repair "
+        "is counted for an hour.",
+        "state",
+        {
+            state: sum(one.state == state for one in storage.damage)
+            for state in get_args(DamageState)
+        },
+    )
+    yield _counter(
+        "kotoba_scrubbed_bytes", "Bytes verified by the background scrub.", storage.scrubbed_bytes
+    )
+    follow = status.follow
+    yield _gauge(
+        "kotoba_follow_lag_seconds",
+        "How far this cluster is behind its source; NaN during the first copy, 0 without a source.",
+        _standby_lag_s(follow),
+    )
+    yield _gauge(
+        "kotoba_follow_unfenced",
+        "1 while this cluster is promoted and the old one may take writes too; else 0.",
+        follow is not None and follow.state == "promoted",
+    )
+    yield _gauge(
+        "kotoba_pinned_seconds",
+        "The age of the oldest pin: so much history is kept at least. 0 without any.",
+        max((pin.age_s for pin in status.pins), default=0),
+    )
+
+
+def _standby_lag_s(follow: FollowStatus | None) -> float:
+    if follow is None or follow.state == "stopped":
+        return 0
+    return math.nan if follow.state == "copying" else (follow.lag_ms or 0) / 1000
+
+
+def _of_work(measures: Measures) -> Iterator[Metric]:
+    failures = CounterMetricFamily(
+        "kotoba_operations_failed",
+        "Operations that failed for clients of this node, by the code of the problem.",
+        labels=("code",),
+    )
+    for code, count in sorted(measures.failures.items()):
+        failures.add_metric((code,), count)
+    yield failures
+    yield _histogram(
+        "kotoba_sync_duration_seconds",
+        "Time to make the write-ahead log durable. Every write waits for it, at a majority.",
+        {"": measures.syncs},
+    )
+    yield _histogram(
+        "kotoba_flush_duration_seconds",
+        "Time to write and apply the log entries that are due; the node does nothing else then.",
+        {"": measures.flushes},
+    )
+    yield _histogram(
+        "kotoba_tick_delay_seconds",
+        "How late ticks are: for so long something else kept this process, or its processor, busy.",
+        {"": measures.delays},
+    )
+    yield _counter(
+        "kotoba_leader_changes",
+        "Elections and hand-overs that this node saw, of all partitions.",
+        measures.leader_changes,
+    )
+    yield _gauge(
+        "kotoba_peers_connected",
+        "Members that this node has a connection with.",
+        measures.peers_connected,
+    )
+    yield _gauge(
+        "kotoba_replicas_diverged",
+        "Replicas, of all nodes, that differ from the others and are made anew.",
+        measures.replicas_diverged,
+    )
+    yield _gauge(
+        "kotoba_clock_ahead_seconds",
+        "How far this node's clock is ahead of its peers', at least; below 0 when it is behind.",
+        measures.clock_ahead_ms / 1_000,
+    )
+    yield _gauge("kotoba_event_subscribers", "Readers of events here.", measures.subscribers)
+    yield _counter(
+        "kotoba_event_subscribers_dropped",
+        "Readers of events that were let go because they did not keep up.",
+        measures.subscribers_dropped,
+    )
+    yield _counter(
+        "kotoba_warm_hits", "Records and lists of edges read from memory.", measures.warm_hits
+    )
+    yield _counter(
+        "kotoba_warm_misses",
+        "Records and lists of edges read from the store.",
+        measures.warm_misses,
+    )
+    yield _gauge("kotoba_warm_bytes", "Memory taken of warm_bytes_max.", measures.warm_bytes)
+    yield from _of_backups(measures.backups)
+    yield from _of_tasks(measures.tasks)
+
+
+def _of_tasks(tasks: Sequence[TaskStatus]) -> Iterator[Metric]:
+    yield _gauges(
+        "kotoba_task_failing",
+        "1 for a background task that failed within the last minute, or fatally; else 0.",
+        "task",
+        {task.name: task.is_failing for task in tasks},
+    )
+    failures = CounterMetricFamily(
+        "kotoba_task_failures", "Failures of a background task.", labels=("task",)
+    )
+    for task in tasks:
+        failures.add_metric((task.name,), task.failures)
+    yield failures
+
+
+def _of_backups(jobs: Sequence[BackupJobStatus]) -> Iterator[Metric]:
+    yield _gauges(
+        "kotoba_backup_age_seconds",
+        "Age of the newest moment that a job has saved; before that, the age of its first try.",
+        "backup",
+        {job.id: job.unsaved_s(time.time()) for job in jobs if job.every_s or job.upto},
+    )
+    yield _gauges(
+        "kotoba_backup_interval_seconds",
+        "How often a job is to make a backup, where it has a schedule.",
+        "backup",
+        {job.id: job.every_s for job in jobs if job.every_s is not None},
+    )
+    yield _gauges(
+        "kotoba_backup_failed",
+        "1 where the last backup of a job failed, or its sums did not agree; else 0.",
+        "backup",
+        {job.id: job.has_failed or job.doubt is not None for job in jobs},
+    )
+
+
+def _gauge(name: str, documentation: str, value: float) -> Metric:
+    return GaugeMetricFamily(name, documentation, value=value)
+
+
+def _gauges(name: str, documentation: str, label: str, values: Mapping[str, float]) -> Metric:
+    family = GaugeMetricFamily(name, documentation, labels=(label,))
+    for value_of, value in values.items():
+        family.add_metric((value_of,), value)
+    return family
+
+
+def _counter(name: str, documentation: str, value: float) -> Metric:
+    return CounterMetricFamily(name, documentation, value=value)
+
+
+def _histogram(
+    name: str, documentation: str, measured: Mapping[str, Durations], *, label: str | None = None
+) -> Metric:
+    """Without ``label`` there is one, under any name."""
+    family = HistogramMetricFamily(name, documentation, labels=(label,) if label else ())
+    for value_of, durations in sorted(measured.items()):
+        labels = (value_of,) if label else ()
+        family.add_metric(labels, _cumulative(durations.counts), durations.sum_s)
+    return family
+
+
+def _cumulative(counts: Iterable[int]) -> list[tuple[str, float]]:
+    buckets: list[tuple[str, float]] = []
+    total = 0
+    for bound, count in zip((*map(str, BUCKETS_S), "+Inf"), counts, strict=True):
+        total += count
+        buckets.append((bound, total))
+    return buckets

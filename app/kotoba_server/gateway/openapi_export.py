@@ -1,0 +1,37 @@
+"""Writes the documents in ``openapi/`` from the code: ``python -m kotoba_server.gateway.openapi_export``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+import orjson
+
+from kotoba_server.gateway.asyncapi import asyncapi_document
+from kotoba_server.gateway.main import create_api
+
+__all__ = ["ASYNCAPI_PATH", "PATH", "asyncapi_text", "openapi_text"]
+
+FOLDER: Final = Path(__file__).parents[3] / "openapi"
+PATH: Final = FOLDER / "openapi.json"
+ASYNCAPI_PATH: Final = FOLDER / "asyncapi.json"
+
+
+def openapi_text() -> bytes:
+    """The OpenAPI document, as the file has it."""
+    return _text(create_api().openapi())
+
+
+def asyncapi_text() -> bytes:
+    """The AsyncAPI document, as the file has it."""
+    return _text(asyncapi_document())
+
+
+def _text(document: dict[str, Any]) -> bytes:
+    return orjson.dumps(document, option=orjson.OPT_INDENT_2) + b"\n"
+
+
+if __name__ == "__main__":
+    FOLDER.mkdir(exist_ok=True)
+    PATH.write_bytes(openapi_text())
+    ASYNCAPI_PATH.write_bytes(asyncapi_text())

@@ -1,0 +1,145 @@
+"""``GET /v1/nodes/{cid}`` without a task, where all is as usual: in less than half the time.
+
+It is let in by the same guards as any request, and counted by the same. It has no errors of its
+own: whatever is not plain, or not found at the first try, goes on in the usual way, which says why.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import lru_cache, partial
+from time import perf_counter
+from typing import Any, Final, Protocol
+
+from starlette.types import ASGIApp
+
+from cluster_core.common.hlc import format_timestamp
+from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.read.point_reads import Stored
+from cluster_core.graph.cid import parse_cid
+from kotoba_server.gateway.access import READ, Access
+from kotoba_server.gateway.conditional import IF_NONE_MATCH
+from kotoba_server.gateway.metrics import Metrics
+from kotoba_server.gateway.origin_checks import Browsers
+from kotoba_server.gateway.paths import NODE_PATH, NODE_PREFIX
+from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.rendering import entity_answer
+from kotoba_server.gateway.requests import headers_of, session_of
+from kotoba_server.request_ids import REQUEST_ID
+
+__all__ = ["Asked", "PromptNodes"]
+
+SHOWN_MAX: Final = 8_192
+RECORD_BYTES_MAX: Final = 1 << 10
+SHOWN_BYTES_MAX: Final = 2 << 10
+"""So many answers are remembered, up to these sizes: some 12 MB, and 32 at most."""
+
+_TIMEOUT: Final = b"timeout_ms="
+_DIGITS_MAX: Final = 9
+
+
+class Asked(Protocol):
+    """A request that has come as a whole, and on which no task works."""
+
+    @property
+    def scope(self) -> Any: ...
+
+    def answer(self, whole: bytes) -> bool:
+        """Send head and body; False, and nothing, where the connection wants more care."""
+        ...
+
+    def pass_to(self, app: ASGIApp) -> None: ...
+
+
+class PromptNodes:
+    """See the module. ``admitted`` serves a request that was let in, and lets it leave."""
+
+    def __init__(
+        self,
+        database: Database,
+        guards: tuple[Browsers, Access],
+        metrics: Metrics,
+        admitted: ASGIApp,
+    ) -> None:
+        self._database = database
+        self._browsers, self._access = guards
+        self._metrics = metrics
+        self._admitted = admitted
+        self._limits = database.config.limits
+        self._shown: Callable[[Stored], _Shown | None] = lru_cache(SHOWN_MAX)(_if_small)
+
+    def take(self, asked: Asked) -> bool:
+        """Whether this sees to its answer."""
+        scope, started = asked.scope, perf_counter()
+        if not scope["path"].startswith(NODE_PREFIX) or scope["method"] != "GET":
+            return False
+        try:
+            headers, timeout_ms = headers_of(scope), self._timeout_ms(scope["query_string"])
+            if not timeout_ms or b"origin" in headers or REQUEST_ID in headers:
+                return False
+            if IF_NONE_MATCH in headers:
+                return False
+            digest, session = parse_cid(scope["path"][len(NODE_PREFIX) :]), session_of(headers)
+            self._browsers.check(scope)
+            self._access.admit(scope, READ)
+        except Exception:  # the usual way tells the client, and the log
+            return False
+        tell = partial(self._told, asked, session or 0, started, timeout_ms)
+        if not self._database.read_promptly(digest, timeout_ms, tell):
+            asked.pass_to(self._admitted)
+        return True
+
+    def _timeout_ms(self, query_string: bytes) -> int:
+        """0 where the parameters say anything else."""
+        if not query_string:
+            return self._limits.timeout_ms
+        digits = query_string.removeprefix(_TIMEOUT)
+        is_plain = digits != query_string and digits.isdigit() and len(digits) <= _DIGITS_MAX
+        return int(digits) if is_plain and int(digits) <= self._limits.timeout_ms_max else 0
+
+    def _told(
+        self,
+        asked: Asked,
+        session: Timestamp,
+        started: float,
+        timeout_ms: int,
+        stored: Stored | None,
+        read_at: Timestamp,
+    ) -> None:
+        scope = asked.scope
+        size = None if stored is None else self._answer(asked, stored, max(session, read_at))
+        took_s = perf_counter() - started
+        if size is None:
+            scope["query_string"] = b"%b%d" % (_TIMEOUT, max(1, timeout_ms - 1000 * took_s))
+            scope["started"] = started
+            asked.pass_to(self._admitted)
+            return
+        self._access.answered(scope, size)
+        self._access.leave(scope)
+        self._metrics.observe(NODE_PATH, "GET", 200, took_s)
+
+    def _answer(self, asked: Asked, stored: Stored, session: Timestamp) -> int | None:
+        """The size of the body that was sent."""
+        try:
+            known = self._shown(stored) if len(stored.record) <= RECORD_BYTES_MAX else None
+            before, behind, size = known or _shown(stored)
+        except Exception:  # likewise
+            return None
+        return size if asked.answer(before + format_timestamp(session).encode() + behind) else None
+
+
+_Shown = tuple[bytes, bytes, int]
+"""An answer before the value of its Kotoba-Session, and behind it; the size of its body."""
+
+
+def _shown(stored: Stored) -> _Shown:
+    _, headers, body = entity_answer(stored.entity(), 0, "strong")
+    lines = [b"HTTP/1.1 200 OK", *(b"%b: %b" % header for header in headers), b"", body]
+    before, _, behind = b"\r\n".join(lines).partition(b"session: %b" % format_timestamp(0).encode())
+    return before + b"session: ", behind, len(body)
+
+
+def _if_small(stored: Stored) -> _Shown | None:
+    """JSON may take twenty times what a record does."""
+    shown = _shown(stored)
+    return shown if shown[2] <= SHOWN_BYTES_MAX else None

@@ -1,0 +1,289 @@
+"""What the gateway asks of the database that it serves: ``KotobaCluster``, or a fake in a test."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from typing import TYPE_CHECKING, Literal, Protocol
+
+from cluster_core.catalog.api_keys import ApiKey, Role
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.metrics import Measures
+from cluster_core.common.status import (
+    BackupJobStatus,
+    ClusterStatus,
+    FollowStatus,
+    HealthStatus,
+    IndexStatus,
+    ListedMember,
+    MembersStatus,
+    Obstacle,
+    PartitionStatus,
+    PinStatus,
+    ReadyStatus,
+    RebalancingStatus,
+    RestoreStatus,
+)
+from cluster_core.common.types import Consistency, Digest, NodeId, NodeName, Timestamp
+from cluster_core.coordinator.read.point_reads import Tell
+from cluster_core.coordinator.statements.delete_all import Cleared
+from cluster_core.errors import KotobaError
+from cluster_core.graph.events import Event
+from cluster_core.graph.keyed_operations import FindingOperation
+from cluster_core.graph.operations import (
+    BatchOperation,
+    Operation,
+    OperationResult,
+    TransactionResult,
+)
+from cluster_core.jobs.backup.backups import ArchivePage
+from cluster_core.query.by_key import KeyedQuery
+from cluster_core.scan.access_path import Explanation
+from cluster_core.scan.plan import Query
+from cluster_core.scan.results import QueryResult
+from cluster_core.server.diagnostics import Issue
+from cluster_core.topology.placement.distribution import DistributionStats
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.statements import Access, CypherResult, CypherTransaction
+    from cluster_core.cypher.values import Datum
+
+__all__ = ["Database", "EventSubscription", "WriteConsistency"]
+
+WriteConsistency = Literal["strong", "eventual"]
+
+
+class EventSubscription(Protocol):
+    """Events in order; raises :class:`~cluster_core.graph.events.SlowReader` once some were missed."""
+
+    def __aiter__(self) -> AsyncIterator[Event]: ...
+    def close(self) -> None: ...
+
+
+class Database(Protocol):
+    """One node of the cluster. Every method may raise a KotobaError."""
+
+    @property
+    def node_id(self) -> NodeId: ...
+    @property
+    def config(self) -> ClusterConfig: ...
+
+    def read_promptly(self, digest: Digest, timeout_ms: int, tell: Tell) -> bool: ...
+
+    async def execute_operation(
+        self,
+        operation: Operation | FindingOperation,
+        *,
+        consistency: WriteConsistency = "strong",
+        idempotency_key: str | None = None,
+        principal: str = "",
+        nonce: bytes | None = None,
+        forward: bool = True,
+        timeout_ms: int | None = None,
+    ) -> OperationResult:
+        """``forward=False``: raises NotLeader (``leader``, and ``nonce`` for a creation)."""
+        ...
+
+    async def execute_batch(
+        self,
+        operations: Sequence[BatchOperation | FindingOperation],
+        *,
+        consistency: WriteConsistency = "strong",
+        idempotency_key: str | None = None,
+        principal: str = "",
+        timeout_ms: int | None = None,
+    ) -> list[OperationResult | KotobaError]: ...
+
+    async def execute_transaction(
+        self,
+        operations: Sequence[BatchOperation | FindingOperation],
+        *,
+        idempotency_key: str | None = None,
+        principal: str = "",
+        timeout_ms: int | None = None,
+    ) -> TransactionResult:
+        """Raises the error of the first operation that failed, with its ``index``."""
+        ...
+
+    async def delete_nodes(
+        self,
+        label: str | None = None,
+        *,
+        cursor: str | None = None,
+        limit: int = 1_000,
+        timeout_ms: int | None = None,
+    ) -> Cleared:
+        """One step; the next one takes the ``cursor`` of its answer."""
+        ...
+
+    async def delete_edges(
+        self,
+        label: str | None = None,
+        *,
+        cursor: str | None = None,
+        limit: int = 1_000,
+        timeout_ms: int | None = None,
+    ) -> Cleared: ...
+
+    async def execute_query(
+        self,
+        query: Query | KeyedQuery,
+        *,
+        consistency: Consistency = "strong",
+        as_of: Timestamp | None = None,
+        session: Timestamp | None = None,
+        max_staleness_ms: int | None = None,
+        timeout_ms: int | None = None,
+    ) -> QueryResult: ...
+
+    async def explain_query(
+        self, query: Query | KeyedQuery, *, as_of: Timestamp | None = None
+    ) -> Explanation: ...
+
+    async def cypher_access(self, statement: str) -> Access:
+        """Whether it reads, writes, or changes indexes and constraints; nothing runs."""
+        ...
+
+    async def execute_cypher(
+        self,
+        statement: str,
+        parameters: Mapping[str, Datum] | None = None,
+        *,
+        consistency: Consistency = "strong",
+        as_of: Timestamp | None = None,
+        session: Timestamp | None = None,
+        max_staleness_ms: int | None = None,
+        idempotency_key: str | None = None,
+        principal: str = "",
+        timeout_ms: int | None = None,
+        integer_ids: bool = False,
+    ) -> CypherResult: ...
+
+    def begin_cypher(
+        self,
+        *,
+        read_only: bool = False,
+        session: Timestamp | None = None,
+        timeout_ms: int | None = None,
+        eager_constraints: bool = False,
+        integer_ids: bool = False,
+    ) -> CypherTransaction: ...
+
+    async def declare_index(
+        self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None
+    ) -> tuple[IndexStatus, bool]:
+        """The second value says whether it is new."""
+        ...
+
+    async def drop_index(
+        self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None
+    ) -> IndexStatus: ...
+    async def indexes(self, *, timeout_ms: int | None = None) -> list[IndexStatus]: ...
+
+    def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
+        """Whose key has this SHA-256 (None: there was none); ANYBODY while there are no keys."""
+        ...
+
+    async def create_key(
+        self, name: str, role: Role, digest: Digest, *, expires_at: Timestamp | None = None
+    ) -> ApiKey: ...
+    async def revoke_key(self, id: str) -> ApiKey: ...
+    async def keys(self) -> Sequence[ApiKey]: ...
+
+    async def restore(
+        self,
+        target: str,
+        *,
+        cluster: str | None = None,
+        as_of: Timestamp | None = None,
+        with_keys: bool = False,
+        forget_keys: bool = False,
+    ) -> RestoreStatus: ...
+    async def restoring(self) -> RestoreStatus: ...
+    async def insist_on_restore(self, state: Obstacle) -> RestoreStatus: ...
+    async def give_up_restore(self) -> RestoreStatus: ...
+    async def begin_load(self, initial: str) -> RestoreStatus: ...
+    async def load_page(self, initial: str, page: bytes) -> int: ...
+    async def finish_load(self, initial: str, total: int) -> RestoreStatus: ...
+
+    async def follow(self, source: str) -> FollowStatus: ...
+    async def following(self) -> FollowStatus: ...
+    async def switch(self) -> FollowStatus: ...
+    async def promote(self) -> FollowStatus: ...
+    async def stop_following(self, *, empty: bool = False) -> FollowStatus: ...
+    async def answer_follower(self, question: bytes) -> bytes: ...
+
+    def addresses(self) -> Collection[str]:
+        """Where clients reach the members; none while there is no cluster."""
+        ...
+
+    def bolt_addresses(self) -> Sequence[str]:
+        """Where drivers of Bolt reach those that serve."""
+        ...
+
+    async def members(self, *, removed: bool = False) -> MembersStatus: ...
+    async def remove_member(self, node_id: NodeName, *, force: bool = False) -> ListedMember: ...
+    async def keep_member(self, node_id: NodeName) -> ListedMember: ...
+    async def change_member(
+        self,
+        node_id: NodeName,
+        *,
+        zone: str | None = None,
+        role: Literal["voter", "witness"] | None = None,
+        virtual_nodes: int | None = None,
+        given_up: bool | None = None,
+    ) -> ListedMember:
+        """None leaves as it is; an empty zone is none."""
+        ...
+
+    async def rebalancing(self) -> RebalancingStatus: ...
+    async def change_rebalancing(
+        self, *, paused: bool | None = None, leader_zones: Sequence[str] | None = None
+    ) -> RebalancingStatus: ...
+
+    async def back_up(
+        self,
+        target: str,
+        *,
+        full: bool = False,
+        after: Timestamp | None = None,
+        every_s: int | None = None,
+        full_every_s: int | None = None,
+        share: float | None = None,
+    ) -> BackupJobStatus: ...
+    async def backup_jobs(self) -> list[BackupJobStatus]: ...
+    async def stop_backup_job(self, id: str) -> BackupJobStatus: ...
+    async def pins(self) -> list[PinStatus]: ...
+    async def put_pin(
+        self, name: str, timestamp: Timestamp | None = None, *, lease_s: int | None = None
+    ) -> PinStatus: ...
+    async def remove_pin(self, name: str) -> PinStatus: ...
+    async def archive_page(
+        self,
+        partition: int,
+        *,
+        after: Timestamp | None = None,
+        upto: Timestamp | None = None,
+        cursor: bytes = b"",
+    ) -> ArchivePage: ...
+
+    async def get_distribution_stats(self) -> DistributionStats: ...
+    async def get_status(self) -> ClusterStatus: ...
+    async def check_health(self) -> HealthStatus: ...
+    async def issues(self) -> list[Issue]: ...
+    async def readiness(self) -> ReadyStatus: ...
+    async def measure(self) -> Measures: ...
+    async def partitions(self) -> list[PartitionStatus]: ...
+    async def partition(self, partition: int) -> PartitionStatus: ...
+    async def transfer_leadership(self, partition: int, node_id: NodeId) -> PartitionStatus: ...
+    async def partition_of(self, digest: Digest) -> PartitionStatus: ...
+
+    def subscribe_events(
+        self,
+        types: Collection[str] | None = None,
+        *,
+        labels: Collection[str] | None = None,
+        partitions: Collection[int] | None = None,
+        changes: bool = True,
+        entities: bool = False,
+        since: Timestamp | None = None,
+    ) -> EventSubscription: ...

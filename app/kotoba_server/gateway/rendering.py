@@ -1,0 +1,299 @@
+"""Answers: what the database returned, as the JSON of the contract.
+
+Dictionaries and orjson, no models: 1 µs for the answer of an operation, against 4 µs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeVar
+
+import msgspec
+import orjson
+from fastapi import Response
+
+from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.common.hlc import format_timestamp, rfc3339
+from cluster_core.common.status import IndexStatus
+from cluster_core.common.types import Digest, Timestamp
+from cluster_core.errors import KotobaError
+from cluster_core.graph.car import archive
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.entities import Edge, Vertex
+from cluster_core.graph.keyed_operations import MergeResult
+from cluster_core.graph.operations import OperationResult, TransactionResult
+from cluster_core.graph.values import value_to_json
+from cluster_core.scan.access_path import Explanation
+from cluster_core.scan.results import (
+    BlockRow,
+    CountRow,
+    GraphRow,
+    PathRow,
+    QueryResult,
+    Row,
+    ServedConsistency,
+    Statistics,
+    TraversedEdge,
+    TraversedVertex,
+    VersionRow,
+)
+from kotoba_server.gateway.problems import Answer, presentable, problem_document
+from kotoba_server.gateway.schemas.values import written_properties
+from kotoba_server.gateway.time_slice import Pace
+
+__all__ = [
+    "NO_STORE",
+    "archive_answer",
+    "as_response",
+    "batch_answer",
+    "edge_json",
+    "entity_answer",
+    "entity_json",
+    "index_json",
+    "json_answer",
+    "key_json",
+    "node_json",
+    "operation_answer",
+    "plan_answer",
+    "query_answer",
+    "session_header",
+    "transaction_answer",
+]
+
+ROWS_PER_TURN: Final = 200
+"""Rows rendered between two pauses, at 8 to 30 µs each."""
+BYTES_PER_TURN: Final = 256 << 10
+"""The same for large rows."""
+
+T = TypeVar("T")
+
+NO_STORE: Final = (b"cache-control", b"no-store")
+_JSON: Final = (b"content-type", b"application/json")
+_CAR: Final = b"application/vnd.ipld.car; version=1"
+
+
+def json_answer(document: Any, *headers: tuple[bytes, bytes], status: int = 200) -> Answer:
+    """``document`` as an answer that nobody may keep."""
+    body = orjson.dumps(document)
+    own = [_JSON, (b"content-length", b"%d" % len(body)), NO_STORE, *headers]
+    return Answer(status, own, body)
+
+
+def as_response(answer: Answer) -> Response:
+    """``answer`` for a route that the framework serves."""
+    response = Response(answer.body, answer.status)
+    response.raw_headers = answer.headers
+    return response
+
+
+def archive_answer(blocks: Sequence[tuple[Digest, bytes]], *, truncated: bool) -> Answer:
+    """Blocks as a CAR archive; a header says when a bound has cut it."""
+    body = archive(blocks)
+    headers = [(b"content-type", _CAR), (b"content-length", b"%d" % len(body)), NO_STORE]
+    if truncated:
+        headers.append((b"kotoba-truncated", b"bytes"))
+    return Answer(200, headers, body)
+
+
+def operation_answer(result: OperationResult, session: Timestamp, *, eventual: bool) -> Answer:
+    """What an operation did: 201 for a creation, 202 where it is on the leader's disk only.
+
+    ``session``, here and below, is what the client had seen before; 0: it did not say.
+    """
+    document = _result_json(result)
+    version, body = document["version"], orjson.dumps(document)
+    headers = [
+        _JSON,
+        (b"content-length", b"%d" % len(body)),
+        NO_STORE,
+        (b"etag", b'"%b"' % version.encode()),
+        session_header(max(result.timestamp, session)),
+    ]
+    return Answer(202 if eventual else 201 if result.created else 200, headers, body)
+
+
+async def batch_answer(
+    results: Sequence[OperationResult | KotobaError], session: Timestamp, pace: Pace
+) -> Answer:
+    """The results of a batch in order, each with what it did or why it failed."""
+    done = [result.timestamp for result in results if isinstance(result, OperationResult)]
+    document = {
+        "results": await _array(results, _batch_result, pace),
+        "succeeded": len(done),
+        "failed": len(results) - len(done),
+    }
+    latest = max([*done, session])
+    return json_answer(document, *([session_header(latest)] if latest else []))
+
+
+async def transaction_answer(result: TransactionResult, session: Timestamp, pace: Pace) -> Answer:
+    """What each operation of a transaction did, and when all of them happened."""
+    document = {
+        "results": await _array(result.results, _result_json, pace),
+        "timestamp": format_timestamp(result.timestamp),
+    }
+    return json_answer(document, session_header(max(result.timestamp, session)))
+
+
+async def _array(
+    items: Iterable[T], render: Callable[[T], Mapping[str, Any]], pace: Pace
+) -> orjson.Fragment:
+    """The JSON array of ``items``: with pauses, since 10,000 rows take a tenth of a second."""
+    texts: list[bytes] = []
+    count = size = 0
+    for item in items:
+        texts.append(orjson.dumps(render(item)))
+        count += 1
+        size += len(texts[-1])
+        if count >= ROWS_PER_TURN or size >= BYTES_PER_TURN:
+            count = size = 0
+            await pace.turn()
+    return orjson.Fragment(b"[%b]" % b",".join(texts))
+
+
+def _result_json(result: OperationResult) -> dict[str, Any]:
+    cid = cid_text(result.digest)
+    document = {
+        "cid": cid,
+        "version": cid if result.version == result.digest else cid_text(result.version),
+        "partition": result.partition,
+        "timestamp": format_timestamp(result.timestamp),
+    }
+    if isinstance(result, MergeResult):
+        document["created"] = result.created
+    return document
+
+
+def _batch_result(result: OperationResult | KotobaError) -> dict[str, Any]:
+    if isinstance(result, OperationResult):
+        return _result_json(result)
+    return {"error": problem_document(presentable(result, doing="executing a batch"))}
+
+
+def entity_answer(entity: Vertex | Edge, session: Timestamp, given: ServedConsistency) -> Answer:
+    """One entity, with its version as the entity tag."""
+    document = entity_json(entity)
+    etag = (b"etag", b'"%b"' % document["version"].encode())
+    consistency = (b"kotoba-consistency", given.encode())
+    return json_answer(document, etag, session_header(session), consistency)
+
+
+async def query_answer(result: QueryResult, pace: Pace) -> Answer:
+    """The rows of a query and what it cost."""
+    document = {
+        "rows": await _rows_json(result.rows, pace),
+        "cursor": result.cursor,
+        "truncated": result.truncated,
+        "bound": result.bound,
+        "timestamp": format_timestamp(result.timestamp),
+        "statistics": _statistics_json(result.statistics),
+    }
+    return json_answer(document, session_header(result.session))
+
+
+async def _rows_json(rows: Sequence[Row], pace: Pace) -> Any:
+    match rows:
+        case [GraphRow() as graph]:  # thousands of entities in one row
+            nodes = await _array(graph.nodes, node_json, pace)
+            return [{"nodes": nodes, "edges": await _array(graph.edges, edge_json, pace)}]
+        case _:
+            return await _array(rows, _row_json, pace)
+
+
+def plan_answer(plan: Explanation) -> Answer:
+    """How a query would be executed."""
+    return json_answer({"plan": msgspec.to_builtins(plan)})
+
+
+def index_json(index: IndexStatus) -> dict[str, Any]:
+    since = None if index.since is None else format_timestamp(index.since)
+    twins = [list(map(cid_text, pair)) for pair in index.twins]
+    document: dict[str, Any] = msgspec.structs.asdict(index)
+    properties = list(index.properties) or [index.property]
+    return document | {"since": since, "properties": properties, "twins": twins}
+
+
+def key_json(key: ApiKey) -> dict[str, Any]:
+    """Without its hash, which is nobody's business."""
+    return {
+        "id": key.id,
+        "name": key.name,
+        "role": key.role,
+        "created_at": rfc3339(key.created_at),
+        "expires_at": None if key.expires_at is None else rfc3339(key.expires_at),
+    }
+
+
+def session_header(timestamp: Timestamp) -> tuple[bytes, bytes]:
+    return b"kotoba-session", format_timestamp(timestamp).encode()
+
+
+def entity_json(entity: Vertex | Edge) -> dict[str, Any]:
+    return node_json(entity) if isinstance(entity, Vertex) else edge_json(entity)
+
+
+def node_json(vertex: Vertex) -> dict[str, Any]:
+    return {
+        "cid": cid_text(vertex.digest),
+        "version": cid_text(vertex.version),
+        "labels": vertex.labels,
+        "properties": written_properties(vertex.properties),
+        "created_at": format_timestamp(vertex.created_at),
+        "updated_at": format_timestamp(vertex.updated_at),
+    }
+
+
+def edge_json(edge: Edge) -> dict[str, Any]:
+    return {
+        "cid": cid_text(edge.digest),
+        "version": cid_text(edge.version),
+        "label": edge.label,
+        "source_cid": cid_text(edge.source),
+        "target_cid": cid_text(edge.target),
+        "properties": written_properties(edge.properties),
+        "created_at": format_timestamp(edge.created_at),
+        "updated_at": format_timestamp(edge.updated_at),
+    }
+
+
+def _row_json(row: Row) -> Mapping[str, Any]:
+    match row:
+        case Vertex():
+            return node_json(row)
+        case Edge():
+            return edge_json(row)
+        case CountRow():
+            return {"group": value_to_json(row.group), "count": row.count}
+        case TraversedVertex():
+            traversed = {"node": node_json(row.node), "depth": row.depth}
+            return traversed if row.via is None else {**traversed, "via": cid_text(row.via)}
+        case TraversedEdge():
+            return {"edge": edge_json(row.edge), "depth": row.depth}
+        case PathRow():
+            return {
+                "nodes": [node_json(node) for node in row.nodes],
+                "edges": [edge_json(edge) for edge in row.edges],
+                "length": row.length,
+            }
+        case GraphRow():
+            raise AssertionError("a graph is the only row, and written in pieces")
+        case VersionRow():
+            return {
+                "timestamp": format_timestamp(row.timestamp),
+                "deleted": row.entity is None,
+                "entity": None if row.entity is None else entity_json(row.entity),
+            }
+        case BlockRow():
+            return {"cid": cid_text(row.digest), "block": value_to_json(row.block)}
+
+
+def _statistics_json(statistics: Statistics) -> dict[str, Any]:
+    return {
+        "partitions": statistics.partitions,
+        "cluster_nodes": statistics.cluster_nodes,
+        "scanned": statistics.scanned,
+        "elapsed_ms": round(statistics.elapsed_ms, 3),
+        "consistency": statistics.consistency,
+        "staleness_ms": statistics.staleness_ms,
+        "index": statistics.index,
+    }

@@ -1,0 +1,174 @@
+"""Backups, the pins that keep history for them, and the pages that they are made of."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+from fastapi import APIRouter, Body, Depends, Path, Query, Response
+
+from cluster_core.common.hlc import format_timestamp
+from cluster_core.errors import NotFound
+from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
+from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.paths import BACKUPS_PATH, PIN_PATH
+from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.requests import time_of
+from kotoba_server.gateway.schemas import backups
+from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.status import Pin
+
+__all__ = ["hot_router", "router"]
+
+hot_router: Final = APIRouter(route_class=HotRoute, tags=["backups"])
+router: Final = APIRouter(tags=["backups"])
+
+_UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
+_BODY: Final = ("invalid_request", "too_large", "unsupported_media_type")
+_PAGE: Final = "application/zstd"
+
+_Name = Annotated[str, Path(examples=["audit"])]
+
+
+@hot_router.post(
+    BACKUPS_PATH,
+    summary="Make a backup, once or again and again",
+    response_model=backups.BackupJob,
+    status_code=202,
+    response_description="It is decided: the new backup is the first of `backups`.",
+    responses=problems(*_BODY, "already_exists", "target_failed", *_UNAVAILABLE),
+)
+async def back_up(
+    request: Annotated[backups.BackupRequest, Body(openapi_examples=backups.BACKUP_EXAMPLES)],
+) -> None:
+    """The cluster writes it, of one moment, while writes go on; it has all that was acknowledged
+    before this request. It is an increment where the last one in this target can be continued.
+
+    409 while another one that was asked for is not over; 502, and no job, for a new target that is
+    not there.
+    """
+
+
+@router.get(
+    BACKUPS_PATH,
+    summary="The jobs of backups",
+    response_model=backups.BackupJobsAnswer,
+    responses=problems("invalid_request", *_UNAVAILABLE),
+    dependencies=[Depends(no_parameters)],
+)
+async def get_backup_jobs(database: ServedDatabase) -> Response:
+    """One for each target, with its schedule and its last backups, and how far they are."""
+    jobs = msgspec.to_builtins(await database.backup_jobs())
+    return as_response(json_answer({"jobs": jobs, "targets": database.config.backup.targets}))
+
+
+@router.delete(
+    BACKUPS_PATH + "/{id}",
+    summary="Stop a job of backups",
+    response_model=backups.BackupJob,
+    responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
+    dependencies=[Depends(no_parameters)],
+)
+async def stop_backup_job(
+    id: Annotated[str, Path(examples=["5f0c9a1e"])], database: ServedDatabase
+) -> Response:
+    """Its schedule ends, its pin, and the backup under way. What is in the target stays."""
+    return as_response(json_answer(msgspec.to_builtins(await database.stop_backup_job(id))))
+
+
+@router.get(
+    "/v1/pins",
+    summary="The pins",
+    response_model=backups.PinsAnswer,
+    responses=problems("invalid_request", *_UNAVAILABLE),
+    dependencies=[Depends(no_parameters)],
+)
+async def get_pins(database: ServedDatabase) -> Response:
+    """History is kept from the lowest of them on, whatever the retention."""
+    return as_response(json_answer({"pins": msgspec.to_builtins(await database.pins())}))
+
+
+@router.get(
+    PIN_PATH,
+    summary="One pin",
+    response_model=Pin,
+    responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
+    dependencies=[Depends(no_parameters)],
+)
+async def get_pin(name: _Name, database: ServedDatabase) -> Response:
+    """404 once it has ended."""
+    found = next((pin for pin in await database.pins() if pin.name == name), None)
+    if found is None:
+        raise NotFound(f"there is no pin {name[:64]}")
+    return as_response(json_answer(msgspec.to_builtins(found)))
+
+
+@hot_router.put(
+    PIN_PATH,
+    summary="Keep history from a time on",
+    response_model=Pin,
+    responses=problems(*_BODY, "history_collected", *_UNAVAILABLE),
+)
+async def put_pin(
+    name: _Name,
+    request: Annotated[backups.PinRequest, Body(openapi_examples=backups.PIN_EXAMPLES)],
+) -> None:
+    """Or move a pin forward, and renew it. It is answered when every partition obeys it.
+
+    A pin ends with its lease, or when it keeps more than the retention and a disk is full.
+    """
+
+
+@router.delete(
+    PIN_PATH,
+    summary="Remove a pin",
+    response_model=Pin,
+    responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
+    dependencies=[Depends(no_parameters)],
+)
+async def remove_pin(name: _Name, database: ServedDatabase) -> Response:
+    """Without its pin the next backup of a job is a full one."""
+    return as_response(json_answer(msgspec.to_builtins(await database.remove_pin(name))))
+
+
+def _header(description: str) -> dict[str, object]:
+    return {"description": description, "schema": {"type": "string"}}
+
+
+@router.get(
+    "/v1/archive",
+    summary="A page of a partition, as backups have them",
+    response_class=Response,
+    responses={
+        200: {
+            "description": "A CAR archive, compressed; it may have no rows, and not be the last.",
+            "content": {_PAGE: {"schema": {"type": "string", "format": "binary"}}},
+            "headers": {
+                "Kotoba-Cluster": _header("The id of the cluster."),
+                "Kotoba-Closed": _header("Nothing up to this time changes in any partition."),
+                "Kotoba-Upto": _header("The `upto` of this page."),
+                "Kotoba-Cursor": _header("Of the next page; the last one has none."),
+            },
+        },
+        **problems("invalid_request", "not_found", "history_collected", "unavailable", "internal"),
+    },
+    dependencies=[Depends(given_once)],
+)
+async def get_archive(
+    parameters: Annotated[backups.ArchiveParameters, Query()], database: ServedDatabase
+) -> Response:
+    """For programs that keep a copy of the graph. A pin keeps what they have yet to read."""
+    page = await database.archive_page(
+        parameters.partition,
+        after=time_of(parameters.after, "query.after"),
+        upto=time_of(parameters.upto, "query.upto"),
+        cursor=bytes.fromhex(parameters.cursor or ""),
+    )
+    headers = {
+        "cache-control": "no-store",
+        "kotoba-cluster": page.cluster_id,
+        "kotoba-closed": format_timestamp(page.closed),
+        "kotoba-upto": format_timestamp(page.upto),
+        **({} if page.cursor is None else {"kotoba-cursor": page.cursor.hex()}),
+    }
+    return Response(page.packed, media_type=_PAGE, headers=headers)

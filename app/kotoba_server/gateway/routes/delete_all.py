@@ -1,0 +1,86 @@
+"""``DELETE /v1/nodes`` and ``/v1/edges``: all of them, or all with a label, step by step."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Annotated, Final
+
+import msgspec
+from fastapi import APIRouter, Depends, Query, Response
+
+from cluster_core.coordinator.statements import delete_all
+from kotoba_server.gateway.dependencies import ServedDatabase, given_once
+from kotoba_server.gateway.entity_reads import timeout_of
+from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.problems import invalid
+from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.schemas.delete_all import Cleared, ClearingParameters
+from kotoba_server.gateway.schemas.problems import problems
+
+__all__ = ["router"]
+
+router: Final = APIRouter(tags=["writing"], dependencies=[Depends(given_once)])
+
+_DONE: Final = "What this step deleted. Without a `cursor` all is done."
+_PROBLEMS: Final = problems(
+    "invalid_request",
+    "history_collected",
+    "history_lost",
+    "conflict",
+    "no_leader",
+    "unavailable",
+    "overloaded",
+    "timeout",
+    "storage_full",
+    "read_only",
+    "internal",
+)
+
+
+@router.delete(
+    "/v1/nodes",
+    summary="Delete all nodes, or all with a label",
+    response_model=Cleared,
+    response_description=_DONE,
+    responses=_PROBLEMS,
+)
+async def delete_nodes(
+    parameters: Annotated[ClearingParameters, Query()], database: ServedDatabase
+) -> Response:
+    """One step: up to `limit` nodes, and their edges. Ask again with the `cursor` of the answer, at
+    any cluster node, until there is none.
+
+    Then all nodes are gone that there were at the first request. Those that are written meanwhile
+    stay, as do those that lose the label before their turn. A step may be repeated.
+    """
+    return await _step(database.delete_nodes, parameters, database)
+
+
+@router.delete(
+    "/v1/edges",
+    summary="Delete all edges, or all with a label",
+    response_model=Cleared,
+    response_description=_DONE,
+    responses=_PROBLEMS,
+)
+async def delete_edges(
+    parameters: Annotated[ClearingParameters, Query()], database: ServedDatabase
+) -> Response:
+    """One step, as of `DELETE /v1/nodes`. The nodes stay."""
+    return await _step(database.delete_edges, parameters, database)
+
+
+async def _step(
+    delete: Callable[..., Awaitable[delete_all.Cleared]],
+    parameters: ClearingParameters,
+    database: Database,
+) -> Response:
+    if (parameters.label is None) != bool(parameters.all):
+        raise invalid("query", "needs either label=<label> or all=true")
+    step = await delete(
+        parameters.label,
+        cursor=parameters.cursor,
+        limit=parameters.limit,
+        timeout_ms=timeout_of(parameters.timeout_ms, database.config.limits),
+    )
+    return as_response(json_answer(msgspec.to_builtins(step)))

@@ -1,0 +1,29 @@
+"""Who has how much of the cluster."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+from fastapi import APIRouter, Depends, Response
+
+from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
+from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.schemas import distribution
+from kotoba_server.gateway.schemas.problems import problems
+
+__all__ = ["router"]
+
+router: Final = APIRouter(tags=["cluster"])
+
+
+@router.get(
+    "/v1/distribution",
+    summary="Who has how much",
+    response_model=distribution.Distribution,
+    responses=problems("invalid_request", "unavailable", "internal"),
+    dependencies=[Depends(no_parameters)],
+)
+async def get_distribution(database: ServedDatabase) -> Response:
+    """Replicas and leaderships of each cluster node, as this one sees it, and how even that is."""
+    return as_response(json_answer(msgspec.to_builtins(await database.get_distribution_stats())))

@@ -1,0 +1,71 @@
+"""The API keys: made, listed, revoked."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from fastapi import APIRouter, Body, Depends, Path, Response
+
+from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
+from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.paths import KEYS_PATH
+from kotoba_server.gateway.rendering import as_response, json_answer, key_json
+from kotoba_server.gateway.schemas import keys as schemas
+from kotoba_server.gateway.schemas.problems import problems
+
+__all__ = ["hot_router", "router"]
+
+hot_router: Final = APIRouter(route_class=HotRoute, tags=["keys"])
+router: Final = APIRouter(tags=["keys"])
+
+_UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
+
+
+@hot_router.post(
+    KEYS_PATH,
+    summary="Make an API key",
+    response_model=schemas.CreatedKey,
+    status_code=201,
+    response_description="`key` is shown this once.",
+    responses=problems(
+        "invalid_request", "too_large", "unsupported_media_type", "storage_full", *_UNAVAILABLE
+    ),
+)
+async def create_key(
+    request: Annotated[schemas.KeyRequest, Body(openapi_examples=schemas.EXAMPLES)],
+) -> None:
+    """`reader`: reads, queries and events; `writer`: writes as well; `admin`: everything.
+
+    The first key of a cluster must be an `admin`'s and not expire: from then on everybody needs
+    one.
+    """
+
+
+@router.get(
+    KEYS_PATH,
+    summary="The API keys",
+    response_model=schemas.KeysAnswer,
+    responses=problems("invalid_request", *_UNAVAILABLE),
+    dependencies=[Depends(no_parameters)],
+)
+async def get_keys(database: ServedDatabase) -> Response:
+    """All that were not revoked, also those that have expired."""
+    keys = await database.keys()
+    return as_response(json_answer({"keys": [key_json(key) for key in keys]}))
+
+
+@router.delete(
+    KEYS_PATH + "/{id}",
+    summary="Revoke an API key",
+    response_model=schemas.Key,
+    responses=problems("invalid_request", "not_found", "storage_full", *_UNAVAILABLE),
+    dependencies=[Depends(no_parameters)],
+)
+async def revoke_key(
+    id: Annotated[str, Path(examples=["0f3c5d7a9b1e2f40"])], database: ServedDatabase
+) -> Response:
+    """It is refused everywhere within a second, and its WebSockets are closed.
+
+    The last `admin` key that does not expire cannot be revoked: 422.
+    """
+    return as_response(json_answer(key_json(await database.revoke_key(id))))

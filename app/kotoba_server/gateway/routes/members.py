@@ -1,0 +1,98 @@
+"""The members: listed, let go, taken back; and the replicas that move between them."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+from fastapi import APIRouter, Body, Depends, Path, Query, Response
+
+from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
+from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.paths import MEMBER_PATH, REBALANCE_PATH
+from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.schemas import members as schemas
+from kotoba_server.gateway.schemas.problems import problems
+
+__all__ = ["hot_router", "router"]
+
+hot_router: Final = APIRouter(route_class=HotRoute, tags=["cluster"])
+router: Final = APIRouter(tags=["cluster"])
+
+_UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
+_BODY: Final = ("too_large", "unsupported_media_type", "storage_full")
+
+_Name = Annotated[str, Path(examples=["node3"], description="Its name, or its `member_id`.")]
+
+
+@router.get(
+    "/v1/members",
+    summary="The members",
+    response_model=schemas.MembersAnswer,
+    responses=problems("invalid_request", "unavailable", "internal"),
+    dependencies=[Depends(given_once)],
+)
+async def get_members(
+    parameters: Annotated[schemas.MembersParameters, Query()], database: ServedDatabase
+) -> Response:
+    """As this cluster node knows them, also while nobody leads."""
+    members = await database.members(removed=parameters.removed)
+    return as_response(json_answer(msgspec.to_builtins(members)))
+
+
+@router.delete(
+    MEMBER_PATH,
+    summary="Let a member go",
+    response_model=schemas.ListedMember,
+    status_code=202,
+    response_description="It is decided; it leaves the list when it is done.",
+    responses=problems("invalid_request", "not_found", "storage_full", *_UNAVAILABLE),
+    dependencies=[Depends(given_once)],
+)
+async def remove_member(
+    node_id: _Name,
+    parameters: Annotated[schemas.RemovalParameters, Query()],
+    database: ServedDatabase,
+) -> Response:
+    """All that it has moves to the others, then it is removed, and serves nothing more.
+
+    With `force=true` it is replaced without its help, and its name is free: started with an empty
+    folder and `--peers` of any member, it comes back as a new one.
+    """
+    member = await database.remove_member(node_id, force=parameters.force)
+    return as_response(json_answer(msgspec.to_builtins(member), status=202))
+
+
+@hot_router.patch(
+    MEMBER_PATH,
+    summary="Keep or change a member",
+    response_model=schemas.ListedMember,
+    responses=problems("invalid_request", "not_found", "already_exists", *_BODY, *_UNAVAILABLE),
+)
+async def change_member(
+    node_id: _Name,
+    change: Annotated[schemas.MemberChange, Body(openapi_examples=schemas.CHANGES)],
+) -> None:
+    """`state` takes a removal back until it is done. Replicas and leaders follow the others."""
+
+
+@router.get(
+    REBALANCE_PATH,
+    summary="What moves",
+    response_model=schemas.Rebalancing,
+    responses=problems("invalid_request", *_UNAVAILABLE),
+    dependencies=[Depends(no_parameters)],
+)
+async def get_rebalancing(database: ServedDatabase) -> Response:
+    """Which replicas move by now, from where to where, and how much there is still to do."""
+    return as_response(json_answer(msgspec.to_builtins(await database.rebalancing())))
+
+
+@hot_router.post(
+    REBALANCE_PATH,
+    summary="Pause the moving, or say where leaders stand",
+    response_model=schemas.Rebalancing,
+    responses=problems("invalid_request", *_BODY, *_UNAVAILABLE),
+)
+async def change_rebalancing(change: Annotated[schemas.RebalancingChange, Body()]) -> None:
+    """Replicas move by themselves where they belong, a few at a time."""

@@ -1,0 +1,124 @@
+"""The state of this node and its cluster: for people, load balancers and Prometheus."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from typing import Final, TypeVar
+
+import msgspec
+from fastapi import APIRouter, Depends, Request, Response
+from prometheus_client import CONTENT_TYPE_LATEST
+
+from cluster_core.errors import KotobaError
+from kotoba_server.gateway.dependencies import ServedDatabase, ServedMetrics, no_parameters
+from kotoba_server.gateway.metrics import Seen
+from kotoba_server.gateway.problems import Answer
+from kotoba_server.gateway.rendering import NO_STORE, as_response, json_answer
+from kotoba_server.gateway.schemas import status as schemas
+from kotoba_server.gateway.schemas.problems import problems
+
+__all__ = ["router"]
+
+T = TypeVar("T")
+
+RETRY_AFTER: Final = (b"retry-after", b"1")
+
+router: Final = APIRouter(tags=["cluster"], dependencies=[Depends(no_parameters)])
+
+
+@router.get(
+    "/v1/status",
+    summary="The cluster as this node sees it",
+    response_model=schemas.ClusterStatus,
+    responses=problems("invalid_request", "unavailable", "internal"),
+)
+async def get_status(database: ServedDatabase, request: Request) -> Response:
+    status = msgspec.to_builtins(await database.get_status())
+    return as_response(json_answer({**status, "cautions": list(request.app.state.cautions())}))
+
+
+@router.get(
+    "/v1/health",
+    summary="The health of the cluster",
+    response_model=schemas.Health,
+    responses={503: {"model": schemas.Health, "description": "This node cannot serve."}},
+)
+async def get_health(database: ServedDatabase) -> Response:
+    """What is wrong with the cluster. The status code is 503 only when this node cannot serve."""
+    health = await database.check_health()
+    document = {
+        "is_healthy": health.is_healthy,
+        "failed_nodes_count": health.failed_nodes_count,
+        "reasons": health.reasons,
+    }
+    return _unless_unavailable(document, available=health.can_serve)
+
+
+@router.get("/livez", summary="This process lives", response_model=schemas.Live)
+async def get_live() -> Response:
+    return as_response(json_answer({"is_live": True}))
+
+
+@router.get(
+    "/readyz",
+    summary="This node can serve",
+    response_model=schemas.Ready,
+    responses={503: {"model": schemas.Ready, "description": "Not (yet); `missing` says why."}},
+)
+async def get_ready(database: ServedDatabase) -> Response:
+    """It has joined, its disk works, and it can reach a leader for most partitions."""
+    ready = await database.readiness()
+    return _unless_unavailable(msgspec.to_builtins(ready), available=ready.is_ready)
+
+
+def _unless_unavailable(document: object, *, available: bool) -> Response:
+    if available:
+        return as_response(json_answer(document))
+    return as_response(json_answer(document, RETRY_AFTER, status=503))
+
+
+@router.get(
+    "/metrics",
+    summary="Counts for Prometheus",
+    response_class=Response,
+    responses={200: {"content": {"text/plain": {"schema": {"type": "string"}}}}},
+)
+async def get_metrics(database: ServedDatabase, metrics: ServedMetrics) -> Response:
+    text = metrics.text(await _seen(database))
+    headers = [
+        (b"content-type", CONTENT_TYPE_LATEST.encode()),
+        (b"content-length", b"%d" % len(text)),
+        NO_STORE,
+    ]
+    return as_response(Answer(200, headers, text))
+
+
+@router.get(
+    "/metrics/targets",
+    summary="Who has metrics",
+    response_model=list[schemas.ScrapeTargets],
+    responses=problems("unavailable", "internal"),
+)
+async def get_scrape_targets(database: ServedDatabase) -> Response:
+    """The addresses of all members, for the `http_sd_configs` of Prometheus: who joins is scraped,
+    and who was let go is missed by nobody."""
+    members = (await database.members()).members
+    targets = [member.address for member in members if member.state != "lost"]
+    return as_response(json_answer([{"targets": targets}]))
+
+
+async def _seen(database: ServedDatabase) -> Seen:
+    """A node that cannot say how it is still has counts of its own."""
+    return Seen(
+        is_ready=(ready := await _or_none(database.readiness())) is not None and ready.is_ready,
+        health=await _or_none(database.check_health()),
+        status=await _or_none(database.get_status()),
+        measures=await _or_none(database.measure()),
+    )
+
+
+async def _or_none(asked: Awaitable[T]) -> T | None:
+    try:
+        return await asked
+    except KotobaError:
+        return None

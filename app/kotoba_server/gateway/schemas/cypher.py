@@ -1,0 +1,171 @@
+"""A Cypher statement with its parameters, and the table that answers it."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final, Literal
+
+from fastapi.openapi.models import Example
+from pydantic import Field, TypeAdapter
+from typing_extensions import TypeAliasType
+
+from cluster_core.common.types import Consistency
+from cluster_core.cypher.values import Datum
+from cluster_core.graph.values import value_from_json
+from kotoba_server.gateway.problems import invalid
+from kotoba_server.gateway.schemas.operations import TimeoutMs
+from kotoba_server.gateway.schemas.queries import StalenessMs
+from kotoba_server.gateway.schemas.values import (
+    AnswerModel,
+    Omissible,
+    PastTimeText,
+    RequestModel,
+    TimestampText,
+)
+from kotoba_server.gateway.time_slice import Pace
+
+__all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherRequest"]
+
+DEPTH_MAX: Final = 32
+"""Of lists and maps in each other, in a parameter."""
+
+_NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
+
+CypherValue = TypeAliasType(
+    "CypherValue",
+    Annotated[
+        Any,
+        Field(
+            description="Any JSON. An object whose only key is `/` is a typed value: what a "
+            'property may be, `{"/": {"float": "NaN"}}`, `{"/": {"map": …}}`, and in rows '
+            '`{"/": {"node": …}}`, `{"/": {"edge": …}}` and `{"/": {"path": {"nodes", "edges"}}}`. '
+            "A float has a point or an exponent.",
+        ),
+    ],
+)
+
+
+class CypherRequest(RequestModel):
+    """One statement, which is one transaction."""
+
+    statement: str
+    parameters: Annotated[
+        dict[str, CypherValue] | None, Field(description="What `$name` stands for.")
+    ] = None
+    consistency: Annotated[
+        Consistency, Field(description="A statement that writes is always `strong`.")
+    ] = "strong"
+    as_of: Annotated[
+        PastTimeText | None, Field(description="A past time, for a statement that only reads.")
+    ] = None
+    session: Annotated[
+        TimestampText | None,
+        Field(description="As the header Kotoba-Session, for one that only reads."),
+    ] = None
+    max_staleness_ms: Annotated[
+        StalenessMs | None, Field(description="With `eventual`: how old the answer may be.")
+    ] = None
+    timeout_ms: TimeoutMs | None = None
+
+    async def given(self, pace: Pace) -> dict[str, Datum]:
+        """The values of the parameters. Raises InvalidRequest."""
+        return await _entries(self.parameters or {}, "parameters", 0, pace)
+
+
+CYPHER_REQUEST: TypeAdapter[CypherRequest] = TypeAdapter(CypherRequest)
+
+
+async def _datum(document: Any, where: str, depth: int, pace: Pace) -> Datum:
+    """A step of ``pace`` for each value: a date in a zone takes 20 µs."""
+    await pace.before(1)
+    if depth > DEPTH_MAX:
+        raise invalid(where, f"is nested more than {DEPTH_MAX} deep")
+    match document:
+        case list():
+            places = enumerate(document)
+            return [await _datum(item, f"{where}.{at}", depth + 1, pace) for at, item in places]
+        case dict() if document.keys() != {"/"}:
+            return await _entries(document, where, depth, pace)
+        case {"/": {"map": dict(entries), **more}} if not more:
+            return await _entries(entries, where, depth, pace)
+        case {"/": {"float": str(name), **more}} if name in _NOT_FINITE and not more:
+            return float(name)
+        case {"/": {"node": _} | {"edge": _} | {"path": _}}:
+            raise invalid(where, "is no parameter: give a CID, and compare it with elementId()")
+    return value_from_json(document, where)
+
+
+async def _entries(
+    document: dict[str, Any], where: str, depth: int, pace: Pace
+) -> dict[str, Datum]:
+    return {
+        key: await _datum(item, f"{where}.{key:.40}", depth + 1, pace)
+        for key, item in document.items()
+    }
+
+
+class CypherStatistics(AnswerModel):
+    """What the statement changed in the end, and what it cost."""
+
+    nodes_created: int
+    nodes_deleted: int
+    relationships_created: int
+    relationships_deleted: int
+    properties_set: int
+    labels_added: int
+    labels_removed: int
+    indexes_added: int
+    indexes_removed: int
+    constraints_added: int
+    constraints_removed: int
+    scanned: int
+    elapsed_ms: float
+    consistency: Annotated[
+        Literal["strong", "read_your_writes", "eventual", "as_of"],
+        Field(description="What was given; it may be more than was asked for."),
+    ]
+
+
+class PlanStep(AnswerModel):
+    """An operator of a plan, and those that feed it."""
+
+    name: str
+    details: str
+    variables: list[str]
+    estimated_rows: float | None
+    rows: Annotated[int | None, Field(description="That it gave, of `PROFILE`.")]
+    scanned: Annotated[int | None, Field(description="Entries that it read, of `PROFILE`.")]
+    children: list[PlanStep]
+
+
+class CypherAnswer(AnswerModel):
+    """A table: each row has a value for each column."""
+
+    columns: list[str]
+    rows: list[list[CypherValue]]
+    truncated: Annotated[bool, Field(description="There are more rows than these.")]
+    bound: Annotated[str | None, Field(description="The limit that cut them.")]
+    timestamp: TimestampText
+    statistics: CypherStatistics
+    plan: Annotated[Omissible[PlanStep], Field(description="Of `EXPLAIN` and `PROFILE`.")] = None
+
+
+EXAMPLES: Final[dict[str, Example]] = {
+    "read": {
+        "summary": "Whom Alice knows",
+        "value": {
+            "statement": "MATCH (:Person {name: $name})-[:KNOWS]->(friend) RETURN friend.name",
+            "parameters": {"name": "Alice"},
+        },
+    },
+    "write": {
+        "summary": "Two people who know each other",
+        "value": {
+            "statement": "CREATE p = (:Person {name: 'Alice'})-[:KNOWS]->(:Person {name: 'Bob'}) "
+            "RETURN p"
+        },
+    },
+    "explain": {
+        "summary": "How a statement would run",
+        "value": {"statement": "EXPLAIN MATCH (p:Person) WHERE p.age > 30 RETURN count(*)"},
+    },
+}

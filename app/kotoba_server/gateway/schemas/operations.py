@@ -1,0 +1,594 @@
+"""Operations as clients write them, and how they become those of the database."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated, Any, Final, Literal
+
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, WithJsonSchema
+from typing_extensions import TypeAliasType
+
+from cluster_core.common.types import Digest
+from cluster_core.graph import keyed_operations
+from cluster_core.graph import operations as core
+from cluster_core.graph.cid import parse_cid
+from kotoba_server.gateway.schemas.problems import Problem
+from kotoba_server.gateway.schemas.values import (
+    CID_EXAMPLE,
+    CID_PATTERN,
+    COUNT_MAX,
+    LIMITS,
+    VERSION_EXAMPLE,
+    AnswerModel,
+    CidText,
+    Items,
+    NameText,
+    Omissible,
+    Properties,
+    RequestModel,
+    TimestampText,
+    between,
+    properties_of,
+)
+
+__all__ = [
+    "BATCH",
+    "BATCH_OPERATION",
+    "EXAMPLES",
+    "OPERATION",
+    "TRANSACTION_EXAMPLES",
+    "BatchAnswer",
+    "BatchOperation",
+    "BatchParameters",
+    "BatchRequest",
+    "Operation",
+    "OperationAnswer",
+    "TransactionAnswer",
+    "TransactionParameters",
+    "TransactionRequest",
+    "WriteParameters",
+    "read_operation",
+]
+
+
+_NOT_NULL: Final[dict[str, Any]] = {"not": {"type": "null"}}
+
+KeyProperties = Annotated[
+    Properties,
+    Field(
+        description="Values of all properties of a unique index on the label; none is null.",
+        json_schema_extra={
+            "minProperties": 1,
+            "patternProperties": {"": {**_NOT_NULL, "items": _NOT_NULL}},
+        },
+        examples=[{"email": "ann@example.org"}],
+    ),
+]
+
+
+class NodeKey(RequestModel):
+    """A node by what is unique about it, in place of its CID."""
+
+    label: Annotated[NameText, Field(examples=["Person"])]
+    key: KeyProperties
+
+    def to_core(self, where: str, entity_items_max: int) -> keyed_operations.NodeKey:
+        self.refuse_unknown(where)
+        return keyed_operations.NodeKey(
+            self.label, properties_of(self.key, f"{where}.key", entity_items_max)
+        )
+
+
+CidOrKey = TypeAliasType("CidOrKey", CidText | NodeKey)
+"""How clients name a node."""
+
+ParseCid = Callable[[str | NodeKey, str], Digest]
+"""From what a client wrote for a CID, and the name of its field, to a digest."""
+
+
+def only_cid(written: str | NodeKey, where: str) -> Digest:
+    assert isinstance(written, str), "who may write a key has a parser of his own"
+    return parse_cid(written, where)
+
+
+GivenProperties = Annotated[
+    Properties,
+    Field(default_factory=dict, description="A property that is null is absent."),
+]
+ChangedProperties = Annotated[
+    Properties,
+    Field(
+        default_factory=dict,
+        description="Merged with what is there; null removes.",
+        examples=[{"age": 31, "nick": None}],
+    ),
+]
+Labels = Annotated[Items[NameText], Field(examples=[["Person"]])]
+IfVersion = Annotated[
+    CidText | None,
+    Field(description="Execute only if the entity has this version."),
+]
+SourceHint = Annotated[
+    CidOrKey | None,
+    Field(description="The node where the edge begins: saves asking every partition."),
+]
+
+
+class CreateNode(RequestModel):
+    """A new node."""
+
+    op: Literal["create_node"]
+    labels: Labels = ()
+    properties: GivenProperties
+
+    def to_core(self, entity_items_max: int, _parse: ParseCid = only_cid) -> core.Operation:
+        return core.CreateNode(
+            labels=self.labels,
+            properties=properties_of(self.properties, "properties", entity_items_max),
+        )
+
+
+class UpdateNode(RequestModel):
+    """Merge properties of a node, and replace its labels where they are given."""
+
+    op: Literal["update_node"]
+    cid: CidOrKey
+    properties: ChangedProperties
+    labels: Labels | None = None
+    if_version: IfVersion = None
+
+    def to_core(self, entity_items_max: int, parse: ParseCid = only_cid) -> core.Operation:
+        return core.UpdateNode(
+            digest=parse(self.cid, "cid"),
+            properties=properties_of(self.properties, "properties", entity_items_max),
+            labels=self.labels,
+            if_version=_version(self.if_version),
+        )
+
+
+class DeleteNode(RequestModel):
+    """Delete a node; with ``detach`` its edges as well, else it must have none."""
+
+    op: Literal["delete_node"]
+    cid: CidOrKey
+    detach: bool = False
+    if_version: IfVersion = None
+
+    def to_core(self, _entity_items_max: int, parse: ParseCid = only_cid) -> core.Operation:
+        return core.DeleteNode(
+            digest=parse(self.cid, "cid"),
+            detach=self.detach,
+            if_version=_version(self.if_version),
+        )
+
+
+class CreateEdge(RequestModel):
+    """A new edge between two nodes, which may live in different partitions."""
+
+    op: Literal["create_edge"]
+    label: Annotated[NameText, Field(examples=["KNOWS"])]
+    source_cid: CidOrKey
+    target_cid: CidOrKey
+    properties: GivenProperties
+
+    def to_core(self, entity_items_max: int, parse: ParseCid = only_cid) -> core.Operation:
+        return core.CreateEdge(
+            label=self.label,
+            source=parse(self.source_cid, "source_cid"),
+            target=parse(self.target_cid, "target_cid"),
+            properties=properties_of(self.properties, "properties", entity_items_max),
+        )
+
+
+class UpdateEdge(RequestModel):
+    """Merge properties of an edge."""
+
+    op: Literal["update_edge"]
+    cid: CidText
+    source_cid: SourceHint = None
+    properties: ChangedProperties
+    if_version: IfVersion = None
+
+    def to_core(self, entity_items_max: int, parse: ParseCid = only_cid) -> core.Operation:
+        return core.UpdateEdge(
+            digest=parse(self.cid, "cid"),
+            source=_hint(self.source_cid, parse),
+            properties=properties_of(self.properties, "properties", entity_items_max),
+            if_version=_version(self.if_version),
+        )
+
+
+class DeleteEdge(RequestModel):
+    """Delete an edge."""
+
+    op: Literal["delete_edge"]
+    cid: CidText
+    source_cid: SourceHint = None
+    if_version: IfVersion = None
+
+    def to_core(self, _entity_items_max: int, parse: ParseCid = only_cid) -> core.Operation:
+        return core.DeleteEdge(
+            digest=parse(self.cid, "cid"),
+            source=_hint(self.source_cid, parse),
+            if_version=_version(self.if_version),
+        )
+
+
+class MergeNode(RequestModel):
+    """Find the node with this key and change it, or make it: at any concurrency there is one."""
+
+    op: Literal["merge_node"]
+    label: Annotated[NameText, Field(examples=["Person"])]
+    key: KeyProperties
+    labels: Annotated[
+        Items[NameText], Field(description="Added to what it has.", examples=[["Customer"]])
+    ] = ()
+    properties: ChangedProperties
+    on_create: Annotated[
+        Properties,
+        Field(default_factory=dict, description="Only for a new one; counts before `properties`."),
+    ]
+
+    def to_core(
+        self, entity_items_max: int, _parse: ParseCid = only_cid
+    ) -> keyed_operations.MergeNode:
+        return keyed_operations.MergeNode(
+            label=self.label,
+            key=properties_of(self.key, "key", entity_items_max),
+            labels=self.labels,
+            properties=properties_of(self.properties, "properties", entity_items_max),
+            on_create=properties_of(self.on_create, "on_create", entity_items_max),
+        )
+
+
+class MergeEdge(RequestModel):
+    """Find the edge with this label between two nodes and change it, or make it."""
+
+    op: Literal["merge_edge"]
+    label: Annotated[NameText, Field(examples=["KNOWS"])]
+    source_cid: CidOrKey
+    target_cid: CidOrKey
+    properties: ChangedProperties
+    key: Annotated[
+        Properties,
+        Field(
+            default_factory=dict,
+            description="There may be one edge for each value of these properties.",
+            examples=[{"role": "author"}],
+        ),
+    ]
+
+    def to_core(
+        self, entity_items_max: int, parse: ParseCid = only_cid
+    ) -> keyed_operations.MergeEdge:
+        return keyed_operations.MergeEdge(
+            label=self.label,
+            source=parse(self.source_cid, "source_cid"),
+            target=parse(self.target_cid, "target_cid"),
+            properties=properties_of(self.properties, "properties", entity_items_max),
+            key=properties_of(self.key, "key", entity_items_max),
+        )
+
+
+def read_operation(
+    written: Operation | BatchOperation,
+    entity_items_max: int,
+    ref: str | None = None,
+    reference: Callable[[str, str], str] | None = None,
+) -> core.BatchOperation | keyed_operations.FindingOperation:
+    """The operation that was ``written``, with what stands in it for CIDs. ``reference`` says what
+    a ``$name`` in a field names; without it there are none."""
+    refs: dict[str, str] = {}
+    keys: dict[str, keyed_operations.NodeKey] = {}
+
+    def parse(text: str | NodeKey, where: str) -> Digest:
+        if isinstance(text, NodeKey):
+            keys[where] = text.to_core(where, entity_items_max)
+        elif reference is not None and text.startswith("$"):
+            refs[where] = reference(text[1:], where)
+        else:
+            return parse_cid(text, where)
+        return b""
+
+    operation = written.to_core(entity_items_max, parse)
+    if keys or isinstance(operation, (keyed_operations.MergeNode, keyed_operations.MergeEdge)):
+        return keyed_operations.FindingOperation(operation, keys, ref, refs)
+    return core.BatchOperation(operation, ref, refs)
+
+
+def _version(text: str | None) -> Digest | None:
+    return None if text is None else parse_cid(text, "if_version")
+
+
+def _hint(text: str | NodeKey | None, parse: ParseCid) -> Digest | None:
+    return None if text is None else parse(text, "source_cid")
+
+
+Operation = TypeAliasType(
+    "Operation",
+    Annotated[
+        CreateNode
+        | UpdateNode
+        | DeleteNode
+        | CreateEdge
+        | UpdateEdge
+        | DeleteEdge
+        | MergeNode
+        | MergeEdge,
+        Field(discriminator="op"),
+    ],
+)
+
+OPERATION: TypeAdapter[Operation] = TypeAdapter(Operation)
+
+
+CidOrReference = Annotated[
+    str,
+    WithJsonSchema(
+        {
+            "type": "string",
+            "title": "CID or reference",
+            "description": 'A CID, or `"$name"` for what the operation with that `ref` created.',
+            "pattern": f"^({CID_PATTERN}|\\$.+)$",
+            "examples": [CID_EXAMPLE, "$a"],
+        }
+    ),
+]
+
+CidReferenceOrKey = TypeAliasType("CidReferenceOrKey", CidOrReference | NodeKey)
+
+
+class Referable(BaseModel):
+    """An operation of a batch may name itself, and later ones may say ``$name`` for its CID."""
+
+    ref: Annotated[
+        str | None,
+        Field(
+            min_length=1,
+            max_length=256,
+            description='A name for what this operation creates: later ones may say `"$name"` '
+            "where a CID is meant.",
+            examples=["a"],
+        ),
+    ] = None
+
+
+class BatchCreateNode(CreateNode, Referable):
+    pass
+
+
+class BatchUpdateNode(UpdateNode, Referable):
+    cid: CidReferenceOrKey
+
+
+class BatchDeleteNode(DeleteNode, Referable):
+    cid: CidReferenceOrKey
+
+
+class BatchCreateEdge(CreateEdge, Referable):
+    source_cid: CidReferenceOrKey
+    target_cid: CidReferenceOrKey
+
+
+class BatchMergeNode(MergeNode, Referable):
+    pass
+
+
+class BatchMergeEdge(MergeEdge, Referable):
+    source_cid: CidReferenceOrKey
+    target_cid: CidReferenceOrKey
+
+
+class BatchUpdateEdge(UpdateEdge, Referable):
+    cid: CidOrReference
+    source_cid: CidReferenceOrKey | None = None
+
+
+class BatchDeleteEdge(DeleteEdge, Referable):
+    cid: CidOrReference
+    source_cid: CidReferenceOrKey | None = None
+
+
+BatchOperation = TypeAliasType(
+    "BatchOperation",
+    Annotated[
+        BatchCreateNode
+        | BatchUpdateNode
+        | BatchDeleteNode
+        | BatchCreateEdge
+        | BatchUpdateEdge
+        | BatchDeleteEdge
+        | BatchMergeNode
+        | BatchMergeEdge,
+        Field(discriminator="op"),
+    ],
+)
+
+
+class BatchRequest(RequestModel):
+    """Operations that succeed or fail each for itself."""
+
+    operations: Annotated[list[BatchOperation], Field(fail_fast=True)]
+
+
+class TransactionRequest(BatchRequest):
+    """Operations that are executed together or not at all."""
+
+    operations: Annotated[
+        list[BatchOperation], Field(fail_fast=True, json_schema_extra={"minItems": 1})
+    ]
+
+
+BATCH: TypeAdapter[BatchRequest] = TypeAdapter(BatchRequest)
+BATCH_OPERATION: TypeAdapter[BatchOperation] = TypeAdapter(BatchOperation)
+
+
+_TIMEOUT: Final = "After this time the answer is `timeout`."
+TimeoutMs = Annotated[
+    int, Field(ge=1, le=COUNT_MAX), between(1, LIMITS.timeout_ms_max, description=_TIMEOUT)
+]
+TimeoutParameter = Annotated[Omissible[TimeoutMs], Field(description=_TIMEOUT)]
+
+
+class TransactionParameters(BaseModel):
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    timeout_ms: TimeoutParameter = None
+
+
+WriteConsistency = TypeAliasType("WriteConsistency", Literal["strong", "eventual"])
+
+
+class BatchParameters(BaseModel):
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    consistency: Annotated[
+        WriteConsistency,
+        Field(description="`eventual`: durable on the leader only; the answer is 202."),
+    ] = "strong"
+    timeout_ms: TimeoutParameter = None
+
+
+class WriteParameters(BatchParameters):
+    forward: Annotated[
+        Omissible[bool],
+        Field(
+            description="Let this node pass the operation on to the leader, instead of "
+            "redirecting the client."
+        ),
+    ] = None
+    nonce: Annotated[
+        Omissible[Annotated[str, Field(pattern="^[0-9a-fA-F]{32}$")]],
+        Field(
+            description="Part of a redirect: makes the leader give a creation the same CID.",
+        ),
+    ] = None
+
+
+class OperationAnswer(AnswerModel):
+    """What an operation did."""
+
+    model_config = ConfigDict(json_schema_extra={"title": "OperationAnswer"})
+
+    cid: CidText
+    version: CidText
+    partition: int
+    timestamp: TimestampText
+    created: Annotated[
+        Omissible[bool], Field(description="Of a merge: whether there was none before.")
+    ] = None
+
+
+class FailedOperation(AnswerModel):
+    """Why one operation of a batch failed; the others are not affected."""
+
+    error: Problem
+
+
+BatchResult = TypeAliasType("BatchResult", OperationAnswer | FailedOperation)
+
+
+class BatchAnswer(AnswerModel):
+    """One result for each operation, in order."""
+
+    results: list[BatchResult]
+    succeeded: int
+    failed: int
+
+
+class TransactionAnswer(AnswerModel):
+    """One result for each operation, in order; all were written at ``timestamp``."""
+
+    results: list[OperationAnswer]
+    timestamp: TimestampText
+
+
+TRANSACTION_EXAMPLES: dict[str, Any] = {
+    "create": {
+        "summary": "Two nodes and an edge",
+        "value": {
+            "operations": [
+                {"op": "create_node", "ref": "a", "labels": ["Person"]},
+                {"op": "create_node", "ref": "b", "labels": ["Person"]},
+                {"op": "create_edge", "label": "KNOWS", "source_cid": "$a", "target_cid": "$b"},
+            ]
+        },
+    },
+    "guarded": {
+        "summary": "Change one node if another is still what was read",
+        "value": {
+            "operations": [
+                {"op": "update_node", "cid": CID_EXAMPLE, "if_version": VERSION_EXAMPLE},
+                {
+                    "op": "update_node",
+                    "cid": VERSION_EXAMPLE,
+                    "properties": {"balance": 70},
+                    "if_version": VERSION_EXAMPLE,
+                },
+            ]
+        },
+    },
+}
+
+EXAMPLES: dict[str, Any] = {
+    "create_node": {
+        "summary": "Create a node",
+        "value": {
+            "op": "create_node",
+            "labels": ["Person"],
+            "properties": {"name": "Alice", "age": 30},
+        },
+    },
+    "update_node": {
+        "summary": "Change a node",
+        "value": {
+            "op": "update_node",
+            "cid": CID_EXAMPLE,
+            "properties": {"age": 31, "nick": None},
+            "labels": ["Person", "Admin"],
+        },
+    },
+    "delete_node": {
+        "summary": "Delete a node",
+        "value": {"op": "delete_node", "cid": CID_EXAMPLE, "detach": False},
+    },
+    "create_edge": {
+        "summary": "Create an edge",
+        "value": {
+            "op": "create_edge",
+            "label": "KNOWS",
+            "source_cid": CID_EXAMPLE,
+            "target_cid": VERSION_EXAMPLE,
+            "properties": {"since": 2020},
+        },
+    },
+    "update_edge": {
+        "summary": "Change an edge",
+        "value": {"op": "update_edge", "cid": CID_EXAMPLE, "properties": {"since": 2021}},
+    },
+    "merge_node": {
+        "summary": "Find a node by its unique key, or make it",
+        "value": {
+            "op": "merge_node",
+            "label": "Person",
+            "key": {"email": "ann@example.org"},
+            "labels": ["Customer"],
+            "properties": {"name": "Ann"},
+            "on_create": {"since": 2026},
+        },
+    },
+    "merge_edge": {
+        "summary": "Find an edge between two nodes, or make it",
+        "value": {
+            "op": "merge_edge",
+            "label": "KNOWS",
+            "source_cid": {"label": "Person", "key": {"email": "ann@example.org"}},
+            "target_cid": CID_EXAMPLE,
+            "properties": {"since": 2020},
+        },
+    },
+    "delete_edge": {
+        "summary": "Delete an edge",
+        "value": {"op": "delete_edge", "cid": CID_EXAMPLE},
+    },
+}

@@ -1,0 +1,140 @@
+"""The query parameters with which single entities and their surroundings are read."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
+
+from cluster_core.common.types import Digest
+from cluster_core.graph.cid import parse_cid
+from cluster_core.scan.plan import LIMIT_DEFAULT, Blocks
+from kotoba_server.gateway.problems import invalid
+from kotoba_server.gateway.schemas.operations import TimeoutMs, TimeoutParameter
+from kotoba_server.gateway.schemas.queries import (
+    Consistency,
+    Direction,
+    Limit,
+    SoughtLabel,
+    StalenessMs,
+)
+from kotoba_server.gateway.schemas.values import (
+    CID_EXAMPLE,
+    CidText,
+    Items,
+    Omissible,
+    PastTimeText,
+    RequestModel,
+    in_pauses,
+)
+
+__all__ = [
+    "BLOCKS_REQUEST",
+    "BlockParameters",
+    "BlocksRequest",
+    "EdgeParameters",
+    "HistoryParameters",
+    "NeighbourParameters",
+    "NoParameters",
+    "NodeParameters",
+    "ReadParameters",
+]
+
+
+class NoParameters(BaseModel):
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+
+class ReadParameters(NoParameters):
+    consistency: Annotated[
+        Consistency,
+        Field(
+            description="`strong`: linearizable. `read_your_writes`: at least as new as the "
+            "Kotoba-Session header. `eventual`: what this node has. Kotoba-Consistency in the "
+            "answer says which was given."
+        ),
+    ] = "strong"
+    as_of: Annotated[
+        Omissible[PastTimeText],
+        Field(
+            description="A past time: a timestamp of the database or RFC 3339.",
+            examples=["2026-11-23T14:36:40.123Z"],
+        ),
+    ] = None
+    max_staleness_ms: Annotated[
+        Omissible[StalenessMs],
+        Field(description="With `eventual`: how old the answer may be."),
+    ] = None
+    timeout_ms: TimeoutParameter = None
+
+
+class NodeParameters(ReadParameters):
+    version: Annotated[
+        Omissible[CidText], Field(description="Exactly this version of the entity.")
+    ] = None
+
+
+class EdgeParameters(NodeParameters):
+    source_cid: Annotated[
+        Omissible[CidText],
+        Field(description="The node where the edge begins: saves asking every partition."),
+    ] = None
+
+
+class BlockParameters(NoParameters):
+    source_cid: Annotated[
+        Omissible[CidText],
+        Field(
+            description="The node that it is a version of, or where the edge begins: saves asking "
+            "every partition."
+        ),
+    ] = None
+
+
+class BlocksRequest(RequestModel):
+    """Blocks by their CIDs."""
+
+    cids: Annotated[
+        Items[CidText], Field(examples=[[CID_EXAMPLE]], json_schema_extra={"minItems": 1})
+    ]
+    source_cids: Annotated[
+        Items[CidText | None] | None,
+        Field(
+            description="For each of `cids` the node that it is a version of, or where the edge "
+            "begins: it is looked for there alone. Null where that is not known: then every "
+            "partition is asked.",
+            examples=[[CID_EXAMPLE]],
+        ),
+    ] = None
+    timeout_ms: TimeoutMs | None = None
+
+    async def to_plan(self) -> Blocks:
+        sources = self.source_cids or ()
+        if self.source_cids is not None and len(sources) != len(self.cids):
+            raise invalid("source_cids", "must be as many as there are cids")
+        return Blocks(
+            cids=await in_pauses(self.cids, lambda place, cid: parse_cid(cid, f"cids.{place}")),
+            sources=await in_pauses(sources, _source),
+        )
+
+
+def _source(place: int, cid: str | None) -> Digest | None:
+    return None if cid is None else parse_cid(cid, f"source_cids.{place}")
+
+
+BLOCKS_REQUEST: Final[TypeAdapter[BlocksRequest]] = TypeAdapter(BlocksRequest)
+
+
+class HistoryParameters(ReadParameters):
+    limit: Annotated[Limit, Field(description="Versions, at most.")] = LIMIT_DEFAULT
+
+
+class NeighbourParameters(ReadParameters):
+    direction: Direction = "out"
+    label: Annotated[Omissible[SoughtLabel], Field(description="Only edges with this label.")] = (
+        None
+    )
+    limit: Annotated[Limit, Field(description="Edges on a page, at most.")] = LIMIT_DEFAULT
+    cursor: Annotated[
+        Omissible[str], Field(description="From the page before: continues in its snapshot.")
+    ] = None

@@ -1,0 +1,242 @@
+"""The state of the cluster as clients see it: documents :mod:`cluster_core.common.status`."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated, Final, Literal
+
+from pydantic import Field, TypeAdapter
+from typing_extensions import TypeAliasType
+
+from kotoba_server.gateway.schemas.standby import Follow
+from kotoba_server.gateway.schemas.values import (
+    AnswerModel,
+    CidText,
+    InstantText,
+    RequestModel,
+    TimestampText,
+)
+
+__all__ = [
+    "LEADER_REQUEST",
+    "PARTITION_NUMBER",
+    "ClusterStatus",
+    "Health",
+    "HeardState",
+    "LeaderRequest",
+    "Live",
+    "MemberRole",
+    "Partition",
+    "PartitionOfKey",
+    "PartitionsAnswer",
+    "Pin",
+    "Ready",
+    "Root",
+    "ScrapeTargets",
+]
+
+HeardState = TypeAliasType("HeardState", Literal["active", "suspected", "failed"])
+MemberRole = TypeAliasType("MemberRole", Literal["voter", "witness"])
+
+
+class Member(AnswerModel):
+    node_id: Annotated[str, Field(examples=["node1"])]
+    address: Annotated[str, Field(examples=["127.0.0.1:8080"])]
+    state: Annotated[HeardState, Field(description="How it is heard.")]
+    role: MemberRole
+    zone: str | None
+    leads: Annotated[int, Field(description="Partitions led there.")]
+    replicas: int
+
+
+class Membership(AnswerModel):
+    total_nodes: int
+    active_nodes: int
+    suspected_nodes: int
+    failed_nodes: int
+    has_quorum: bool
+    health_score: Annotated[float, Field(description="Share of the members that are active.")]
+    nodes: list[Member]
+
+
+class PartitionCounts(AnswerModel):
+    partition_count: int
+    replication_factor: int
+    without_leader: int
+    under_replicated: Annotated[
+        int,
+        Field(
+            description="Partitions with fewer voters than the replication factor and the members "
+            "allow, or with a replica that this server does not know to be working."
+        ),
+    ]
+    moving: Annotated[int, Field(description="Partitions with a move under way or planned.")]
+    variance: Annotated[float, Field(description="Of the number of replicas per node.")]
+
+
+class Replication(AnswerModel):
+    is_healthy: bool
+    replication_lag_ms: dict[str, float]
+    total_queued_operations: int
+    operations_processed: int
+    operations_failed: int
+
+
+class StoreDamage(AnswerModel):
+    """A server whose store has lost or altered data, and the state of its repair."""
+
+    node_id: str
+    cause: str
+    state: Literal["unrepairable", "waiting", "repairing", "repaired"]
+    obstacle: Annotated[str | None, Field(description="Why the repair is waiting, if known.")]
+
+
+class Storage(AnswerModel):
+    state: Literal["ok", "full", "failed"]
+    disk_bytes: int
+    disk_free_bytes: int
+    scrubbed_bytes: Annotated[int, Field(description="Verified since the process started.")] = 0
+    damage: list[StoreDamage] = Field(
+        default_factory=list,
+        description="Of all servers. A finished repair is listed for an hour.",
+    )
+
+
+class Pin(AnswerModel):
+    """History is kept from `timestamp` on, whatever the retention."""
+
+    name: Annotated[str, Field(description="That of a job of backups is `backup-<id>`.")]
+    timestamp: TimestampText
+    age_s: Annotated[int, Field(description="Of `timestamp`.")]
+    ends_at: Annotated[InstantText, Field(description="Unless it is renewed.")]
+
+
+class Upgrade(AnswerModel):
+    """The progress of a rolling upgrade."""
+
+    cluster_version: Annotated[
+        int, Field(description="Releases that do not support this version are refused.")
+    ]
+    supported_version: Annotated[
+        int, Field(description="The newest cluster version that this server supports.")
+    ]
+    waiting_for: Annotated[
+        list[str],
+        Field(description="Members that hold the version back: not upgraded, or not connected."),
+    ]
+
+
+class ClusterStatus(AnswerModel):
+    """The cluster as this node sees it."""
+
+    cluster_id: str | None
+    node_id: str
+    version: str
+    leader: Annotated[str | None, Field(description="The leader of the meta group.")]
+    term: int
+    membership: Membership
+    partitions: PartitionCounts
+    replication: Replication
+    storage: Storage
+    mode: Annotated[
+        Literal["open", "restoring", "following", "fenced"],
+        Field(description="Only an open cluster takes writes; see `GET /v1/restore`."),
+    ]
+    pins: list[Pin] = Field(default_factory=list)
+    follow: Annotated[Follow | None, Field(description="As of `GET /v1/follow`.")]
+    upgrade: Upgrade | None = None
+    cautions: Annotated[
+        list[str],
+        Field(
+            description="What whoever runs this node should see to, in sentences: it is insecure, "
+            "a certificate expires, or a new one is no good."
+        ),
+    ]
+
+
+class Health(AnswerModel):
+    """The health of the cluster; the status code is this node's own."""
+
+    is_healthy: bool
+    failed_nodes_count: int
+    reasons: list[str]
+
+
+class Live(AnswerModel):
+    is_live: bool
+
+
+class Ready(AnswerModel):
+    """Whether this node can serve, and what is missing if not."""
+
+    is_ready: bool
+    joined: bool
+    storage_ok: bool
+    partitions_with_leader: int
+    partition_count: int
+    missing: list[str]
+
+
+class Replica(AnswerModel):
+    node_id: str
+    replica_id: int
+    role: Annotated[
+        Literal["voter", "learner", "leaving"],
+        Field(description="`leaving`: the partition moves away from there."),
+    ]
+    match_index: Annotated[int | None, Field(description="Known at the leader only.")]
+    state: Annotated[
+        Literal["ok", "diverged"],
+        Field(
+            description="`diverged`: it differs from the others, serves nothing, and is being made "
+            "anew."
+        ),
+    ]
+
+
+class Partition(AnswerModel):
+    """One partition as this node sees it."""
+
+    partition: int
+    leader: str | None
+    term: int
+    commit_index: int
+    applied_index: int
+    replicas: list[Replica]
+    preferred: Annotated[list[str], Field(description="The nodes that the ring prefers.")]
+    bytes: Annotated[int | None, Field(description="Size here, where it is known.")]
+
+
+class LeaderRequest(RequestModel):
+    """Who is to lead."""
+
+    node_id: Annotated[str, Field(examples=["node2"])]
+
+
+LEADER_REQUEST: Final[TypeAdapter[LeaderRequest]] = TypeAdapter(LeaderRequest)
+
+PARTITION_NUMBER: Final = re.compile("[0-9]{1,4}")
+
+
+class PartitionsAnswer(AnswerModel):
+    partitions: list[Partition]
+
+
+class PartitionOfKey(Partition):
+    """The partition that a CID belongs to."""
+
+    key: CidText
+    nodes: Annotated[list[str], Field(description="The nodes that have a replica.")]
+
+
+class ScrapeTargets(AnswerModel):
+    """A group of targets, as Prometheus wants them."""
+
+    targets: Annotated[list[str], Field(examples=[["10.0.0.1:8080", "10.0.0.2:8080"]])]
+
+
+class Root(AnswerModel):
+    name: str
+    version: str
+    node_id: str
+    links: dict[str, str]

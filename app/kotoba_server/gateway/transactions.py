@@ -1,0 +1,52 @@
+"""A transaction, from its bytes to the operations of the database, or to the first mistake."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.errors import InvalidRequest, KotobaError
+from cluster_core.graph.keyed_operations import FindingOperation
+from cluster_core.graph.operations import BatchOperation as CoreBatchOperation
+from cluster_core.graph.operations import work_of
+from kotoba_server.gateway.batch import Malformed, read_json_batch
+from kotoba_server.gateway.schemas.operations import BatchOperation, read_operation
+from kotoba_server.gateway.time_slice import Pace
+
+__all__ = ["read_transaction"]
+
+
+async def read_transaction(
+    body: bytes, limits: LimitConfig, bytes_max: int, pace: Pace
+) -> Sequence[CoreBatchOperation | FindingOperation]:
+    """The operations of ``{"operations": […]}``. Raises what is wrong with the first bad one, with
+    its ``index``."""
+    operations_max = limits.transaction_operations_max
+    lines = await read_json_batch(body, operations_max, bytes_max, pace, what="transaction")
+    operations = []
+    for index, line in enumerate(lines):
+        await pace.before(work_of(line))
+        try:
+            if isinstance(line, Malformed):
+                raise line.error
+            operations.append(_to_core(line, limits.entity_items_max))
+        except KotobaError as error:
+            raise _placed(error, index) from None
+    return operations
+
+
+def _to_core(line: BatchOperation, entity_items_max: int) -> CoreBatchOperation | FindingOperation:
+    """``$a`` where a CID is meant stays a name; whether it is known is for the database to say."""
+    line.refuse_unknown()
+    return read_operation(line, entity_items_max, line.ref, lambda name, _: name)
+
+
+def _placed(error: KotobaError, index: int) -> KotobaError:
+    """The error of the operation at ``index``, with paths that begin at the request."""
+    error.extra["index"] = index
+    if isinstance(error, InvalidRequest):
+        error.extra["errors"] = [
+            {**mistake, "where": f"operations.{index}.{mistake['where']}"}
+            for mistake in error.extra.get("errors", ())
+        ]
+    return error

@@ -1,0 +1,313 @@
+"""uvicorn inside a running event loop: no signal handlers, no logging set-up, ports of our own."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import itertools
+import os
+import socket
+import ssl
+from collections.abc import Awaitable, Callable, Iterator, MutableMapping
+from functools import partial
+from typing import Any, Final
+
+import uvicorn
+from uvicorn.server import ServerState
+
+from cluster_core.common import descriptors
+from cluster_core.common.supervision import Supervisor, spawn
+from cluster_core.errors import CannotListen
+from kotoba_server.http.connections import HEAD_S_MAX, Connections
+from kotoba_server.http.exchange import Prompt
+from kotoba_server.http.protocol import BoundedHttp, BoundedWebSocket
+from kotoba_server.settings import parse_address
+
+__all__ = ["ASGIApp", "EmbeddedServer", "Receive", "Reception", "Scope", "Send"]
+
+Scope = MutableMapping[str, Any]
+Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
+Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
+ASGIApp = Callable[[Scope, Receive, Send], Awaitable[None]]
+Reception = Callable[[Connections, ServerState], Any]
+"""Makes what is at our end of a new connection: a :class:`~kotoba_server.http.connections.Guest` that has
+``shutdown()``, and enters itself and its tasks in the server's state as uvicorn's protocols do."""
+
+MESSAGE_BYTES_MAX: Final = 4 << 10
+"""Of a WebSocket's client: they have little to say."""
+DRAIN_LOOK_S: Final = 0.01
+
+GRACE_S: Final = 1
+"""How long requests in flight may take when the server stops."""
+
+ACCEPTED_PER_TURN: Final = 64
+ACCEPT_AGAIN_S: Final = 0.1
+LOOK_TICKS: Final = 10
+"""uvicorn ticks ten times a second."""
+
+
+class EmbeddedServer:
+    """Serves ``app`` at one address in the running loop until :meth:`close`; with TLS if ``ssl``
+    is given. ``places``: connections at a time, else what clients may have of the open files."""
+
+    def __init__(
+        self,
+        app: ASGIApp,
+        *,
+        ssl: ssl.SSLContext | None = None,
+        places: int | None = None,
+        supervisor: Supervisor | None = None,
+    ) -> None:
+        config = uvicorn.Config(
+            app,
+            http="httptools",
+            ws=BoundedWebSocket,
+            ws_max_size=MESSAGE_BYTES_MAX,
+            lifespan="off",
+            interface="asgi3",
+            proxy_headers=False,
+            log_config=None,
+            log_level="warning",
+            access_log=False,
+            server_header=False,
+            timeout_graceful_shutdown=GRACE_S,
+            ssl_context_factory=None if ssl is None else lambda config, default: ssl,
+        )
+        self._server = _Server(config, places or descriptors.for_clients())
+        self.connections: Final = self._server.connections
+        self._supervisor = supervisor or Supervisor()
+        self._serving: asyncio.Task[None] | None = None
+        self._ports: dict[str, tuple[list[socket.socket], Reception]] = {}
+        """Bound, by their addresses; nobody can connect yet."""
+        self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
+
+    def answer_promptly(self, prompt: Prompt | None) -> None:
+        """On connections from now on, ``prompt`` is offered each plain request before the app."""
+        self._server.prompt = prompt
+
+    async def bind(self, address: str, reception: Reception | None = None) -> list[str]:
+        """Take the port, and let nobody connect yet; the IP addresses that are bound. With
+        ``reception`` it is one more port, for another protocol. Raises CannotListen."""
+        if address in self._ports:
+            raise CannotListen(f"address {address} is in use", address=address)
+        sockets = await _bind(address)
+        self._ports[address] = sockets, reception or self._server.receive_http
+        return [opened.getsockname()[0] for opened in sockets]
+
+    async def listen(self, address: str) -> None:
+        """Returns when connections are accepted, at all ports. Raises CannotListen."""
+        assert self._serving is None
+        if address not in self._ports:
+            await self.bind(address)
+        for bound, (sockets, _) in self._ports.items():
+            _begin_to_listen(sockets, bound)
+        ports, self._ports = self._ports, {}
+        start = self._supervisor.start
+        serve = partial(self._server.serve, sockets=[])
+        self._serving = start(f"HTTP server {address}", serve, may_return=True)
+        self._listeners = {
+            one: start(f"listener {bound}", partial(self._server.accept, one, reception))
+            for bound, (sockets, reception) in ports.items()
+            for one in sockets
+        }
+
+    async def drain(self, streams: Callable[[], int]) -> None:
+        """Take no new requests; returns when none is under way but ``streams()``, which end in
+        other ways, or after :data:`GRACE_S`."""
+        if self._serving is None:
+            return
+        await self._stop_accepting()
+        state = self._server.server_state
+        for connection in list(state.connections):
+            connection.shutdown()  # an idle one closes, a busy one after its answer
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(GRACE_S):
+                while self._is_answering(streams()):  # noqa: ASYNC110 (uvicorn has no event for it)
+                    await asyncio.sleep(DRAIN_LOOK_S)
+
+    def _is_answering(self, streams: int) -> bool:
+        state = self._server.server_state
+        return len(state.tasks) > streams or any(
+            isinstance(one, BoundedHttp) and one.is_prompt for one in state.connections
+        )
+
+    async def close(self) -> None:
+        """Stop accepting, give requests in flight a second, and end. Idempotent."""
+        for sockets, _ in self._ports.values():
+            _close(sockets)
+        if self._serving is None:
+            return
+        serving, self._serving = self._serving, None
+        await self._stop_accepting()
+        self._server.should_exit = True
+        await serving
+        # uvicorn cancels what is left after the grace, but does not wait for it.
+        if left := list(self._server.server_state.tasks):
+            await asyncio.wait(left, timeout=0.1)
+        # Who does not read what was for him would keep us for ever.
+        for connection in list(self._server.server_state.connections):
+            connection.transport.abort()
+
+    async def _stop_accepting(self) -> None:
+        listeners, self._listeners = self._listeners, {}
+        for accepting in listeners.values():
+            accepting.cancel()
+        await asyncio.gather(*listeners.values(), return_exceptions=True)
+        for listener in listeners:
+            listener.close()
+        await self._server.turn_away()
+
+
+class _Server(uvicorn.Server):
+    """Accepts by itself, so that a connection is counted before anything is known of it."""
+
+    def __init__(self, config: uvicorn.Config, places: int) -> None:
+        super().__init__(config)
+        config.load()
+        self.connections = Connections(self.server_state.connections, places)
+        self._connecting: set[asyncio.Task[None]] = set()
+        self.prompt: Prompt | None = None
+
+    def receive_http(self, connections: Connections, state: ServerState) -> BoundedHttp:
+        return BoundedHttp(
+            connections, self.prompt, config=self.config, server_state=state, app_state={}
+        )
+
+    async def accept(self, listener: socket.socket, reception: Reception) -> None:
+        """Let in who comes to ``listener``, until cancelled."""
+        for number in itertools.count(1):
+            try:
+                accepted = await _next_at(listener)
+            except OSError:  # the client is gone already, or another took the last descriptor
+                await asyncio.sleep(ACCEPT_AGAIN_S)
+                continue
+            try:
+                await self.connections.room()
+            except asyncio.CancelledError:
+                accepted.close()
+                raise
+            guest = reception(self.connections, self.server_state)
+            self.connections.arrives(guest, accepted)
+            spawn(self._connect(accepted, guest), self._connecting)
+            if number % ACCEPTED_PER_TURN == 0:
+                await asyncio.sleep(0)
+
+    async def _connect(self, accepted: socket.socket, guest: Any) -> None:
+        tls = self.config.ssl
+        try:
+            await asyncio.get_running_loop().connect_accepted_socket(
+                lambda: guest,
+                accepted,
+                ssl=tls,
+                ssl_handshake_timeout=HEAD_S_MAX if tls is not None else None,
+            )
+        except OSError:  # it is gone, or speaks no TLS
+            accepted.close()
+        finally:
+            self.connections.arriving.pop(guest, None)
+
+    async def turn_away(self) -> None:
+        """End the connections that are not yet ready for a request."""
+        self.connections.end_arriving()
+        await asyncio.gather(*self._connecting, return_exceptions=True)
+
+    async def on_tick(self, counter: int) -> bool:
+        if counter % LOOK_TICKS == 0:
+            await self.connections.end_late_ones(asyncio.get_running_loop().time())
+        return await super().on_tick(counter)
+
+    @contextlib.contextmanager
+    def capture_signals(self) -> Iterator[None]:
+        """Signals belong to the program that we run in."""
+        yield
+
+
+async def _next_at(listener: socket.socket) -> socket.socket:
+    """At once where somebody waits. uvloop alone lets in one for each turn of the loop: of a
+    hundred who come to a busy node together, the last would wait for a hundred long turns."""
+    while True:
+        try:
+            accepted, _ = listener.accept()
+        except BlockingIOError:
+            await _somebody_waits(listener)
+        else:
+            accepted.setblocking(False)
+            return accepted
+
+
+async def _somebody_waits(listener: socket.socket) -> None:
+    """Not ``sock_accept``: cancelled in the turn in which somebody came, it loses him."""
+    loop, waits = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(listener, waits.set)
+    try:
+        await waits.wait()
+    finally:
+        loop.remove_reader(listener)
+
+
+async def _bind(address: str) -> list[socket.socket]:
+    """A bound socket for every IP address of the host that ``address`` names."""
+    try:
+        host, port = parse_address(address)
+    except ValueError as error:
+        raise CannotListen(f"address {address} {error}", address=address) from None
+    loop = asyncio.get_running_loop()
+    try:
+        found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    except OSError as error:
+        raise CannotListen(f"address {address}: {error.strerror}", address=address) from None
+    sockets: list[socket.socket] = []
+    problem: OSError | None = None
+    for family, kind, protocol, _, where in dict.fromkeys(found):
+        try:
+            sockets.append(_bound(family, kind, protocol, where))
+        except OSError as error:
+            problem = error
+            if error.errno == errno.EADDRINUSE:
+                break
+    # `localhost` may have an IPv6 address that the machine lacks: one that works is enough.
+    if sockets and (problem is None or problem.errno != errno.EADDRINUSE):
+        return sockets
+    _close(sockets)
+    assert problem is not None
+    raise CannotListen(f"address {address} {_reason(problem)}", address=address)
+
+
+def _begin_to_listen(sockets: list[socket.socket], address: str) -> None:
+    try:
+        for opened in sockets:
+            # Two sockets with SO_REUSEADDR may bind the same port; only one of them may listen.
+            opened.listen(2048)
+    except OSError as error:
+        _close(sockets)
+        raise CannotListen(f"address {address} {_reason(error)}", address=address) from None
+
+
+def _close(sockets: list[socket.socket]) -> None:
+    for opened in sockets:
+        opened.close()
+
+
+def _bound(
+    family: socket.AddressFamily, kind: socket.SocketKind, protocol: int, where: Any
+) -> socket.socket:
+    opened = socket.socket(family, kind, protocol)
+    try:
+        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        opened.bind(where)
+        opened.setblocking(False)
+    except OSError:
+        opened.close()
+        raise
+    return opened
+
+
+def _reason(error: OSError) -> str:
+    if error.errno == errno.EADDRINUSE:
+        return "is in use"
+    if error.errno == errno.EADDRNOTAVAIL:
+        return "is no address of this machine"
+    return f"cannot be used: {os.strerror(error.errno) if error.errno else error}"

@@ -1,0 +1,85 @@
+"""Structured logs on stderr, ours and those of the libraries alike."""
+
+from __future__ import annotations
+
+import logging
+import re
+import sys
+from typing import Final, Literal
+
+import structlog
+
+from cluster_core.common.tracing import REQUEST_ID
+
+__all__ = ["configure_logs"]
+
+_CONTROL: Final = re.compile("[\\x00-\\x1f\\x7f-\\x9f\\u2028\\u2029]")
+
+
+def configure_logs(level: str, format: Literal["text", "json"]) -> None:
+    """Send everything logged from now on, by structlog or logging, to stderr as one line each."""
+    shared: list[structlog.typing.Processor] = [
+        _name_request,
+        structlog.stdlib.add_log_level,
+        structlog.stdlib.add_logger_name,
+        structlog.stdlib.PositionalArgumentsFormatter(),
+        structlog.processors.TimeStamper(fmt="iso", utc=True),
+        structlog.stdlib.ExtraAdder(),
+    ]
+    renderers: list[structlog.typing.Processor] = [
+        structlog.stdlib.ProcessorFormatter.remove_processors_meta
+    ]
+    if format == "json":
+        renderers += [
+            structlog.processors.dict_tracebacks,
+            structlog.processors.JSONRenderer(),
+        ]
+    else:
+        plain = structlog.dev.plain_traceback
+        renderers += [
+            _on_one_line,
+            structlog.dev.ConsoleRenderer(
+                colors=sys.stderr.isatty(),
+                exception_formatter=plain,
+                pad_event_to=0,
+                pad_level=False,
+            ),
+        ]
+    handler = logging.StreamHandler(sys.stderr)
+    handler.setFormatter(
+        structlog.stdlib.ProcessorFormatter(foreign_pre_chain=shared, processors=renderers)
+    )
+    root = logging.getLogger()
+    root.handlers[:] = [handler]
+    root.setLevel(level.upper())
+    # A line for each request of a library says nothing that our own events do not.
+    for noisy in ("httpx", "httpcore", "uvicorn.access", "uvicorn.error", "websockets"):
+        logging.getLogger(noisy).setLevel(max(logging.WARNING, root.level))
+    structlog.configure(
+        processors=[*shared, structlog.stdlib.ProcessorFormatter.wrap_for_formatter],
+        logger_factory=structlog.stdlib.LoggerFactory(),
+        wrapper_class=structlog.make_filtering_bound_logger(root.level),
+        cache_logger_on_first_use=True,
+    )
+
+
+def _name_request(
+    _logger: object, _method: str, event: structlog.typing.EventDict
+) -> structlog.typing.EventDict:
+    if (request_id := REQUEST_ID.get()) is not None:
+        event["request_id"] = _CONTROL.sub(_named, request_id)  # of another member, maybe
+    return event
+
+
+def _on_one_line(
+    _logger: object, _method: str, event: structlog.typing.EventDict
+) -> structlog.typing.EventDict:
+    """Names that clients gave stand in some events: with the end of a line in them, they would
+    forge the next one."""
+    text = str(event["event"]).rstrip()
+    event["event"] = _CONTROL.sub(_named, text)
+    return event
+
+
+def _named(control: re.Match[str]) -> str:
+    return ascii(control[0])[1:-1]

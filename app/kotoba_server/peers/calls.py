@@ -1,0 +1,70 @@
+"""Requests to other nodes, each with its proof, and answers that are believed for theirs."""
+
+from __future__ import annotations
+
+import hmac
+from typing import Final
+
+import httpx
+
+from cluster_core.errors import NoNode, Refused
+from kotoba_server.peers.authentication import CHALLENGE_HEADER, PROOF_HEADER, ClusterSecret
+from kotoba_server.peers.handshake import error_of
+
+__all__ = ["Calls"]
+
+_TRIES: Final = 2
+"""The first may only bring the challenge."""
+
+
+class Calls:
+    """What this node asks others, over ``client``."""
+
+    def __init__(
+        self, secret: ClusterSecret, client: httpx.AsyncClient, scheme: str = "http"
+    ) -> None:
+        self._secret = secret
+        self._client = client
+        self._scheme = scheme
+        self._challenges: dict[str, bytes] = {}
+        """The newest that each address has told."""
+
+    async def post(
+        self, address: str, path: str, body: bytes, *, timeout: float | None = None
+    ) -> bytes:
+        """What ``address`` answers. Raises the error that it answers with, Refused where it has
+        another secret, NoNode where something else answers, and httpx's errors."""
+        for _ in range(_TRIES):
+            challenge = self._challenges.get(address, b"")
+            content = body if challenge else b""  # it would be refused unread
+            proof = self._secret.ask(challenge, path, content)
+            try:
+                response = await self._client.post(
+                    f"{self._scheme}://{address}{path}",
+                    content=content,
+                    headers={PROOF_HEADER: proof.decode()},
+                    timeout=httpx.USE_CLIENT_DEFAULT if timeout is None else timeout,
+                )
+            except httpx.TransportError:
+                # Who has started again refuses a large body unread: that may look like this.
+                self._challenges.pop(address, None)
+                raise
+            newest = response.headers.get(CHALLENGE_HEADER, "")
+            if newest.isascii() and newest.isalnum():
+                self._challenges[address] = newest.encode()
+            if response.status_code != httpx.codes.UNAUTHORIZED or not newest:
+                return self._believed(address, response, proof)
+        raise Refused(f"{address} has another cluster secret than this node")
+
+    def _believed(self, address: str, response: httpx.Response, proof: bytes) -> bytes:
+        given = response.headers.get(PROOF_HEADER)
+        if given is None:
+            raise NoNode(
+                f"{address} answers {response.status_code}, but not as a node of a cluster does"
+            )
+        expected = self._secret.answer(proof, response.status_code, response.content)
+        if not hmac.compare_digest(given.encode(), expected):
+            raise Refused(f"{address} does not prove that it knows the cluster's secret")
+        if response.status_code != httpx.codes.OK:
+            raise error_of(response)
+        return response.content

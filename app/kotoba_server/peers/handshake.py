@@ -1,0 +1,43 @@
+"""What travels between two nodes before a frame does: hellos, and errors as problem documents."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import httpx
+import msgspec
+
+from cluster_core.common.ports import Hello
+from cluster_core.errors import KotobaError, NoNode, error_from_fields
+from cluster_core.topology.membership.handshake import Welcome
+from kotoba_server.peers.duplex import port_of
+
+__all__ = ["NODE_HEADER", "decode_hello", "decode_welcome", "encode", "error_of", "problem_of"]
+
+NODE_HEADER: Final = "kotoba-node"
+"""Who sends a stream."""
+
+encode = msgspec.msgpack.Encoder().encode
+decode_hello = msgspec.msgpack.Decoder(Hello).decode
+decode_welcome = msgspec.msgpack.Decoder(Welcome).decode
+
+
+def problem_of(error: KotobaError) -> dict[str, Any]:
+    """The problem document (RFC 9457) of ``error``."""
+    return {"type": "about:blank", "title": error.title, "status": error.status, **error.fields()}
+
+
+def error_of(response: httpx.Response) -> KotobaError:
+    """The error that another node answered with."""
+    try:
+        fields = response.json()
+    except ValueError:
+        fields = None
+    if not isinstance(fields, dict) or "code" not in fields:
+        where = f"{response.request.url.host}:{port_of(response.request.url)}"
+        return NoNode(
+            f"{where} answers {response.status_code}, but not as a node of a cluster does"
+        )
+    for name in ("type", "title", "status"):
+        fields.pop(name, None)
+    return error_from_fields(fields)

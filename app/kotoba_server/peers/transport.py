@@ -1,0 +1,501 @@
+"""The mesh over HTTP: httpx on the way out, bare ASGI on the way in.
+
+::
+
+    POST /internal/v1/hello          may I open a stream? A refusal is an answer that can be read
+    POST /internal/v1/stream         a body that never ends: length-prefixed frames, one way
+    POST /internal/v1/call/<method>  one request of its own: forming, joining
+
+Two nodes have a stream in each direction; acknowledgements ride on the other one. Whoever asks here
+proves that it knows the cluster's secret, and so does the answer: ``authentication.py`` says how, and what
+that defends. The same server serves the public application on every other path, unless peers have
+an address of their own: then each serves its own paths alone. With TLS they always have one, and
+both sides show the certificate of a node there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import secrets
+from collections.abc import Awaitable, Mapping
+from functools import partial
+from types import MappingProxyType
+from typing import Final
+
+import httpx
+import orjson
+
+from cluster_core.common import descriptors
+from cluster_core.common.config import RaftConfig
+from cluster_core.common.ports import Hello, Peer, Random, Receiver
+from cluster_core.common.supervision import Supervisor
+from cluster_core.common.types import NodeId, NodeName, name_of
+from cluster_core.common.wire import UNREADABLE
+from cluster_core.errors import (
+    InternalError,
+    InvalidRequest,
+    KotobaError,
+    NotFound,
+    Refused,
+    TooLarge,
+    Unavailable,
+    Unreachable,
+)
+from cluster_core.topology.membership.handshake import SESSION_BYTES, Welcome
+from kotoba_server.http.exchange import Prompt
+from kotoba_server.http.server import ASGIApp, EmbeddedServer, Receive, Reception, Scope, Send
+from kotoba_server.peers.authentication import (
+    CHALLENGE_HEADER,
+    PROOF_HEADER,
+    Asked,
+    ClusterSecret,
+    Door,
+)
+from kotoba_server.peers.calls import Calls
+from kotoba_server.peers.duplex import CONNECT_TIMEOUT_S, DuplexTransport, socket_options
+from kotoba_server.peers.framing import FRAME_BYTES_MAX
+from kotoba_server.peers.handshake import NODE_HEADER, decode_hello, encode, problem_of
+from kotoba_server.peers.links import HELLO, STREAM, Inbound, LinkContext, PeerLink
+from kotoba_server.tls import NodeTls
+
+__all__ = ["HttpTransport"]
+
+log = logging.getLogger("kotoba.transport")
+
+PREFIX: Final = "/internal/"
+CALL: Final = "/internal/v1/call/"
+HELLO_TIMEOUT_S: Final = 1.0
+
+KEEP_ALIVE_TICKS: Final = 3
+"""Between two looks whether a stream was silent since: so whoever holds it for dead after ten has
+missed three signs of life."""
+
+_PROBLEM: Final = b"application/problem+json"
+_BYTES: Final = b"application/octet-stream"
+
+
+class HttpTransport:
+    """:class:`~cluster_core.common.ports.Transport` over HTTP/1.1.
+
+    ``app`` answers every path but ``/internal/``; it may be set until :meth:`listen`. An empty
+    ``secret`` accepts everybody: for development only. Peers may ask by ``accepted_secret`` as
+    well, while one is exchanged for the other. A peer that is silent for an election timeout is
+    down; to be heard, something is sent at least every third tick. ``peer_address`` is where peers
+    are served, apart from everybody else; with ``tls`` there is no other place for them.
+    """
+
+    def __init__(
+        self,
+        *,
+        secret: str = "",
+        accepted_secret: str = "",
+        app: ASGIApp | None = None,
+        config: RaftConfig | None = None,
+        random: Random,
+        peer_address: str | None = None,
+        tls: NodeTls | None = None,
+    ) -> None:
+        config = config or RaftConfig()
+        self.app = app
+        self.supervisor = Supervisor()
+        """The cluster that uses this transport adopts it."""
+        self.prompt: Prompt | None = None
+        """Is offered plain requests before ``app``, and may be set as long."""
+        self._secret = ClusterSecret(secret)
+        also = [ClusterSecret(accepted_secret)] if accepted_secret else []
+        self._door = Door(self._secret, *also)
+        self._random = random
+        self._keep_alive_s = KEEP_ALIVE_TICKS * config.tick_ms / 1000
+        self._silence_s = config.election_ticks * config.tick_ms / 1000
+        self._socket_options = socket_options(int(self._silence_s * 1000))
+        self._receiver: Receiver | None = None
+        self._peer_address = peer_address
+        self._tls = tls
+        self._public: EmbeddedServer | None = None
+        self._internal: EmbeddedServer | None = None
+        """Serves the peers; the same as the public one where they have no address of their own."""
+        self._hello: Hello | None = None
+        """Ours, as soon as we know who we are."""
+        self._wanted: dict[NodeId, Peer] = {}
+        self._links: dict[NodeId, PeerLink] = {}
+        self._ending: set[asyncio.Task[None]] = set()
+        self._ticker: asyncio.Task[None] | None = None
+        self._clients: tuple[httpx.AsyncClient, httpx.AsyncClient] | None = None
+        self._calls: Calls | None = None
+        self._closed = False
+
+    async def bind(self, address: str) -> list[str]:
+        """Take the ports ahead of :meth:`listen`; the IP addresses at which this node will be
+        reached. Raises CannotListen."""
+        assert self._public is None
+        for_clients, from_peers = (
+            (None, None) if self._tls is None else (self._tls.for_clients, self._tls.from_peers)
+        )
+        together = self._peer_address is None and self._tls is None
+        app = self.asgi if together else self._serve_clients
+        self._public = self._internal = EmbeddedServer(
+            app, ssl=for_clients, supervisor=self.supervisor
+        )
+        bound = await self._public.bind(address)
+        if self._peer_address is not None:
+            self._internal = EmbeddedServer(
+                self._serve_peers,
+                ssl=from_peers,
+                places=descriptors.for_peers(),
+                supervisor=self.supervisor,
+            )
+            bound += await self._internal.bind(self._peer_address)
+        return bound
+
+    async def bind_beside(self, address: str, reception: Reception) -> list[str]:
+        """After :meth:`bind`, and as that: a port for clients that speak another protocol."""
+        assert self._public is not None
+        return await self._public.bind(address, reception)
+
+    # ports.Transport
+
+    async def listen(self, address: str, receiver: Receiver) -> None:
+        """Serve peers and the application. Raises CannotListen."""
+        if self._public is None:
+            await self.bind(address)
+        assert self._public is not None
+        assert self._internal is not None
+        self._receiver = receiver
+        self._public.answer_promptly(self.prompt)
+        await self._public.listen(address)
+        if self._peer_address is not None:
+            await self._internal.listen(self._peer_address)
+
+    def identify(self, hello: Hello) -> None:
+        assert self._receiver is not None, "listen first"
+        is_new, self._hello = self._hello is None, hello
+        if is_new:
+            self._follow_peers()
+
+    def set_peers(self, peers: dict[NodeId, Peer]) -> None:
+        self._wanted = dict(peers)
+        self._follow_peers()
+
+    def send(self, peer: NodeId, frame: bytes) -> None:
+        link = self._links.get(peer)
+        if link is not None:
+            link.send(frame)
+
+    async def call(self, address: str, method: str, body: bytes, *, timeout: float) -> bytes:
+        try:
+            async with asyncio.timeout(timeout):
+                return await self._asking().post(address, CALL + method, body, timeout=timeout)
+        except (httpx.HTTPError, httpx.InvalidURL, TimeoutError) as error:
+            reason = str(error) or type(error).__name__
+            raise Unreachable(f"no answer from {address}: {reason}", address=address) from None
+
+    async def drain(self) -> None:
+        if self._public is not None and self._public is not self._internal:
+            await self._public.drain(lambda: 0)
+        if self._internal is not None:
+            await self._internal.drain(self._count_inbound)
+
+    def _count_inbound(self) -> int:
+        return sum(link.inbound is not None for link in self._links.values())
+
+    async def close(self) -> None:
+        """End all streams, then the server; within about a second. Idempotent."""
+        self._closed = True
+        tasks = [link.close() for link in self._links.values()]
+        self._links.clear()
+        if self._ticker is not None:
+            self._ticker.cancel()
+            tasks.append(self._ticker)
+        tasks += sorted(self._ending, key=lambda task: task.get_name())
+        await asyncio.gather(*tasks, return_exceptions=True)
+        if self._clients is not None:
+            for client in self._clients:
+                await client.aclose()
+        for server in (self._public, self._internal):
+            if server is not None:
+                await server.close()
+
+    def dropped(self) -> dict[NodeId, int]:
+        """Frames to each peer that were dropped: it was not connected, or its queue was full."""
+        return {
+            peer: link.dropped + (link.outbox.dropped if link.outbox is not None else 0)
+            for peer, link in self._links.items()
+        }
+
+    # Outgoing
+
+    def _follow_peers(self) -> None:
+        """Make the links those that are wanted, as soon as we know who we are."""
+        if self._hello is None or self._closed:
+            return
+        wanted = {k: v for k, v in self._wanted.items() if k != self._hello.node_id}
+        for peer, link in list(self._links.items()):
+            if peer not in wanted or wanted[peer].store_id != link.store_id:
+                self._drop(self._links.pop(peer))
+        for peer, known in wanted.items():
+            if peer in self._links:
+                self._links[peer].move(known.address)
+            else:
+                self._links[peer] = PeerLink(peer, known, self._context())
+        if self._ticker is None:
+            self._ticker = self.supervisor.start("peer keep-alive", self._tick)
+
+    def _drop(self, link: PeerLink) -> None:
+        link.lose()
+        task = link.close()
+        self._ending.add(task)
+        task.add_done_callback(self._ending.discard)
+
+    def _own_hello(self) -> Hello:
+        assert self._hello is not None
+        return self._hello
+
+    def _context(self) -> LinkContext:
+        assert self._receiver is not None
+        return LinkContext(
+            receiver=self._receiver,
+            calls=self._asking(),
+            streams=self._open_clients()[1],
+            secret=self._secret,
+            hello=self._own_hello,
+            random=self._random,
+            silence_s=self._silence_s,
+            scheme=self._scheme,
+            supervisor=self.supervisor,
+        )
+
+    @property
+    def _scheme(self) -> str:
+        return "http" if self._tls is None else "https"
+
+    def _asking(self) -> Calls:
+        requests = self._open_clients()[0]
+        if self._calls is None:
+            self._calls = Calls(self._secret, requests, self._scheme)
+        return self._calls
+
+    def _open_clients(self) -> tuple[httpx.AsyncClient, httpx.AsyncClient]:
+        if self._closed:
+            raise Unreachable("this node is stopping")
+        if self._clients is None:
+            tls = None if self._tls is None else self._tls.to_peers
+            # trust_env: a proxy of the environment has no business between the nodes.
+            requests = httpx.AsyncClient(
+                transport=httpx.AsyncHTTPTransport(
+                    verify=tls or False, socket_options=self._socket_options
+                ),
+                timeout=httpx.Timeout(HELLO_TIMEOUT_S, connect=CONNECT_TIMEOUT_S),
+                trust_env=False,
+            )
+            streams = httpx.AsyncClient(
+                transport=DuplexTransport(ssl=tls, socket_options=self._socket_options),
+                trust_env=False,
+            )
+            self._clients = (requests, streams)
+        return self._clients
+
+    async def _tick(self) -> None:
+        loop = asyncio.get_running_loop()
+        planned = loop.time()
+        while True:
+            silent_at = min((link.silent_at for link in self._links.values()), default=math.inf)
+            planned = min(planned + self._keep_alive_s, max(planned, silent_at))
+            await asyncio.sleep(planned - loop.time())
+            now = loop.time()
+            late, planned = max(0.0, now - planned), now
+            for link in list(self._links.values()):
+                link.tick(now, late)
+
+    # Incoming
+
+    def asgi(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        """The ASGI application of this node: ours under ``/internal/``, else the public one.
+
+        No coroutine, like the next: each time that a request goes on, it passes all above it."""
+        is_internal = scope["type"] == "http" and scope["path"].startswith(PREFIX)
+        return (self._serve_peers if is_internal else self._serve_clients)(scope, receive, send)
+
+    def _serve_clients(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        return (self.app or _serve_nothing)(scope, receive, send)
+
+    async def _serve_peers(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            await send({"type": "websocket.close"})
+            return
+        if scope["method"] != "POST" or _header(scope, "origin"):
+            # Browsers send Origin with every POST; by which name a peer knows us is its business.
+            await _answer_refusal(send, 403, "Forbidden", "this is between the nodes of a cluster")
+        elif scope["path"] == STREAM:
+            await self._serve_stream(scope, receive, send)
+        elif asked := self._door.admit(_header(scope, PROOF_HEADER), scope["path"]):
+            await self._serve_call(asked, scope, receive, send)
+        else:
+            detail = "a proof of the cluster secret is missing, old or wrong"
+            headers = {CHALLENGE_HEADER: self._door.challenge}
+            await _answer_refusal(send, 401, "Unauthorized", detail, headers)
+
+    async def _serve_stream(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            await self._receive_stream(scope, receive)
+        except KotobaError as error:
+            await _answer_problem(send, error)
+        except Exception as error:
+            await _answer_problem(send, _failure(scope, error))
+        else:
+            await _answer(send, 200, _BYTES, b"", close=True)
+
+    async def _serve_call(self, asked: Asked, scope: Scope, receive: Receive, send: Send) -> None:
+        status, kind, close = 200, _BYTES, False
+        try:
+            answer = await self._route(asked, scope, receive)
+        except Exception as caught:
+            error = caught if isinstance(caught, KotobaError) else _failure(scope, caught)
+            status, kind, close = error.status, _PROBLEM, True
+            answer = orjson.dumps(problem_of(error))
+        headers = {
+            PROOF_HEADER: asked.secret.answer(asked.proof, status, answer),
+            CHALLENGE_HEADER: self._door.challenge,
+        }
+        await _answer(send, status, kind, answer, headers, close=close)
+
+    async def _route(self, asked: Asked, scope: Scope, receive: Receive) -> bytes:
+        path, body = scope["path"], await _body(receive)
+        if not asked.is_for(body):
+            raise InvalidRequest("the proof is for another body", errors=[])
+        if path == HELLO:
+            return self._greeted(body, asked.secret, certified=scope.get("certified"))
+        if path.startswith(CALL):
+            if self._receiver is None or self._closed:
+                raise Unavailable("this node is stopping")
+            method = path.removeprefix(CALL)
+            return await self._receiver.on_call(method, body, certified=scope.get("certified"))
+        raise NotFound(f"there is no {path}")
+
+    def _greeted(self, body: bytes, secret: ClusterSecret, *, certified: NodeName | None) -> bytes:
+        """Accept a hello, or raise why not. ``certified``: the name in the peer's certificate,
+        where the server speaks TLS and has put it into the scope."""
+        try:
+            hello = decode_hello(body)
+        except UNREADABLE:
+            raise InvalidRequest("this is no hello", errors=[]) from None
+        if self._receiver is None or self._closed:
+            raise Unavailable("this node is stopping")
+        self._receiver.on_hello(hello, certified=certified)
+        link = self._links.get(hello.node_id)
+        if link is None or self._hello is None:
+            raise Unavailable("this node is not (yet) a member of a cluster")
+        session = secrets.token_bytes(SESSION_BYTES)
+        link.greeted(secret.stream(session))
+        return encode(Welcome(self._hello, session))
+
+    async def _receive_stream(self, scope: Scope, receive: Receive) -> None:
+        """Hand on what comes until the stream ends: by its sender, a newer one, or us."""
+        link = self._links.get(_header(scope, NODE_HEADER).decode("latin-1"))
+        if link is None:
+            raise Refused("this stream was not announced")
+        _check_certificate(link.peer, scope.get("certified"))
+        task = asyncio.current_task()
+        assert task is not None
+        inbound = link.open_inbound(task, _header(scope, PROOF_HEADER))
+        if lasts := scope.get("lasts"):
+            lasts()
+        try:
+            await _receive_body(link, inbound, scope, receive)
+        except asyncio.CancelledError:
+            if not inbound.ended:
+                raise
+            task.uncancel()
+        finally:
+            link.inbound_ended(inbound)
+        if inbound.refusal is not None:
+            raise inbound.refusal
+
+
+async def _receive_body(link: PeerLink, inbound: Inbound, scope: Scope, receive: Receive) -> None:
+    """Each piece to ``link``: by the server itself where it can, behind what it has had for us."""
+    take = partial(link.take, inbound)
+    while (message := await receive())["type"] != "http.disconnect":
+        take(message["body"])
+        if inbound.ended or not message["more_body"]:
+            return
+        if pours := scope.get("pours"):
+            pours(take)
+
+
+async def _serve_nothing(scope: Scope, receive: Receive, send: Send) -> None:
+    if scope["type"] == "http":
+        await _answer_problem(send, NotFound("nothing is served here"))
+
+
+def _check_certificate(node_id: NodeId, certified: NodeName | None) -> None:
+    """A member may be itself only. ``certified`` is None where there is no TLS."""
+    if certified not in (None, name_of(node_id)):
+        raise Refused(f"the certificate is of {certified}, not of {node_id}")
+
+
+async def _body(receive: Receive) -> bytes:
+    """The whole body of a request that is no stream."""
+    parts: list[bytes] = []
+    size = 0
+    while True:
+        message = await receive()
+        if message["type"] == "http.disconnect":
+            raise Unavailable("the request was not sent to its end")
+        parts.append(message["body"])
+        size += len(message["body"])
+        if size > FRAME_BYTES_MAX:
+            raise TooLarge(f"more than {FRAME_BYTES_MAX} bytes", limit=FRAME_BYTES_MAX)
+        if not message["more_body"]:
+            return b"".join(parts)
+
+
+def _header(scope: Scope, name: str) -> bytes:
+    wanted = name.encode()
+    return next((value for key, value in scope["headers"] if key == wanted), b"")
+
+
+async def _answer_problem(send: Send, error: KotobaError) -> None:
+    # Closed, for a refused stream would go on sending.
+    await _answer(send, error.status, _PROBLEM, orjson.dumps(problem_of(error)), close=True)
+
+
+def _failure(scope: Scope, error: Exception) -> InternalError:
+    error_id = secrets.token_hex(8)
+    log.error("internal request to %s failed (%s)", scope["path"], error_id, exc_info=error)
+    return InternalError("the request failed", id=error_id)
+
+
+async def _answer_refusal(
+    send: Send,
+    status: int,
+    title: str,
+    detail: str,
+    headers: Mapping[str, bytes] = MappingProxyType({}),
+) -> None:
+    problem = {
+        "type": "about:blank",
+        "title": title,
+        "status": status,
+        "code": title.lower(),
+        "detail": detail,
+    }
+    await _answer(send, status, _PROBLEM, orjson.dumps(problem), headers, close=True)
+
+
+async def _answer(
+    send: Send,
+    status: int,
+    kind: bytes,
+    body: bytes,
+    more: Mapping[str, bytes] = MappingProxyType({}),
+    *,
+    close: bool = False,
+) -> None:
+    headers = [(b"content-type", kind), (b"content-length", str(len(body)).encode())]
+    headers += [(name.encode(), value) for name, value in more.items()]
+    if close:
+        headers.append((b"connection", b"close"))
+    await send({"type": "http.response.start", "status": status, "headers": headers})
+    await send({"type": "http.response.body", "body": body})

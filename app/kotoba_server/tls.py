@@ -1,0 +1,314 @@
+"""TLS of a node, from files that may change while it runs.
+
+The certificate of a node names it, by a URI among its alternative names::
+
+    kotoba://<cluster>/nodes/<node id>
+
+Nodes talk to each other only where both have such a name in the same cluster, and come from an
+authority that both trust. Any other certificate of that authority, a client's say, opens nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import ssl
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from cluster_core.common.types import NodeId
+
+__all__ = ["BadCertificate", "NodeName", "NodeTls", "TlsFiles", "name_in"]
+
+log = logging.getLogger("kotoba.tls")
+
+LOOK_S: Final = 1.0
+"""How often the files are looked at. They are read when two looks in a row see the same change, so
+that a certificate and its key, written one after the other, are taken as the pair that they are."""
+
+EXPIRES_SOON_S: Final = 14 * 24 * 3600
+
+_NAME: Final = re.compile(r"kotoba://([A-Za-z0-9._-]+)/nodes/([A-Za-z0-9._-]+)")
+_EXPIRED: Final = 10
+_NOT_YET_VALID: Final = 9
+_NO_ISSUER: Final = frozenset({2, 18, 19, 20, 21})
+"""Results of OpenSSL's verification, as ``openssl verify`` documents them."""
+
+
+class BadCertificate(ValueError):
+    """Files that no node can serve with; one sentence says why."""
+
+
+class NodeName(NamedTuple):
+    """What a certificate says of a node."""
+
+    cluster: str
+    node_id: NodeId
+
+    @property
+    def uri(self) -> str:
+        return f"kotoba://{self.cluster}/nodes/{self.node_id}"
+
+
+def name_in(certificate: Mapping[str, Any] | None) -> NodeName | None:
+    """The node that a certificate (as :meth:`ssl.SSLSocket.getpeercert` has it) names, if any."""
+    for kind, text in (certificate or {}).get("subjectAltName", ()):
+        if kind == "URI" and (found := _NAME.fullmatch(text)):
+            return NodeName(*found.groups())
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class TlsFiles:
+    """PEM files; ``ca`` may hold several authorities, so that an old and a new one overlap."""
+
+    cert: Path
+    key: Path
+    ca: Path | None = None
+    """Whom the node trusts to name its peers; without it there is TLS for clients only."""
+
+
+class NodeTls:
+    """The contexts of one node. They stay the same objects; what they stand for follows the files.
+
+    Raises BadCertificate. Later files that are bad change nothing: ``problem`` says what is wrong.
+    """
+
+    def __init__(self, files: TlsFiles, node_id: NodeId) -> None:
+        self.problem: str | None = None
+        self.on_refused: Callable[[], None] = lambda: None
+        """Called when later files are bad."""
+        self._files = files
+        self._node_id = node_id
+        self._read = self._seen = self._fingerprints()
+        self._loaded = _load(files, node_id)
+        self.for_clients = _Current(ssl.PROTOCOL_TLS_SERVER)
+        self.from_peers = _Current(ssl.PROTOCOL_TLS_SERVER)
+        self.to_peers = _Current(ssl.PROTOCOL_TLS_CLIENT)
+        self._use(self._loaded)
+
+    def reload(self) -> None:
+        """Read the files again; connections that begin from now on have what is in them."""
+        try:
+            loaded = _load(self._files, self._node_id)
+            if loaded.cluster != self._loaded.cluster:
+                raise BadCertificate(f"{self._files.cert} is for another cluster")
+        except (BadCertificate, OSError) as error:  # a file may go between two looks at it
+            self.problem = f"the certificate in use is still the old one: {error}"
+            log.error("%s", self.problem)
+            self.on_refused()
+            return
+        self.problem = None
+        self._use(loaded)
+        log.info("took up the certificate of %s", self._files.cert)
+
+    async def follow(self) -> None:
+        """Look at the files, for ever."""
+        while True:
+            await asyncio.sleep(LOOK_S)
+            self.look()
+
+    def look(self) -> None:
+        """Reload if the files have changed, and not since the last look."""
+        before, self._seen = self._seen, self._fingerprints()
+        if self._seen == before and self._seen != self._read:
+            self._read = self._seen
+            self.reload()
+
+    @property
+    def expires_at(self) -> float:
+        """When the certificate in use does, in seconds since 1970."""
+        return self._loaded.expires_at
+
+    @property
+    def left_s(self) -> float:
+        """Until the certificate in use ends; negative where it has."""
+        return self.expires_at - time.time()
+
+    def cautions(self) -> list[str]:
+        """What somebody should see to, in sentences."""
+        said = [] if self.problem is None else [self.problem]
+        left_s = self.left_s
+        if left_s < EXPIRES_SOON_S:
+            said.append(
+                f"the certificate {self._files.cert} has expired"
+                if left_s < 0
+                else f"the certificate {self._files.cert} expires in {left_s / 86_400:.0f} days"
+            )
+        return said
+
+    def _use(self, loaded: _Loaded) -> None:
+        self._loaded = loaded
+        self.for_clients.real = loaded.for_clients
+        self.from_peers.real = loaded.from_peers
+        self.to_peers.real = loaded.to_peers
+
+    def _fingerprints(self) -> list[tuple[int, int, int] | None]:
+        files = (self._files.cert, self._files.key, self._files.ca)
+        return [None if file is None else _fingerprint(file) for file in files]
+
+
+class _Current(ssl.SSLContext):
+    """Stands for another context, which may change: each connection begins with the newest.
+
+    Loading new files into one context would do for its own certificate, but an authority that is
+    gone from the files would be trusted on.
+    """
+
+    real: ssl.SSLContext | None
+
+    def wrap_bio(self, *args: Any, **options: Any) -> ssl.SSLObject:
+        assert self.real is not None, "there is no TLS between nodes without an authority"
+        return self.real.wrap_bio(*args, **options)
+
+
+class _PeerContext(ssl.SSLContext):
+    """Shakes hands with nodes of ``cluster`` only."""
+
+    cluster: str
+
+
+class _PeerConnection(ssl.SSLObject):
+    def do_handshake(self) -> None:
+        super().do_handshake()
+        assert isinstance(self.context, _PeerContext)
+        name = name_in(self.getpeercert())
+        if name is None or name.cluster != self.context.cluster:
+            what = "is none of a node" if name is None else f"is of the cluster {name.cluster}"
+            log.warning("refused a peer: its certificate %s", what)
+            raise ssl.SSLCertVerificationError(f"the certificate {what}")
+
+
+_PeerContext.sslobject_class = _PeerConnection
+
+
+@dataclass(frozen=True, slots=True)
+class _Loaded:
+    for_clients: ssl.SSLContext
+    from_peers: ssl.SSLContext | None
+    to_peers: ssl.SSLContext | None
+    cluster: str | None
+    expires_at: float
+
+
+def _load(files: TlsFiles, node_id: NodeId) -> _Loaded:
+    """Contexts that work: they have shaken hands with each other."""
+    for option, file in (("cert", files.cert), ("key", files.key), ("ca", files.ca)):
+        if file is not None:
+            _check_readable(f"--tls-{option}", file)
+    for_clients = _with_own(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), files)
+    certificate = _shake_hands(for_clients, _judge(files), files)
+    name = name_in(certificate)
+    if name is not None and name.node_id != node_id:
+        raise BadCertificate(f"--tls-cert: {files.cert} names {name.node_id}, not {node_id}")
+    from_peers = to_peers = None
+    if files.ca is not None:
+        if name is None:
+            raise BadCertificate(
+                f"--tls-cert: {files.cert} names no node, as those of kotoba-cluster certs do"
+            )
+        from_peers = _peer_context(ssl.PROTOCOL_TLS_SERVER, files, name.cluster)
+        to_peers = _peer_context(ssl.PROTOCOL_TLS_CLIENT, files, name.cluster)
+        _shake_hands(from_peers, to_peers, files)
+    return _Loaded(
+        for_clients=for_clients,
+        from_peers=from_peers,
+        to_peers=to_peers,
+        cluster=None if name is None else name.cluster,
+        expires_at=ssl.cert_time_to_seconds(certificate["notAfter"]),
+    )
+
+
+def _with_own(context: ssl.SSLContext, files: TlsFiles) -> ssl.SSLContext:
+    """``context`` with the node's certificate and key."""
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        # A password, so that OpenSSL asks nobody at the terminal for one.
+        context.load_cert_chain(files.cert, files.key, password="")
+    except ssl.SSLError as error:
+        if error.reason == "KEY_VALUES_MISMATCH":
+            raise BadCertificate(f"--tls-key: {files.key} is not the key of {files.cert}") from None
+        raise BadCertificate(
+            f"--tls-cert: {files.cert} and {files.key} are no certificate and key in PEM, "
+            "or the key has a password"
+        ) from None
+    return context
+
+
+def _judge(files: TlsFiles) -> ssl.SSLContext:
+    """A client that trusts the authority, or, where none is given, the certificate itself."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return _trusting(context, files.ca or files.cert)
+
+
+def _peer_context(protocol: int, files: TlsFiles, cluster: str) -> ssl.SSLContext:
+    context = _PeerContext(protocol)
+    context.cluster = cluster
+    context.check_hostname = False  # the certificate's name says more than an address
+    context.verify_mode = ssl.CERT_REQUIRED
+    assert files.ca is not None
+    return _trusting(_with_own(context, files), files.ca)
+
+
+def _trusting(context: ssl.SSLContext, file: Path) -> ssl.SSLContext:
+    try:
+        context.load_verify_locations(file)
+    except ssl.SSLError:
+        raise BadCertificate(f"--tls-ca: {file} has no certificate in PEM") from None
+    return context
+
+
+def _shake_hands(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) -> dict[str, Any]:
+    """Have the two greet each other, as two nodes will; returns the server's certificate.
+
+    That finds whatever OpenSSL would object to later, and nothing else.
+    """
+    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    ends = [client.wrap_bio(back, there), server.wrap_bio(there, back, server_side=True)]
+    unfinished = list(ends)
+    try:
+        while unfinished:
+            for end in list(unfinished):
+                try:
+                    end.do_handshake()
+                    unfinished.remove(end)
+                except ssl.SSLWantReadError:
+                    pass
+    except ssl.SSLError as error:
+        raise BadCertificate(f"--tls-cert: {files.cert} {_objection(error, files)}") from None
+    certificate = ends[0].getpeercert()
+    assert certificate is not None
+    return certificate
+
+
+def _objection(error: ssl.SSLError, files: TlsFiles) -> str:
+    code = getattr(error, "verify_code", None)
+    if code == _EXPIRED:
+        return "has expired"
+    if code == _NOT_YET_VALID:
+        return "is not valid yet"
+    if code in _NO_ISSUER:
+        return f"comes from no authority in {files.ca}"
+    return f"does not do: {getattr(error, 'verify_message', None) or error.reason or error}"
+
+
+def _check_readable(option: str, file: Path) -> None:
+    try:
+        file.read_bytes()
+    except OSError as error:
+        why = (error.strerror or str(error)).lower()
+        raise BadCertificate(f"{option}: cannot read {file}: {why}") from None
+
+
+def _fingerprint(file: Path) -> tuple[int, int, int] | None:
+    try:
+        found = file.stat()
+    except OSError:
+        return None
+    return found.st_mtime_ns, found.st_ino, found.st_size

@@ -1,0 +1,160 @@
+"""What a node must remember: its store and how often that was started, its proposed and its founded
+cluster, the members that it knew last, its clock.
+
+The store id is drawn once, when the folder is first used, and is on the disk before anybody is told
+of it. So a disk that was wiped is another store, and cannot pass for one that remembers its votes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+import msgspec
+
+from cluster_core.catalog.member_directory import Known
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import RAFT, Batch, Clock, Engine, Random
+from cluster_core.common.types import NodeName
+from cluster_core.errors import StorageFailed
+from cluster_core.replication.host import CEILING_KEY
+from cluster_core.storage import MemoryEngine, keys
+from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.members import Member, founding_members
+
+__all__ = ["Identity", "founded_records"]
+
+_IDENTITY = keys.NODE_SCOPE + b"identity"
+_STARTS = keys.NODE_SCOPE + b"starts"
+_PROPOSED = keys.NODE_SCOPE + b"proposed"
+_FOUNDED = keys.NODE_SCOPE + b"founded"
+_KNOWN = keys.NODE_SCOPE + b"members"
+
+_decode_founding = msgspec.msgpack.Decoder(Founding).decode
+_decode_known = msgspec.msgpack.Decoder(Known).decode
+
+
+class _Stored(msgspec.Struct, array_like=True, frozen=True):
+    name: NodeName
+    store_id: str
+
+
+_decode_stored = msgspec.msgpack.Decoder(_Stored).decode
+
+
+def founded_records(founding: Founding, known: Known) -> Iterator[tuple[bytes, bytes]]:
+    """What a node remembers of the cluster that it belongs to, keys and values of RAFT."""
+    yield _FOUNDED, msgspec.msgpack.encode(founding)
+    yield _KNOWN, msgspec.msgpack.encode(known)
+
+
+class Identity:
+    """See the module. ``proposed`` is None until it is persisted, and so are ``founding`` and
+    ``known``, which come together."""
+
+    def __init__(self, engine: Engine, store_id: str, start: int) -> None:
+        self.store_id = store_id
+        self.start = start
+        """Counts the openings of this store, from 1."""
+        self._engine = engine
+        self.proposed = self._read(_PROPOSED)
+        self.founding = self._read(_FOUNDED)
+        self.known = self._read_known()
+        self.on_change: Callable[[], None] = lambda: None
+        """Called when ``known`` has changed."""
+
+    @property
+    def own(self) -> Member | None:
+        """This node as the members knew it last; None while it belongs to no cluster."""
+        return None if self.known is None else self.known.members.of_store(self.store_id)
+
+    @classmethod
+    def find(cls, engine: Engine) -> tuple[NodeName, Identity] | None:
+        """Whose store this is, and what it remembers; None for an empty one."""
+        value = engine.get(RAFT, _IDENTITY)
+        if value is None:
+            return None
+        stored = _decode_stored(value)
+        start = int.from_bytes(engine.get(RAFT, _STARTS) or b"", "big")
+        return stored.name, cls(engine, stored.store_id, start)
+
+    def records(self, name: NodeName) -> dict[bytes, bytes]:
+        """The records from which :meth:`from_records` restores the identity of a member."""
+        assert self.founding is not None
+        assert self.known is not None
+        stored = msgspec.msgpack.encode(_Stored(name, self.store_id))
+        return {_IDENTITY: stored, **dict(founded_records(self.founding, self.known))}
+
+    @classmethod
+    def from_records(cls, records: Mapping[bytes, bytes], name: NodeName) -> Identity | None:
+        """A read-only identity from a copy of its records; None unless they belong to ``name``."""
+        engine = MemoryEngine()
+        batch = engine.batch()
+        batch.put_all(RAFT, list(records), list(records.values()))
+        engine.write(batch)
+        owner, identity = cls.find(engine) or (None, None)
+        return identity if owner == name else None
+
+    @classmethod
+    async def load(cls, engine: Engine, name: NodeName, random: Random) -> Identity:
+        """Read the identity from ``engine``, or draw a new one, and persist that it starts.
+
+        Raises StorageFailed when the store is another node's.
+        """
+        new = cls(engine, random.randbytes(16).hex(), start=0)
+        owner, identity = cls.find(engine) or (name, new)
+        if owner != name:
+            raise StorageFailed(
+                f"this data folder belongs to {owner}; give {name} a folder of its own"
+            )
+        identity.start += 1
+        batch = engine.batch()
+        batch.put(RAFT, _IDENTITY, msgspec.msgpack.encode(_Stored(name, identity.store_id)))
+        batch.put(RAFT, _STARTS, identity.start.to_bytes(8, "big"))
+        engine.write(batch)
+        await engine.sync()
+        return identity
+
+    async def propose(self, founding: Founding) -> None:
+        """Persist what this node proposes; it will never propose anything else."""
+        assert self.proposed in (None, founding)
+        await self._save([(_PROPOSED, msgspec.msgpack.encode(founding))])
+        self.proposed = founding
+
+    async def enter(
+        self, founding: Founding, known: Known, residents: Iterable[tuple[bytes, bytes]]
+    ) -> None:
+        """Persist the cluster that this node belongs to, and which replicas it begins with."""
+        assert self.founding is None
+        await self._save([*founded_records(founding, known), *residents])
+        self.founding, self.known = founding, known
+
+    def remember(self, known: Known) -> Batch:
+        """What is to be written when something else is known of the members."""
+        self.known = known
+        self.on_change()
+        batch = self._engine.batch()
+        batch.put(RAFT, _KNOWN, msgspec.msgpack.encode(known))
+        return batch
+
+    def clock(self, wall: Clock, ahead_ms: int) -> HybridClock:
+        """The node's clock, never behind a reading of an earlier process."""
+        value = self._engine.get(RAFT, CEILING_KEY)
+        ceiling = 0 if value is None else int.from_bytes(value, "big")
+        return HybridClock(wall, ceiling=ceiling, ahead_ms=ahead_ms)
+
+    def _read_known(self) -> Known | None:
+        value = self._engine.get(RAFT, _KNOWN)
+        if value is not None:
+            return _decode_known(value)
+        return None if self.founding is None else Known(founding_members(self.founding))
+
+    def _read(self, key: bytes) -> Founding | None:
+        value = self._engine.get(RAFT, key)
+        return None if value is None else _decode_founding(value)
+
+    async def _save(self, records: Iterable[tuple[bytes, bytes]]) -> None:
+        batch = self._engine.batch()
+        for key, value in records:
+            batch.put(RAFT, key, value)
+        self._engine.write(batch)
+        await self._engine.sync()

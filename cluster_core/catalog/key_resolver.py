@@ -1,0 +1,62 @@
+"""From what a client says is unique about a node to its unique key."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from cluster_core.catalog.indexes import IndexTable, path_of
+from cluster_core.errors import InvalidRequest, KotobaError, Unavailable, error_from_fields
+from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.keyed_operations import NodeKey
+from cluster_core.graph.unique import UniqueKey, unique_key
+from cluster_core.graph.values import invalid
+
+__all__ = ["KeyFinder"]
+
+
+class KeyFinder:
+    """Finds the keys that one request names. Each index is looked for once: while it is not ready,
+    that asks other nodes."""
+
+    def __init__(self, indexes: IndexTable) -> None:
+        self._indexes = indexes
+        self._found: dict[tuple[str, ...], IndexDefinition | KotobaError] = {}
+
+    async def find(self, named: NodeKey, deadline: float) -> tuple[UniqueKey, IndexDefinition]:
+        """With its index. Raises InvalidRequest where there is none, or one with twins, and
+        Unavailable while it is being built."""
+        if not named.key:
+            raise invalid([{"where": "key", "why": "needs a property, or several"}])
+        names = sorted(named.key)
+        path = (named.label, *names)
+        if path not in self._found:
+            try:
+                self._found[path] = await self._ready(named.label, names, deadline)
+            except KotobaError as error:
+                self._found[path] = error
+        index = self._found[path]
+        if isinstance(index, KotobaError):
+            raise error_from_fields(index.fields())
+        key = unique_key(index.id, [named.key[name] for name in names])
+        if key is None:
+            raise invalid([{"where": "key", "why": "null is no part of a key"}])
+        return key, index
+
+    async def _ready(self, label: str, names: Sequence[str], deadline: float) -> IndexDefinition:
+        index = await self._indexes.unique(label, names, deadline)
+        if index is None:
+            raise _undeclared(label, names)
+        if index.state is not IndexState.READY:
+            await self._indexes.require_no_twins(index)
+            raise Unavailable(f"the unique index on {path_of(index)} is still being built")
+        return index
+
+
+def _undeclared(label: str, names: Sequence[str]) -> InvalidRequest:
+    quoted = ", ".join(f'"{name}"' for name in names)
+    named = f'"property": {quoted}' if len(names) == 1 else f'"properties": [{quoted}]'
+    why = (
+        f"there is no unique index on {label} for {', '.join(names)}; declare it: POST /v1/indexes "
+        f'{{"label": "{label}", {named}, "unique": true}}'
+    )
+    return invalid([{"where": "key", "why": why}])

@@ -1,0 +1,260 @@
+"""Changes of the member list: replicated state of the meta group, on top of the founding's.
+
+The list itself and what may become of it is in ``membership/members.py``; how a node hears of it
+otherwise, in ``catalog/member_directory.py``. Here any node asks the meta group's leader for a change,
+and every node takes over what is applied.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from typing import Final, Literal
+
+import msgspec
+
+from cluster_core.catalog.member_directory import Acquaintances
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import META_GROUP, NodeId, NodeName, VirtualNodes
+from cluster_core.errors import InvalidRequest, KotobaError, Unavailable
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import confirm
+from cluster_core.storage import keys
+from cluster_core.topology.membership.bootstrap import Founding, Profile
+from cluster_core.topology.membership.members import Member, MemberList, founding_members
+
+__all__ = ["MEMBERS", "Members"]
+
+MEMBERS: Final = b"members"
+"""Name of the meta group's state that holds the list, once it is another than the founding's."""
+
+MISSED_WITHIN_S: Final = 2.0
+MISSED_LOOK_S: Final = 0.1
+
+
+class _Leave(msgspec.Struct, array_like=True, frozen=True):
+    """``force``: without the help of the node, which is dead or has lost its disk."""
+
+    name: str
+    force: bool
+
+
+class _Describe(msgspec.Struct, array_like=True, frozen=True):
+    """None leaves as it is; an empty zone is none."""
+
+    name: str
+    zone: str | None
+    role: Literal["voter", "witness"] | None
+    virtual_nodes: VirtualNodes | None = None
+    given_up: bool | None = None
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_list: Final = msgspec.msgpack.Decoder(MemberList).decode
+_decode_member: Final = msgspec.msgpack.Decoder(Member).decode
+_decode_profile: Final = msgspec.msgpack.Decoder(Profile).decode
+_decode_leave: Final = msgspec.msgpack.Decoder(_Leave).decode
+_decode_describe: Final = msgspec.msgpack.Decoder(_Describe).decode
+_decode_nodes: Final = msgspec.msgpack.Decoder(list[NodeId]).decode
+
+
+class Members:
+    """See the module. ``heard`` are the nodes in reach, and ``is_missed(node)`` says that nobody
+    hears it. ``require_places(list)`` raises where those who are to leave, all together, have more
+    than the others can take."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        acquaintances: Acquaintances,
+        founding: Founding,
+        heard: Collection[NodeId],
+        is_missed: Callable[[NodeId], bool],
+        require_places: Callable[[MemberList], None],
+    ) -> None:
+        self._meta = meta
+        self._acquaintances = acquaintances
+        known = acquaintances.members
+        # The first list of a recovered cluster has the cluster version of its predecessor.
+        self._founded = known if known.version == 0 else founding_members(founding)
+        self._heard = heard
+        self._is_missed = is_missed
+        self._require_places = require_places
+        self._seen = -1
+        """Up to where the meta group's log is in ``applied``."""
+        self.applied = self._founded
+        """The list as the replica here has applied it."""
+        meta.serve("members.join", self._serve_join)
+        meta.serve("members.arrive", self._serve_arrive)
+        meta.serve("members.leave", self._serve_leave)
+        meta.serve("members.keep", self._serve_keep)
+        meta.serve("members.describe", self._serve_describe)
+
+    def refresh(self) -> None:
+        """Take over what the meta group has applied here."""
+        replica = self._meta.replica
+        if replica is None or replica.applied == self._seen:
+            return
+        self._seen = replica.applied
+        value = replica.state(MEMBERS)
+        if value is not None:
+            applied = _decode_list(value)
+            if applied.version > self.applied.version:
+                self.applied = applied
+                self._acquaintances.learn(applied)
+
+    @property
+    def own(self) -> Member | None:
+        """This node as it has applied it; None while it has not even applied that it joins."""
+        return self.applied.find(self._acquaintances.own)
+
+    # What others ask for.
+
+    async def join(self, profile: Profile, deadline: float) -> None:
+        """Let a new store in; it is among the acquaintances then. Raises AlreadyExists, Refused."""
+        applied = await self._meta.ask("members.join", _encode(profile), deadline)
+        self._acquaintances.learn(_decode_list(applied))
+
+    async def arrive(self, deadline: float) -> None:
+        """This node has all that a member needs: let it serve. Raises Unavailable for whom it does
+        not hear though others do."""
+        heard = sorted([*self._heard, self._acquaintances.own])
+        await self._meta.ask("members.arrive", _encode(heard), deadline)
+
+    async def leave(self, name: NodeName, *, force: bool, deadline: float) -> Member:
+        """Drain a node, or go on without it. Returns when that is decided. Raises NotFound, and
+        InvalidRequest for a drain without places, or to force out a member that is well."""
+        body = _encode(_Leave(name, force))
+        return _decode_member(await self._meta.ask("members.leave", body, deadline))
+
+    async def keep(self, name: NodeName, deadline: float) -> Member:
+        """Take a :meth:`leave` back. Raises NotFound, AlreadyExists."""
+        return _decode_member(await self._meta.ask("members.keep", name.encode(), deadline))
+
+    async def describe(
+        self,
+        name: NodeName,
+        *,
+        zone: str | None,
+        role: Literal["voter", "witness"] | None,
+        virtual_nodes: int | None = None,
+        given_up: bool | None = None,
+        deadline: float,
+    ) -> Member:
+        """Say where a node stands, whether it votes, as how many it counts, or that it is dead and
+        others are to replace it. Raises NotFound, InvalidRequest."""
+        body = _encode(_Describe(name, zone, role, virtual_nodes, given_up))
+        return _decode_member(await self._meta.ask("members.describe", body, deadline))
+
+    # At the meta leader.
+
+    def newest(self, evaluation: Evaluation) -> MemberList:
+        """What is in flight included: for the leader alone, and to be told to nobody."""
+        value = evaluation.plain(keys.state(META_GROUP, MEMBERS))
+        return self._founded if value is None else _decode_list(value)
+
+    async def change(self, change: Callable[[MemberList], MemberList]) -> MemberList:
+        """Put what ``change`` makes of the newest list; returns it when it is applied. Raises
+        NoLeader, and what ``change`` raises."""
+        replica, evaluation = self._meta.leading()
+        before = self.newest(evaluation)
+        try:
+            after = change(before)
+        except KotobaError:
+            await confirm(replica)
+            raise
+        await self._put(replica, before, after)
+        return after
+
+    async def _put(self, replica: Replica, before: MemberList, after: MemberList) -> None:
+        if after is before:
+            await confirm(replica)
+            return
+        draft = self._meta.draft(replica)
+        draft.put(keys.state(META_GROUP, MEMBERS), _encode(after))
+        await self._meta.propose(replica, draft)
+
+    async def _serve_join(self, peer: NodeId, body: bytes) -> bytes:
+        profile = _decode_profile(body)
+        return _encode(await self.change(lambda members: members.admit(profile, self._heard)))
+
+    async def _serve_arrive(self, peer: NodeId, body: bytes) -> bytes:
+        theirs = {peer, *_decode_nodes(body)}
+
+        def activate(members: MemberList) -> MemberList:
+            missing = [node for node in members.present if node in self._heard]
+            missing = [node for node in missing if node not in theirs]
+            if missing:
+                raise Unavailable(
+                    f"{peer} has no connection with {', '.join(missing)}, and members need one "
+                    "with each other"
+                )
+            return members.activate(peer)
+
+        await self.change(activate)
+        return b""
+
+    async def _serve_leave(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_leave(body)
+        if asked.force:
+            await self._require_missed(asked.name, "force")
+
+        def leave(members: MemberList) -> MemberList:
+            member = members.named(asked.name)
+            if asked.force or member.state == "joining":
+                return members.lose(member.node_id)
+            after = members.drain(member.node_id)
+            if after is not members:
+                self._require_places(after)
+            return after
+
+        after = await self.change(leave)
+        return _encode(_latest(after, asked.name))
+
+    async def _require_missed(self, name: NodeName, field: str) -> None:
+        """Raise InvalidRequest for a member that somebody hears. Who has just died is missed by all
+        a moment later."""
+        _, evaluation = self._meta.leading()
+        node = self.newest(evaluation).named(name).node_id
+        until = within(MISSED_WITHIN_S)
+        while not self._is_missed(node):
+            if node in (*self._heard, self._acquaintances.own) or within(0) >= until:
+                why = f"{name} is well: remove it without force, or stop it first"
+                raise InvalidRequest(why, errors=[{"where": field, "why": why}])
+            await asyncio.sleep(MISSED_LOOK_S)
+
+    async def _serve_keep(self, peer: NodeId, body: bytes) -> bytes:
+        name = body.decode()
+        after = await self.change(lambda members: members.keep(members.named(name).node_id))
+        return _encode(_latest(after, name))
+
+    async def _serve_describe(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_describe(body)
+        if asked.given_up:
+            await self._require_missed(asked.name, "given_up")
+
+        def describe(members: MemberList) -> MemberList:
+            member = members.named(asked.name)
+            zone = member.zone if asked.zone is None else asked.zone or None
+            role = asked.role or member.role
+            after = members.describe(
+                member.node_id,
+                zone=zone,
+                role=role,
+                virtual_nodes=asked.virtual_nodes,
+                given_up=asked.given_up,
+            )
+            if asked.given_up or role == "witness" != member.role:
+                self._require_places(after)
+            return after
+
+        after = await self.change(describe)
+        return _encode(_latest(after, asked.name))
+
+
+def _latest(members: MemberList, name: NodeName) -> Member:
+    """Also where it is removed by now."""
+    found = [one for one in members.members if name in (one.name, one.node_id)]
+    return found[-1]

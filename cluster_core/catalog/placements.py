@@ -1,0 +1,306 @@
+"""Changes of the partition table: replicated state of the meta group, on top of the founding's.
+
+What is wanted of a partition is changed by a command through the meta group's log, so its leader
+gives every replica id once. Every node is a member of that group, so the table is local everywhere,
+though it may be old: whoever acts on it asks first (:meth:`Placements.bring_up_to_date`). What the
+nodes and the leaders of the partitions do about it is the business of ``jobs/rebalance/local_replicas.py`` and
+``jobs/rebalance/replica_mover.py``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Final, Literal
+
+import msgspec
+
+from cluster_core.catalog.members import Members
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, group_of, name_of
+from cluster_core.errors import (
+    AlreadyExists,
+    InvalidRequest,
+    KotobaError,
+    NoLeader,
+    NotFound,
+    OutcomeUnknown,
+)
+from cluster_core.raft import Configuration, decode_configuration, encode_configuration
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router, confirm
+from cluster_core.storage import keys
+from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.members import Member, MemberList
+from cluster_core.topology.placement.layout import Wanted
+from cluster_core.topology.placement.table import (
+    GroupTable,
+    observed,
+    with_learners,
+    with_replicas,
+    with_voters,
+)
+
+__all__ = ["Placements"]
+
+
+class _Change(msgspec.Struct, array_like=True, frozen=True):
+    """``place`` voters at ``nodes``; ``move`` a replica from the first of them to the second; or
+    ``prefer`` the first as leader."""
+
+    kind: Literal["place", "move", "prefer"]
+    group: GroupId
+    nodes: list[NodeId]
+
+    def __post_init__(self) -> None:
+        if len(self.nodes) != {"move": 2, "prefer": 1}.get(self.kind, len(self.nodes)):
+            raise ValueError(f"{len(self.nodes)} nodes are not what {self.kind} needs")
+
+
+class _Sight(msgspec.Struct, array_like=True, frozen=True):
+    """What the leader of a group saw of it, while it had this version of the table."""
+
+    group: GroupId
+    version: int
+    configuration: bytes
+    highest: ReplicaId
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_change: Final = msgspec.msgpack.Decoder(_Change).decode
+_decode_sight: Final = msgspec.msgpack.Decoder(_Sight).decode
+_decode_table: Final = msgspec.msgpack.Decoder(GroupTable).decode
+
+
+class Placements:
+    """See the module. ``tables`` is the table as this node knows it, and kept up to date here;
+    ``on_change(group, before, after)`` is told."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        router: Router,
+        founding: Founding,
+        members: Members,
+        on_change: Callable[[GroupId, GroupTable, GroupTable], None],
+    ) -> None:
+        self.tables = router.tables
+        self._founded = dict(router.tables)
+        self._settled = dict(router.tables)
+        """The last table of each group that this server saw settled."""
+        self._meta = meta
+        self._host = router.host
+        self._replication_factor = founding.replication_factor
+        self._members = members
+        self._on_change = on_change
+        self._seen = -1
+        """Up to where the meta group's log is in ``tables``."""
+        meta.serve("placement.change", self._serve_change)
+        meta.serve("placement.sight", self._serve_sight)
+        meta.serve("placement.index", self._serve_index)
+
+    # What this node knows.
+
+    @property
+    def is_known(self) -> bool:
+        """Whether ``tables`` is more than the founding's: after a start that is all there is until
+        the replica of the meta group is here, which may be in the middle of being replaced."""
+        return self._seen >= 0
+
+    def voters_at_least(self, group: GroupId) -> int:
+        """A lower bound on the voters in the partition's Raft configuration. It holds during a move
+        because no move takes their number below the smaller of what it was and what is wanted."""
+        return min(len(self._settled[group].voters), len(self.tables[group].voters))
+
+    def refresh(self) -> None:
+        """Take over what the meta group has applied here."""
+        meta = self._meta.replica
+        if meta is None or meta.applied == self._seen:
+            return
+        self._seen = meta.applied
+        self._members.refresh()
+        for key, value in meta.table(keys.PLACEMENT):
+            group, after = int.from_bytes(key, "big"), _decode_table(value)
+            before = self.tables[group]
+            if after == before:
+                continue
+            self.tables[group] = after
+            if after.settled:
+                self._settled[group] = after
+            replica = self._host.find(group)
+            if replica is not None:
+                replica.members = after.members
+            self._on_change(group, before, after)
+
+    async def bring_up_to_date(self, deadline: float) -> None:
+        """The table here is no older than this call. Raises a KotobaError when that cannot be."""
+        answer = await self._meta.ask("placement.index", b"", deadline)
+        meta = self._meta.replica
+        if meta is None:
+            raise NoLeader("the partition table is not here at the moment; ask again")
+        try:
+            async with asyncio.timeout_at(deadline):
+                await meta.reached(int.from_bytes(answer, "big"))
+        except TimeoutError:
+            raise OutcomeUnknown("the partition table did not arrive in time") from None
+        self.refresh()
+
+    # What others ask for. All of it returns once it is decided; the moving itself follows.
+
+    async def place(self, partition: int, nodes: Sequence[NodeId], deadline: float) -> GroupTable:
+        """Want the voters of ``partition`` at ``nodes``, in this order of preference to lead.
+
+        Raises NotFound for an unknown partition or node, InvalidRequest for fewer than there are.
+        """
+        return await self._change(_Change("place", group_of(partition), list(nodes)), deadline)
+
+    async def move(
+        self, partition: int, source: NodeId, target: NodeId, deadline: float
+    ) -> GroupTable:
+        """Want a replica of ``partition`` at ``target`` in place of the one at ``source``.
+
+        Raises NotFound where there is none at ``source``, AlreadyExists where ``target`` has one.
+        """
+        change = _Change("move", group_of(partition), [source, target])
+        return await self._change(change, deadline)
+
+    async def prefer(self, partition: int, node: NodeId, deadline: float) -> GroupTable:
+        """Let ``node`` be the first that shall lead ``partition``. Raises InvalidRequest where it
+        has no vote there."""
+        return await self._change(_Change("prefer", group_of(partition), [node]), deadline)
+
+    async def report(
+        self,
+        group: GroupId,
+        version: int,
+        configuration: Configuration,
+        highest: ReplicaId,
+        deadline: float,
+    ) -> None:
+        """Say what the confirmed leader of ``group`` saw while it had ``version`` of the table."""
+        sight = _Sight(group, version, encode_configuration(configuration), highest)
+        await self._meta.ask("placement.sight", _encode(sight), deadline)
+
+    async def _change(self, change: _Change, deadline: float) -> GroupTable:
+        if change.group not in self.tables or change.group == META_GROUP:
+            raise NotFound(f"there is no partition {change.group - 1}")
+        return _decode_table(await self._meta.ask("placement.change", _encode(change), deadline))
+
+    # At the meta leader.
+
+    async def _serve_index(self, peer: NodeId, body: bytes) -> bytes:
+        replica, _ = self._meta.leading()
+        return (await replica.read_barrier()).to_bytes(8, "big")
+
+    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
+        change = _decode_change(body)
+        replica, evaluation = self._meta.leading()
+        before, members = self._table(evaluation, change.group), self._members.newest(evaluation)
+        try:
+            after = self._changed(before, change, members)
+        except KotobaError:
+            await confirm(replica)
+            raise
+        return _encode(await self._put(replica, change.group, before, after))
+
+    async def want(self, layout: Sequence[Wanted]) -> None:
+        """At the meta leader: want these replicas, decided in one entry. Raises NoLeader."""
+        replica, evaluation = self._meta.leading()
+        draft = self._meta.draft(replica)
+        for wanted in layout:
+            before = self._table(evaluation, wanted.group)
+            if before == self.tables[wanted.group]:  # else it was decided for another one
+                after = with_replicas(before, wanted.voters, wanted.learners)
+                draft.put(keys.placement(META_GROUP, wanted.group), _encode(after))
+        await self._meta.propose(replica, draft)
+
+    async def _serve_sight(self, peer: NodeId, body: bytes) -> bytes:
+        sight = _decode_sight(body)
+        replica, evaluation = self._meta.leading()
+        before = self._table(evaluation, sight.group)
+        if before.version == sight.version:
+            configuration = decode_configuration(sight.configuration)
+            after = observed(before, configuration, sight.highest)
+            await self._put(replica, sight.group, before, after)
+        return b""
+
+    def _table(self, evaluation: Evaluation, group: GroupId) -> GroupTable:
+        """The newest table of ``group``, those in flight included."""
+        if group not in self._founded:
+            raise NotFound(f"there is no partition {group - 1}")
+        value = evaluation.plain(keys.placement(META_GROUP, group))
+        return self._founded[group] if value is None else _decode_table(value)
+
+    async def _put(
+        self, replica: Replica, group: GroupId, before: GroupTable, after: GroupTable
+    ) -> GroupTable:
+        """In the turn of the loop that read ``before``."""
+        if after == before:
+            await confirm(replica)
+            return after
+        draft = self._meta.draft(replica)
+        draft.put(keys.placement(META_GROUP, group), _encode(after))
+        await self._meta.propose(replica, draft)
+        return after
+
+    def _changed(self, table: GroupTable, change: _Change, members: MemberList) -> GroupTable:
+        """``members`` are the newest, for who is about to leave may be removed before it gets what
+        it should have."""
+        match change.kind:
+            case "place":
+                return self._placed(table, change.nodes, members)
+            case "move":
+                source, target = change.nodes
+                return _moved(table, source, target, members)
+            case "prefer":
+                return _preferring(table, change.nodes[0])
+
+    def _placed(self, table: GroupTable, nodes: list[NodeId], members: MemberList) -> GroupTable:
+        fewest = min(self._replication_factor, len(table.voters))
+        if len(set(nodes)) != len(nodes):
+            raise _invalid("replicas", "a node can have one replica of a partition")
+        if len(nodes) < fewest:
+            raise _invalid("replicas", f"must be at least {fewest}")
+        for node in nodes:
+            _require_may_vote(members, node)
+        return with_voters(table, nodes)
+
+
+def _moved(table: GroupTable, source: NodeId, target: NodeId, members: MemberList) -> GroupTable:
+    replica = table.replica_at(source)
+    if replica is None:
+        raise NotFound(f"{name_of(source)} has no replica of this partition")
+    if table.replica_at(target) is not None:
+        raise AlreadyExists(f"{name_of(target)} has a replica of this partition")
+    if replica in table.voters:
+        _require_may_vote(members, target)
+        return with_voters(
+            table, [target if node == source else node for node in table.voter_nodes]
+        )
+    _require_place(members, target)
+    learners = [table.members[one] for one in table.learners if one != replica]
+    return with_learners(table, [*learners, target])
+
+
+def _require_may_vote(members: MemberList, node: NodeId) -> None:
+    if _require_place(members, node).role == "witness":
+        raise _invalid("node_id", f"{name_of(node)} is a witness, and votes nowhere")
+
+
+def _require_place(members: MemberList, node: NodeId) -> Member:
+    member = members.find(node)
+    if member is None or member.state != "active":
+        raise NotFound(f"there is no node {name_of(node)} that may have replicas")
+    return member
+
+
+def _preferring(table: GroupTable, node: NodeId) -> GroupTable:
+    nodes = table.voter_nodes
+    if node not in nodes:
+        raise _invalid("node_id", f"{node} has no vote in this partition")
+    return with_voters(table, [node, *(other for other in nodes if other != node)])
+
+
+def _invalid(where: str, why: str) -> InvalidRequest:
+    return InvalidRequest(f"{where} {why}", errors=[{"where": where, "why": why}])

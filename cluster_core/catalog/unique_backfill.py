@@ -1,0 +1,117 @@
+"""Gives vertices their unique keys that were there before the index was declared.
+
+Each vertex takes its key in a transaction of its own, which holds the vertex as it was read: so
+none that has changed or is gone gets an entry. Where another vertex owns the key the two are twins.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, NamedTuple
+
+from cluster_core.catalog.duplicates import Twin
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.types import Digest, EntityId, GroupId, id_of, partition_of_group
+from cluster_core.errors import AlreadyExists, Conflict
+from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.parts import ChangeKey, KeepVertex, Part
+from cluster_core.graph.records import (
+    VERTEX,
+    record_entity,
+    record_kind,
+    record_labels,
+    record_properties,
+    record_version,
+)
+from cluster_core.graph.unique import UniqueKey, partition_of_key, unique_key
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.storage import keys
+from cluster_core.txn.attempt import Request, Transaction
+from cluster_core.txn.key_owners import Owners
+from cluster_core.txn.two_phase_commit import Transactions
+
+__all__ = ["UniqueBuilding"]
+
+PAUSE_S: Final = 0.02
+"""Before what a lock or an election was in the way of is tried again."""
+
+
+class _Heir(NamedTuple):
+    """A vertex, and the key that it should own."""
+
+    key: UniqueKey
+    vertex: Digest
+    version: Digest
+
+
+class UniqueBuilding:
+    """See the module."""
+
+    def __init__(
+        self, owners: Owners, transactions: Transactions, clock: HybridClock, partition_count: int
+    ) -> None:
+        self._owners = owners
+        self._transactions = transactions
+        self._clock = clock
+        self._partition_count = partition_count
+
+    async def enter(
+        self,
+        evaluation: Evaluation,
+        definition: IndexDefinition,
+        vertices: list[EntityId],
+        deadline: float,
+    ) -> list[Twin]:
+        """Give each of ``vertices``, which live in a partition that is led here, its key. Returns
+        when that is decided, with those that cannot have it. Raises what kept it from ending."""
+        twins: list[Twin] = []
+        while heirs := [
+            heir for one in vertices if (heir := _heir(evaluation, definition, one)) is not None
+        ]:
+            owners = await self._owners.find([heir.key for heir in heirs], deadline)
+            lacking = [heir for heir in heirs if owners[heir.key] != heir.vertex]
+            tried = [(heir, self._begin(evaluation.group, heir)) for heir in lacking]
+            await self._transactions.run([one for _, one in tried], deadline)
+            vertices = []
+            for heir, transaction in tried:
+                if isinstance(transaction.error, AlreadyExists):
+                    twins.append((heir.vertex, parse_cid(transaction.error.extra["existing"])))
+                elif transaction.error is not None or transaction.again:
+                    vertices.append(id_of(heir.vertex))
+            if vertices:
+                _require_time(deadline, tried)
+                await asyncio.sleep(PAUSE_S)
+        return twins
+
+    def _begin(self, group: GroupId, heir: _Heir) -> Transaction:
+        home = partition_of_group(group)
+        there = partition_of_key(heir.key, self._partition_count)
+        parts: list[tuple[int, int, Part]] = [
+            (0, home, KeepVertex(heir.vertex, heir.version)),
+            (0, there, ChangeKey(heir.key, (), heir.vertex)),
+        ]
+        return self._transactions.begin(Request(home, []), parts, self._clock.now())
+
+
+def _heir(evaluation: Evaluation, definition: IndexDefinition, vertex: EntityId) -> _Heir | None:
+    """None for one that is gone, or has no key."""
+    found = evaluation.newest(keys.entity(evaluation.group, vertex))
+    if found is None or not found[1] or record_kind(found[1]) != VERTEX:
+        return None
+    record = found[1]
+    if definition.label not in record_labels(record):
+        return None
+    properties = record_properties(record)
+    key = unique_key(definition.id, [properties.get(name) for name in definition.unique])
+    if key is None:
+        return None
+    return _Heir(key, record_entity(vertex, record), record_version(vertex, record))
+
+
+def _require_time(deadline: float, tried: list[tuple[_Heir, Transaction]]) -> None:
+    """Raise what was in the way, where there is no time for another try."""
+    if asyncio.get_running_loop().time() < deadline:
+        return
+    errors = [one.error for _, one in tried if one.error is not None]
+    raise errors[0] if errors else Conflict("other transactions hold what is to be entered")

@@ -1,0 +1,453 @@
+"""The change feed: every committed change of the graph, once, in the order of the timestamps.
+
+Each partition keeps its changes by timestamp, as long as its history is kept. The feed of a node
+reads them up to the lowest closed timestamp among all partitions: none at or below it can come any
+more, so what it publishes is complete, and each timestamp, also that of a transaction over several
+partitions, is published whole. A partition without a leader closes nothing, which holds the feed up
+and is seen: no :class:`~cluster_core.graph.events.Resolved` comes.
+
+Whoever begins in the past gets what it missed from the same reading, at its own pace, and joins the
+others when it has come to where they are. So a consumer that begins again behind the last Resolved
+that it was given misses nothing, at whichever node.
+
+A timestamp may have any number of changes: a vertex is deleted with all its edges at one. What
+would fill half of a subscriber's queue at once is not published: all subscribers fall behind, and
+each takes it at its own pace, piece by piece. No step of this holds up the event loop for long, and
+none has all changes of such a timestamp in memory.
+
+Who wants the entities too gets them from ``versions.py``, where they are read once the changes are
+known. What cannot be read now holds the changes back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from heapq import merge
+from itertools import islice, takewhile
+from typing import Annotated, Final, TypeVar
+
+import msgspec
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.supervision import spawn
+from cluster_core.common.types import META_GROUP, EntityId, GroupId, NodeId, Timestamp
+from cluster_core.coordinator.changefeed.bus import EventBus, Subscription
+from cluster_core.coordinator.changefeed.sources import Sources
+from cluster_core.coordinator.changefeed.versions import Versions
+from cluster_core.errors import (
+    ClockCeiling,
+    HistoryCollected,
+    HistoryLost,
+    KotobaError,
+    NoLeader,
+    RetryError,
+)
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.events import Change, Resolved
+from cluster_core.graph.parts import decode_change
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.router import Router
+from cluster_core.storage import keys
+
+__all__ = ["Feed", "read_piece", "read_portion"]
+
+log = logging.getLogger("kotoba.feed")
+
+GATHER_S: Final = 0.02
+"""Between the first partition that closes something and a reading: the others follow closely."""
+
+PACE_S: Final = 0.01
+"""Between two readings while there is more: subscribers read what they got meanwhile."""
+
+UNIT_CHANGES: Final = 2_048
+"""Changes in one reading, of all partitions; a few more where one timestamp has more."""
+
+TIMESTAMP_CHANGES: Final = 256
+"""So many more of a partition, where it takes them to end a timestamp; one that has yet more is
+read by itself, in pieces."""
+
+SLICE_CHANGES: Final = 500
+"""Changes decoded or handed over between two pauses: some 3 ms."""
+
+RESOLVED_EVERY_S: Final = 1.0
+"""Between two Resolved where nothing changes."""
+
+RETRY_S: Final = 0.2
+
+T = TypeVar("T")
+
+_Limit = Annotated[int, msgspec.Meta(ge=1, lt=1 << 31)]
+
+_Stored = tuple[Timestamp, GroupId, bytes, bytes]
+"""Timestamp, group, id of the entity, description: tuples of it sort as they are published."""
+
+
+class Portion(msgspec.Struct, array_like=True, frozen=True):
+    """Changes of one partition in their order: all there are up to ``reached``."""
+
+    changes: list[_Stored]
+    reached: Timestamp
+
+
+class _PieceRequest(msgspec.Struct, array_like=True, frozen=True):
+    """The changes of ``group`` at ``timestamp``, those of entities behind ``after``."""
+
+    group: GroupId
+    index: int
+    timestamp: Timestamp
+    after: bytes
+    limit: _Limit
+
+
+class _PortionsRequest(msgspec.Struct, array_like=True, frozen=True):
+    """``groups`` names the index that has to be applied in each."""
+
+    groups: dict[GroupId, int]
+    after: Timestamp
+    upto: Timestamp
+    limit: _Limit
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_request = msgspec.msgpack.Decoder(_PortionsRequest).decode
+_decode_portions = msgspec.msgpack.Decoder(list[Portion]).decode
+_decode_piece_request = msgspec.msgpack.Decoder(_PieceRequest).decode
+_decode_piece = msgspec.msgpack.Decoder(list[_Stored]).decode
+
+
+def read_portion(
+    engine: Engine, group: GroupId, after: Timestamp, upto: Timestamp, limit: int
+) -> Portion:
+    """The changes with ``after < timestamp <= upto``; of those that are more than ``limit`` the
+    first, to the end of a timestamp, or to its beginning where it has too many."""
+    changes: list[_Stored] = []
+    for key, value in engine.scan(DATA, _behind(group, after), _behind(group, upto)):
+        timestamp = int.from_bytes(key[3:11], "big")
+        if len(changes) >= limit and timestamp != changes[-1][0]:
+            return Portion(changes, changes[-1][0])
+        if len(changes) >= limit + TIMESTAMP_CHANGES:
+            return Portion([one for one in changes if one[0] < timestamp], timestamp - 1)
+        changes.append((timestamp, group, key[11:], value))
+    return Portion(changes, upto)
+
+
+def read_piece(
+    engine: Engine, group: GroupId, timestamp: Timestamp, after: bytes, limit: int
+) -> list[_Stored]:
+    """The first ``limit`` changes at ``timestamp``, of entities with an id above ``after``."""
+    begin = keys.change(group, timestamp, after) + (b"\0" if after else b"")
+    scan = engine.scan(DATA, begin, _behind(group, timestamp))
+    return [(timestamp, group, key[11:], value) for key, value in islice(scan, limit)]
+
+
+def _behind(group: GroupId, timestamp: Timestamp) -> bytes:
+    """Above all changes at ``timestamp``, which may be the last one there is."""
+    return keys.after(keys.change(group, timestamp, b""))
+
+
+class Feed:
+    """See the module."""
+
+    def __init__(
+        self,
+        router: Router,
+        closed: ClosedTimestamps,
+        engine: Engine,
+        clock: HybridClock,
+        config: ClusterConfig,
+        bus: EventBus,
+        require_kept: Callable[[Timestamp, str], None],
+    ) -> None:
+        self._router = router
+        self._closed = closed
+        self._sources = Sources(router, closed)
+        self._engine = engine
+        self._clock = clock
+        self._offset_ms_max = config.replication.clock_offset_ms_max
+        self._bus = bus
+        self._require_kept = require_kept
+        self._groups = sorted(group for group in router.tables if group != META_GROUP)
+        self._limit = max(16, UNIT_CHANGES // len(self._groups))
+        self._publish_max = config.limits.event_queue_max // 2
+        quarter = config.limits.event_queue_bytes_max // 4
+        self._versions = Versions(self._sources, router.mesh, engine, quarter)
+        self._told_at = 0.0
+        """When a Resolved was published last."""
+        self._tasks: set[asyncio.Task[None]] = set()
+        router.mesh.handle("feed", self._serve)
+        router.mesh.handle("feed.piece", self._serve_piece)
+
+    # Publishing.
+
+    async def run(self) -> None:
+        """Publish changes as long as anybody wants them, until cancelled."""
+        for subscription in self._bus.behind:
+            self._start_catching_up(subscription)
+        while True:
+            await self._bus.listened()
+            await asyncio.wait([self._closed.advanced()], timeout=RESOLVED_EVERY_S)
+            await asyncio.sleep(GATHER_S)
+            if not self._bus.change_listeners:
+                continue
+            try:
+                await self._publish()
+            except (HistoryCollected, HistoryLost) as error:
+                self._bus.fail_changes(error)
+            except KotobaError as error:
+                log.debug("the feed waits: %s", error.detail)
+                await asyncio.sleep(RETRY_S)
+
+    async def _publish(self) -> None:
+        """All up to what is closed."""
+        bus, clock = self._bus, asyncio.get_running_loop().time
+        if bus.resolved is None:
+            self._begin()
+        while bus.resolved is not None and bus.resolved < (upto := self._closed_everywhere()):
+            begin = bus.resolved
+            changes, reached = await self.gather(begin, upto)
+            count = len(changes)
+            if bus.entity_listeners and count <= self._publish_max:
+                changes = await self._versions.add_to(changes)
+            if bus.resolved is None:
+                break  # the last listener left meanwhile
+            if reached == begin or len(changes) < count or count > self._publish_max:
+                self._fall_behind(max(reached, begin + 1))
+                continue
+            bus.publish_changes(changes, reached)
+            if changes or clock() >= self._told_at + RESOLVED_EVERY_S:
+                bus.publish(Resolved(timestamp=reached))
+                self._told_at = clock()
+            if changes:
+                await asyncio.sleep(PACE_S)
+
+    def _fall_behind(self, upto: Timestamp) -> None:
+        """There is too much before ``upto`` to be published: everybody takes it for himself."""
+        for subscription in self._bus.fall_behind(upto):
+            self._start_catching_up(subscription)
+
+    def _begin(self) -> None:
+        """Begin at what is closed: whatever is written from now on is above it."""
+        now = self._closed_everywhere()
+        if now and now >= self._sources.begins:
+            self._bus.resolved = now
+            self._bus.publish(Resolved(timestamp=now))
+
+    def _closed_everywhere(self) -> Timestamp:
+        return self._closed.among(self._groups)
+
+    # Catching up.
+
+    def resume(self, subscription: Subscription) -> None:
+        """Give ``subscription`` what lies behind its beginning. Raises InvalidRequest where that is
+        in the future, and HistoryLost."""
+        since = subscription.behind
+        if since is None:
+            return
+        with suppress(ClockCeiling):  # what came while this node was away is waited for
+            self._clock.require_come(since, margin_ms=self._offset_ms_max, where="since")
+        self._require_kept(since, "this reader")
+        self._start_catching_up(subscription)
+
+    def _start_catching_up(self, subscription: Subscription) -> None:
+        spawn(self._catch_up(subscription), self._tasks)
+
+    async def _catch_up(self, subscription: Subscription) -> None:
+        try:
+            while subscription.open and subscription.behind is not None:
+                try:
+                    await self._catch_up_some(subscription)
+                except RetryError as error:
+                    log.debug("a subscriber waits: %s", error.detail)
+                    await asyncio.sleep(RETRY_S)
+        except KotobaError as error:
+            subscription.fail(error)
+        except Exception as error:
+            log.exception("catching up failed")
+            subscription.fail(error)
+
+    async def _catch_up_some(self, subscription: Subscription) -> None:
+        assert subscription.behind is not None
+        published = self._bus.resolved
+        if published is None:  # the feed has not begun yet
+            await asyncio.sleep(GATHER_S)
+        elif subscription.behind >= published:
+            subscription.join()  # in the turn of the loop that compared
+        else:
+            await self._hand_over(subscription, subscription.behind, published)
+
+    async def _hand_over(
+        self, subscription: Subscription, behind: Timestamp, upto: Timestamp
+    ) -> None:
+        """Give ``subscription`` the next of the changes after ``behind``."""
+        await subscription.room()
+        changes, reached = await self.gather(behind, upto)
+        if reached == behind:
+            await self._hand_over_timestamp(subscription, behind + 1)
+            return
+        for begin in range(0, len(changes), SLICE_CHANGES):
+            await self._give(subscription, changes[begin : begin + SLICE_CHANGES])
+        if subscription.open:  # else it was given some of them only
+            subscription.catch_up([], reached)
+
+    async def _hand_over_timestamp(self, subscription: Subscription, timestamp: Timestamp) -> None:
+        """All changes of one timestamp, partition by partition."""
+        for group in self._groups:
+            after = b""
+            while subscription.open:
+                read = partial(self._read_piece, group, timestamp, after)
+                piece = await _patiently(subscription, read)
+                await self._give(subscription, [_change(*one) for one in piece])
+                if len(piece) < SLICE_CHANGES:
+                    break
+                after = piece[-1][2]
+        if subscription.open:  # else it was given some of them only
+            subscription.catch_up([], timestamp)
+
+    async def _give(self, subscription: Subscription, changes: list[Change]) -> None:
+        """Give ``subscription`` those that it wants, as it has room for them."""
+        wanted = list(filter(subscription.wants, changes))
+        while wanted and subscription.open:
+            await subscription.room()
+            piece = wanted
+            if subscription.entities:
+                piece = await _patiently(subscription, partial(self._versions.add_to, wanted))
+            subscription.catch_up(piece)
+            wanted = wanted[len(piece) :]
+        await asyncio.sleep(0)
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    # Reading.
+
+    async def gather(self, after: Timestamp, upto: Timestamp) -> tuple[list[Change], Timestamp]:
+        """Changes of all partitions in order, complete up to the returned timestamp, which is above
+        ``after`` and at most ``upto``. ``upto`` must be closed everywhere.
+
+        Returns ``after`` where the next timestamp, the one that follows it, has too many changes
+        for one reading. Raises HistoryCollected where something after ``after`` is not kept any
+        more, and NoLeader while a partition cannot be read.
+        """
+        assert after < upto
+        here: dict[GroupId, int] = {}
+        elsewhere: dict[NodeId, dict[GroupId, int]] = {}
+        for group in self._groups:
+            if self._sources.is_here(group, upto):
+                here[group] = self._closed.of(group).last_index
+            else:
+                node = self._sources.reader_of(group)
+                elsewhere.setdefault(node, {})[group] = self._sources.closed_index(group)
+        portions = await self._read_here(here, after, upto, self._limit)
+        portions += await self._read_elsewhere(elsewhere, after, upto)
+        reached = min(portion.reached for portion in portions)
+        stored = merge(*(portion.changes for portion in portions))
+        complete = takewhile(lambda one: one[0] <= reached, stored)
+        changes: list[Change] = []
+        while some := [_change(*one) for one in islice(complete, SLICE_CHANGES)]:
+            changes += some
+            await asyncio.sleep(0)
+        return changes, reached
+
+    async def _read_here(
+        self, groups: Mapping[GroupId, int], after: Timestamp, upto: Timestamp, limit: int
+    ) -> list[Portion]:
+        """``groups`` says what each has applied: in a pause a replica may be replaced."""
+        portions = []
+        unpaused = 0
+        for group, index in groups.items():
+            replica = self._sources.replica(group)
+            if replica.applied < index:
+                raise NoLeader("a replica was replaced while it was read; ask again")
+            if replica.applied_timestamp <= after:
+                portions.append(Portion([], upto))  # timestamps ascend along a log
+                continue
+            portions.append(read_portion(self._engine, group, after, upto, limit))
+            self._sources.require_history(replica, after)
+            unpaused += len(portions[-1].changes)
+            if unpaused >= SLICE_CHANGES:
+                unpaused = 0
+                await asyncio.sleep(0)
+        return portions
+
+    async def _read_elsewhere(
+        self, nodes: dict[NodeId, dict[GroupId, int]], after: Timestamp, upto: Timestamp
+    ) -> list[Portion]:
+        requests = {
+            node: _encode(_PortionsRequest(groups, after, upto, self._limit))
+            for node, groups in nodes.items()
+        }
+        answers = await asyncio.gather(
+            *(self._sources.ask(node, "feed", body) for node, body in requests.items())
+        )
+        return [portion for answer in answers for portion in _decode_portions(answer)]
+
+    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
+        request = _decode_request(body)
+        for group, index in request.groups.items():
+            await self._sources.wait_for(group, index)
+        return _encode(
+            await self._read_here(request.groups, request.after, request.upto, request.limit)
+        )
+
+    # One timestamp that has very many.
+
+    async def _read_piece(
+        self, group: GroupId, timestamp: Timestamp, after: bytes
+    ) -> list[_Stored]:
+        if self._sources.is_here(group, timestamp):
+            return self._piece_here(group, timestamp, after, SLICE_CHANGES)
+        index = self._sources.closed_index(group)
+        body = _encode(_PieceRequest(group, index, timestamp, after, SLICE_CHANGES))
+        node = self._sources.reader_of(group)
+        return _decode_piece(await self._sources.ask(node, "feed.piece", body))
+
+    def _piece_here(
+        self, group: GroupId, timestamp: Timestamp, after: bytes, limit: int
+    ) -> list[_Stored]:
+        replica = self._sources.replica(group)
+        piece = read_piece(self._engine, group, timestamp, after, limit)
+        self._sources.require_history(replica, timestamp - 1)
+        return piece
+
+    async def _serve_piece(self, peer: NodeId, body: bytes) -> bytes:
+        request = _decode_piece_request(body)
+        await self._sources.wait_for(request.group, request.index)
+        return _encode(
+            self._piece_here(request.group, request.timestamp, request.after, request.limit)
+        )
+
+
+async def _patiently(subscription: Subscription, read: Callable[[], Awaitable[T]]) -> T:
+    """For one that must not begin anew, since it was given some: what cannot be read is waited for,
+    as long as somebody does."""
+    while True:
+        try:
+            return await read()
+        except RetryError as error:
+            if not subscription.open:
+                raise
+            log.debug("a subscriber waits: %s", error.detail)
+            await asyncio.sleep(RETRY_S)
+
+
+def _change(timestamp: Timestamp, group: GroupId, entity: EntityId, description: bytes) -> Change:
+    stored = decode_change(entity, description)
+    is_edge = stored.op.endswith("edge")
+    return Change(
+        op=stored.op,
+        cid=cid_text(stored.entity),
+        version=None if stored.version is None else cid_text(stored.version),
+        partition=group - 1,
+        timestamp=timestamp,
+        label=stored.labels[0] if is_edge else None,
+        labels=() if is_edge else stored.labels,
+        lost_labels=tuple(label for label in stored.before if label not in stored.labels),
+    )

@@ -1,0 +1,125 @@
+"""The versions that changes made, for subscribers who want the entities along with them.
+
+Each is read by its name and its timestamp, so it is the one that the change tells of, whatever has
+become of the entity since. It is read where its partition is: here, or many with one request from
+each node that has them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, group_of, id_of
+from cluster_core.coordinator.changefeed.sources import Sources
+from cluster_core.errors import NoLeader
+from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.events import Change
+from cluster_core.replication.rpc import Mesh
+from cluster_core.storage import keys
+
+__all__ = ["Versions"]
+
+READ_AT_ONCE: Final = 500
+"""Versions read between two pauses: some 2 ms."""
+
+_Name = tuple[GroupId, Timestamp, EntityId]
+"""Of a version."""
+
+
+class _VersionsRequest(msgspec.Struct, array_like=True, frozen=True):
+    """``groups`` names the index that has to be applied in each."""
+
+    groups: dict[GroupId, int]
+    names: list[_Name]
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_request = msgspec.msgpack.Decoder(_VersionsRequest).decode
+_decode_records = msgspec.msgpack.Decoder(list[bytes]).decode
+
+
+class Versions:
+    """See the module. ``bytes_max``: a reading ends with the record that passes it."""
+
+    def __init__(self, sources: Sources, mesh: Mesh, engine: Engine, bytes_max: int) -> None:
+        self._sources = sources
+        self._engine = engine
+        self._bytes_max = bytes_max
+        self._mesh = mesh
+        mesh.handle("feed.versions", self._serve)
+
+    async def add_to(self, changes: Sequence[Change]) -> list[Change]:
+        """The first of ``changes``, with their records: at least one, and all unless they are too
+        large together. Raises NoLeader where one cannot be read now, and HistoryCollected."""
+        names = {_name_of(change): None for change in changes if change.version is not None}
+        here: list[_Name] = []
+        elsewhere: dict[NodeId, list[_Name]] = {}
+        for name in names:
+            if self._sources.is_here(name[0], name[1]):
+                here.append(name)
+            else:
+                elsewhere.setdefault(self._sources.reader_of(name[0]), []).append(name)
+        found = dict(zip(here, await self._read(here), strict=False))
+        for some in await asyncio.gather(*(self._ask(*one) for one in elsewhere.items())):
+            found |= some
+        return list(self._joined(changes, found))
+
+    def _joined(
+        self, changes: Sequence[Change], records: Mapping[_Name, bytes]
+    ) -> Iterator[Change]:
+        """Up to the first whose record was not read, or whose predecessors are large enough."""
+        size = 0
+        for change in changes:
+            if change.version is None:
+                yield change
+                continue
+            record = records.get(_name_of(change))
+            if record is None or size > self._bytes_max:
+                return
+            size += len(record)
+            yield msgspec.structs.replace(change, record=record)
+
+    async def _ask(self, node: NodeId, names: list[_Name]) -> dict[_Name, bytes]:
+        groups = {group: self._sources.closed_index(group) for group, _, _ in names}
+        body = _encode(_VersionsRequest(groups, names))
+        answer = await self._sources.ask(node, "feed.versions", body)
+        return dict(zip(names, _decode_records(answer), strict=False))
+
+    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
+        request = _decode_request(body)
+        for group, index in request.groups.items():
+            await self._sources.wait_for(group, index)
+        return _encode(await self._read(request.names))
+
+    async def _read(self, names: Sequence[_Name]) -> list[bytes]:
+        """The records of the first ``names``, as many as one reading may have."""
+        records: list[bytes] = []
+        size = 0
+        remaining = iter(names)
+        while some := list(islice(remaining, READ_AT_ONCE)):
+            for name in some:
+                if size > self._bytes_max:
+                    return records
+                records.append(self._record(*name))
+                size += len(records[-1])
+            await asyncio.sleep(0)
+        return records
+
+    def _record(self, group: GroupId, timestamp: Timestamp, entity: EntityId) -> bytes:
+        replica = self._sources.replica(group)
+        key = keys.versioned(keys.entity(group, entity), timestamp)
+        record = self._engine.get(DATA, key)
+        if record:
+            return record
+        self._sources.require_history(replica, timestamp)
+        raise NoLeader("a replica was replaced while it was read; ask again")
+
+
+def _name_of(change: Change) -> _Name:
+    return group_of(change.partition), change.timestamp, id_of(parse_cid(change.cid))

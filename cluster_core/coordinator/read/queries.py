@@ -1,0 +1,335 @@
+"""The way of a query at the node that was asked: which snapshot it reads, and what its answer says.
+
+The query engine answers from one read point (``query/execute.py``). Here that point is chosen, by
+what the client wants; and a new one, where the first turned out to be none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+
+import msgspec
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.key_resolver import KeyFinder
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
+from cluster_core.common.types import Consistency, Digest, Timestamp, group_of
+from cluster_core.coordinator.read.follower_reads import ClosedReads, Freshness
+from cluster_core.coordinator.read.point_reads import Tell
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.snapshot_rounds import Snapshot
+from cluster_core.coordinator.read.staleness import Ages
+from cluster_core.errors import (
+    HistoryCollected,
+    KotobaError,
+    NoLeader,
+    NotFound,
+    Overloaded,
+    Unavailable,
+)
+from cluster_core.graph.entities import Edge
+from cluster_core.query.by_key import KeyedQuery, Sought
+from cluster_core.query.execute import NOTHING_SOUGHT, execute
+from cluster_core.replication.mode import Mode
+from cluster_core.replication.router import RETRY_DELAY_S, Router
+from cluster_core.scan.access_path import Explanation, explain
+from cluster_core.scan.cursor import cursor_timestamp
+from cluster_core.scan.host import ReadAgain, ReadPoint
+from cluster_core.scan.plan import Get, History, Query, check_query
+from cluster_core.scan.results import QueryResult, ServedConsistency, Statistics, VersionRow
+
+__all__ = ["Queries"]
+
+
+class Queries:
+    """See the module."""
+
+    def __init__(
+        self,
+        reads: Reads,
+        closed_reads: ClosedReads,
+        ages: Ages,
+        router: Router,
+        clock: HybridClock,
+        limits: LimitConfig,
+        indexes: IndexTable,
+        *,
+        has_peers: Callable[[], bool],
+        require_kept: Callable[[Timestamp, str], None],
+        mode: Callable[[], Mode],
+    ) -> None:
+        self._reads = reads
+        self._closed_reads = closed_reads
+        self._ages = ages
+        self._router = router
+        self._clock = clock
+        self._limits = limits
+        self._indexes = indexes
+        self._has_peers = has_peers
+        self._require_kept = require_kept
+        self._mode = mode
+        self._inflight = 0
+
+    async def run(
+        self,
+        asked: Query | KeyedQuery,
+        *,
+        consistency: Consistency,
+        as_of: Timestamp | None,
+        deadline: float,
+        session: Timestamp | None = None,
+        max_staleness_ms: int | None = None,
+    ) -> QueryResult:
+        """Answer from the snapshot that is asked for (``closed_reads.Freshness``)."""
+        query, sought = (
+            await self._sought(asked, deadline)
+            if isinstance(asked, KeyedQuery)
+            else (asked, NOTHING_SOUGHT)
+        )
+        check_query(query, self._limits)
+        freshness = Freshness(consistency, session, max_staleness_ms)
+        if session is not None and consistency != "strong":
+            self._require_kept(session, "this session")
+        is_plain = as_of is None and not sought and self._mode().name != "following"
+        if isinstance(query, Get) and len(query.cids) == 1 and is_plain and not query.exact:
+            found = await self._get_at_home(query.cids[0], freshness, deadline)
+            if found is not None:
+                return found
+        bound = self._limits.inflight_reads_max
+        if self._inflight >= bound:
+            detail = f"{bound} queries are in flight at this node (inflight_reads_max)"
+            raise Overloaded(detail, limit=bound, name="inflight_reads_max")
+        self._inflight += 1
+        try:
+            return await self._run(query, freshness, as_of, deadline, sought)
+        finally:
+            self._inflight -= 1
+
+    def promptly(self, digest: Digest, deadline: float, tell: Tell) -> bool:
+        """See ``point_reads.py``."""
+        return self._mode().name == "open" and self._reads.prompt.read(digest, deadline, tell)
+
+    async def _sought(
+        self, asked: KeyedQuery, deadline: float
+    ) -> tuple[Query, Mapping[Digest, Sought]]:
+        """The query, and the keys that digests in it stand for."""
+        sought, finder = {}, KeyFinder(self._indexes)
+        for digest, named in asked.keys.items():
+            key, index = await finder.find(named, deadline)
+            sought[digest] = Sought(named, key, index.since)
+        return asked.query, sought
+
+    async def _run(
+        self,
+        query: Query,
+        freshness: Freshness,
+        as_of: Timestamp | None,
+        deadline: float,
+        sought: Mapping[Digest, Sought] = NOTHING_SOUGHT,
+    ) -> QueryResult:
+        pinned = cursor_timestamp(query) if as_of is None else as_of
+        if as_of is not None:
+            pinned = self._mode().kept(as_of, "as_of")
+        elif pinned is not None:
+            self._require_kept(pinned, "the page before")
+        while True:
+            snapshot, given = await self._snapshot(freshness, pinned, deadline)
+            point = snapshot.point
+            complete = self._complete(point)
+            try:
+                result = await execute(query, self._reads, point, self._limits, deadline, sought)
+            except ReadAgain as again:
+                # A transaction that was decided meanwhile committed above our snapshot, and its
+                # client may have been answered before we began.
+                self._clock.merge(again.timestamp)
+            except NoLeader:
+                # A replica moved, or its node is out of reach: others can be asked.
+                if not self._router.may_try_again(deadline):
+                    raise
+                await asyncio.sleep(RETRY_DELAY_S)
+            except HistoryCollected:
+                # The present is never gone: this read took longer than history is kept, or what is
+                # closed is older than that. Where the client named the moment, it is told.
+                if pinned is not None or asyncio.get_running_loop().time() >= deadline:
+                    raise
+                freshness = msgspec.structs.replace(freshness, consistency="strong")
+            except KotobaError:
+                if await self._reads.stands(snapshot, deadline):
+                    raise
+            else:
+                if await self._reads.stands(snapshot, deadline):
+                    if not (point.skip_intents and result.cursor and self._has_snapshot()):
+                        return self._as_given(result, point, complete, given, freshness)
+                    freshness = self._in_pages(freshness)
+
+    async def explain(
+        self, asked: Query | KeyedQuery, as_of: Timestamp | None, deadline: float
+    ) -> Explanation:
+        """The plan of a query, of a snapshot ``as_of``, or of the present."""
+        query = (await self._sought(asked, deadline))[0] if isinstance(asked, KeyedQuery) else asked
+        check_query(query, self._limits)
+        pinned = cursor_timestamp(query) if as_of is None else as_of
+        known = self._reads.indexes()
+        usable = [one for one in known if pinned is None or one.since <= pinned]
+        return explain(query, usable, self._reads.partition_count)
+
+    async def lasting(
+        self, freshness: Freshness, as_of: Timestamp | None, deadline: float
+    ) -> tuple[Snapshot, ServedConsistency]:
+        """For who reads in many steps: a snapshot also at ``eventual``, where there is any."""
+        if freshness.session is not None and freshness.consistency != "strong":
+            self._require_kept(freshness.session, "this session")
+        if as_of is not None:
+            as_of = self._mode().kept(as_of, "as_of")
+        elif freshness.oldest(self._ages) == 0 and self._has_snapshot():
+            freshness = self._in_pages(freshness)
+        return await self._snapshot(freshness, as_of, deadline)
+
+    async def _snapshot(
+        self, freshness: Freshness, pinned: Timestamp | None, deadline: float
+    ) -> tuple[Snapshot, ServedConsistency]:
+        """Where to read, and what that gives: from what is closed here, else from the leaders."""
+        partitions = range(self._reads.partition_count)
+        while self._mode().name == "following":
+            if (followed := self._followed(freshness, pinned)) is not None:
+                return Snapshot(followed), "follower" if pinned is None else "as_of"
+            if not self._router.may_try_again(deadline):
+                raise Unavailable(
+                    "this cluster follows another, and has not come as far as the read asks for; "
+                    "kotoba follow status shows its lag"
+                )
+            await asyncio.sleep(RETRY_DELAY_S)
+        if pinned is not None:
+            closed = self._closed_reads.at(pinned, partitions)
+            return Snapshot(closed or await self._reads.at(pinned, deadline)), "as_of"
+        oldest = freshness.oldest(self._ages)
+        if oldest == 0:
+            return Snapshot(self._reads.eventual()), "eventual"
+        if oldest is not None:
+            closed = self._closed_reads.newest(oldest, partitions)
+            if closed is not None:
+                return Snapshot(closed), freshness.consistency
+        return await self._reads.snapshot(deadline), "strong"
+
+    def _followed(self, freshness: Freshness, pinned: Timestamp | None) -> ReadPoint | None:
+        """In a cluster that follows only what is closed is whole. None while that is too old."""
+        partitions = range(self._reads.partition_count)
+        if pinned is not None:
+            return self._closed_reads.at(pinned, partitions)
+        oldest = max(freshness.session or 0, self._mode().begins)
+        if freshness.max_staleness_ms is not None:
+            oldest = max(oldest, self._now() - first_of_ms(freshness.max_staleness_ms))
+        return self._closed_reads.newest(oldest, partitions)
+
+    def _now(self) -> Timestamp:
+        """The age of another cluster's time is only as right as the clocks of both."""
+        return self._clock.beyond(margin=0, lead=0)
+
+    def _in_pages(self, freshness: Freshness) -> Freshness:
+        """A node without peers has the present at hand, and need not go back for a snapshot."""
+        if not self._has_peers():
+            return msgspec.structs.replace(freshness, consistency="strong")
+        return msgspec.structs.replace(freshness, in_pages=True)
+
+    def _has_snapshot(self) -> bool:
+        """Whether there is one at hand, or somebody to ask for it."""
+        partitions = range(self._reads.partition_count)
+        return self._closed_reads.newest(0, partitions) is not None or all(
+            self._router.leader(group_of(partition)) for partition in partitions
+        )
+
+    def _complete(self, point: ReadPoint) -> Timestamp:
+        """Up to when a read at ``point`` that begins now lacks nothing; 0 where nobody knows, as of
+        a replica elsewhere that does not lead."""
+        if not point.skip_intents:
+            return point.timestamp
+        for partition in range(self._reads.partition_count):
+            leader = self._router.leader(group_of(partition))
+            if self._reads.serving_node(partition, point) not in (self._reads.node_id, leader):
+                return 0
+        return self._closed_reads.complete_here()
+
+    def _as_given(
+        self,
+        result: QueryResult,
+        point: ReadPoint,
+        complete: Timestamp,
+        given: ServedConsistency,
+        freshness: Freshness,
+    ) -> QueryResult:
+        staleness: float | None
+        if given == "strong":
+            staleness = 0.0
+        elif given == "follower":
+            staleness = max(0, wall_of(self._now()) - wall_of(point.timestamp))
+        elif given == "as_of" or not complete:
+            staleness = None
+        else:
+            staleness = self._ages.of(complete)
+        if point.skip_intents and result.cursor is not None:
+            result = msgspec.structs.replace(
+                result, cursor=None, truncated=True, bound=result.bound or "limit"
+            )
+        statistics = msgspec.structs.replace(
+            result.statistics, consistency=given, staleness_ms=staleness
+        )
+        return msgspec.structs.replace(
+            result, statistics=statistics, asked_session=freshness.session or 0
+        )
+
+    async def _get_at_home(
+        self, digest: Digest, freshness: Freshness, deadline: float
+    ) -> QueryResult | None:
+        """One vertex from its own partition, the most frequent read: 1 partition confirmed instead
+        of all. None when it is not there: it may be an edge, or a version, of any partition."""
+        begin_s = self._reads.steady_s()
+        given: ServedConsistency = freshness.consistency
+        oldest = freshness.oldest(self._ages)
+        timestamp = None if oldest is None else self._closed_reads.time_for(digest, oldest)
+        if timestamp is None:
+            if oldest is not None and not self._reads.has_home_of(digest):
+                return None  # any replica will do, not only the leader's
+            given = "strong"
+            found = await self._reads.entity(digest, deadline)
+        else:
+            found = self._closed_reads.entity(digest, timestamp)
+        if found is None:
+            return None
+        entity, timestamp = found
+        staleness = 0.0 if given == "strong" else self._ages.of(timestamp)
+        elapsed_ms = (self._reads.steady_s() - begin_s) * 1000
+        return QueryResult(
+            rows=[entity],
+            timestamp=timestamp,
+            statistics=Statistics(
+                partitions=1,
+                cluster_nodes=1,
+                scanned=1,
+                elapsed_ms=elapsed_ms,
+                consistency=given,
+                staleness_ms=staleness,
+            ),
+            found={digest: 0},
+            asked_session=freshness.session or 0,
+        )
+
+    async def locate_edges(self, edges: list[Digest], deadline: float) -> dict[Digest, Digest]:
+        """The source of each of ``edges`` that exists, or did: a retry of its deletion must find
+        the answer that was remembered where it lived."""
+        result = await self._run(Get(cids=tuple(edges)), Freshness(), None, deadline)
+        sources = {row.digest: row.source for row in result.rows if isinstance(row, Edge)}
+        for edge in edges:
+            if edge not in sources and edge not in result.found:
+                sources.update(await self._locate_deleted(edge, deadline))
+        return sources
+
+    async def _locate_deleted(self, edge: Digest, deadline: float) -> dict[Digest, Digest]:
+        try:
+            history = await self._run(History(digest=edge), Freshness(), None, deadline)
+        except NotFound:
+            return {}
+        entities = [row.entity for row in history.rows if isinstance(row, VersionRow)]
+        source = next((one.source for one in entities if isinstance(one, Edge)), None)
+        return {} if source is None else {edge: source}

@@ -1,0 +1,298 @@
+"""Moments: when a strong read of one partition may read, asked for in rounds that all reads share.
+
+A node that reads asks the nodes that have voters of the groups that it wants to read, all in one
+round. A leader answers with the *moment* of each: the log index that it has applied, and the time
+of that. The moment counts once the leader is confirmed (``confirmed_leaders.py``), which takes as
+many answers as an election would: all that was acknowledged before the round began is in it. Any
+replica that has applied the index serves the read, at the time of the moment: so nothing is told
+that the leader would hold for a snapshot (``replication/ack_barrier.py``).
+
+Where the reader and the leader are a quorum by themselves, nobody else is asked. Who leads and who
+has voters may be old news, though: where those who were asked do not suffice, the round goes on
+with all others. What counts is what the leader's own configuration says.
+
+Readers who come while a round is under way share the next one, for leaders have to be confirmed
+after a read began. So the more reads there are, the less each of them costs: one frame to each of
+these nodes and one back, for all partitions and however many readers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.deadlines import within
+from cluster_core.common.supervision import spawn
+from cluster_core.common.types import GroupId, NodeId, Timestamp
+from cluster_core.errors import KotobaError, NoLeader, Unavailable
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router
+from cluster_core.replication.rpc import Mesh, read_answer
+
+__all__ = ["Moment", "Moments"]
+
+PATIENCE_S: Final = 1.0
+"""For an answer. Who waits for a leader that stands still cannot have been told sooner."""
+
+OVERTAKE_S: Final = 0.005
+"""A round that takes longer does not hold the next one up: somebody may stand still whom most
+readers do not need."""
+
+ASK_OTHERS_S: Final = 0.05
+"""After so long a round goes on with the other nodes, though some of the first may yet answer."""
+
+FLOOR_PATIENCE_S: Final = 0.005
+"""How long a leader's answer waits for what a snapshot was promised. Seldom at all: for what is in
+flight to be committed."""
+
+
+class Moment(msgspec.Struct, array_like=True, frozen=True):
+    """A read of one partition: at ``timestamp``, where ``index`` is applied."""
+
+    index: int
+    timestamp: Timestamp
+
+
+class _Question(msgspec.Struct, array_like=True, frozen=True):
+    """``known``: the version of the peer's table that the reader has already."""
+
+    known: int
+    groups: list[GroupId]
+
+
+class _Answer(msgspec.Struct, array_like=True, frozen=True):
+    """``moments``: of those groups that are led here and may be read now."""
+
+    version: int
+    moments: dict[GroupId, Moment]
+    table: list[Here] | None = None
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_question = msgspec.msgpack.Decoder(_Question).decode
+_decode_answer = msgspec.msgpack.Decoder(_Answer).decode
+
+_Readers = dict[GroupId, list[asyncio.Future[Moment]]]
+
+
+class _Round:
+    """``readers`` are those who have no moment yet, ``asked`` the nodes that have not answered,
+    ``others`` those that are asked where these do not suffice."""
+
+    __slots__ = ("answers", "asked", "began", "others", "readers", "timers")
+
+    def __init__(self, readers: _Readers, others: frozenset[NodeId]) -> None:
+        self.began = asyncio.get_running_loop().time()
+        self.timers: list[asyncio.TimerHandle] = []
+        self.readers = readers
+        self.others = others
+        self.asked: set[NodeId] = set()
+        self.answers: dict[NodeId, _Answer] = {}
+
+
+class Moments:
+    """Both sides of the rounds at one node. See the module."""
+
+    def __init__(self, router: Router, leaders: ConfirmedLeaders) -> None:
+        self._router = router
+        self._host = router.host
+        self._mesh: Mesh = router.mesh
+        self._leaders = leaders
+        self._waiting: _Readers = {}
+        """For the next round."""
+        self._latest: _Round | None = None
+        """The round under way that holds the next one up."""
+        self._unsettled: dict[_Round, None] = {}
+        """All rounds that have readers yet."""
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._mesh.handle_at_once("moments", self._serve)
+
+    def of(self, group: GroupId) -> asyncio.Future[Moment]:
+        """The present of ``group``. Fails with NoLeader, or Unavailable when this node stops."""
+        if self._host.is_closed:
+            raise Unavailable(f"{self._router.node_id} is stopping")
+        loop = asyncio.get_running_loop()
+        if not self._waiting:
+            if (latest := self._latest) is None:
+                loop.call_soon(self._begin)
+            else:
+                latest.timers.append(loop.call_at(latest.began + OVERTAKE_S, self._next, latest))
+        moment: asyncio.Future[Moment] = loop.create_future()
+        self._waiting.setdefault(group, []).append(moment)
+        return moment
+
+    async def close(self) -> None:
+        stopping = Unavailable(f"{self._router.node_id} is stopping")
+        for readers in [self._waiting, *(round_.readers for round_ in self._unsettled)]:
+            _fail(readers, stopping)
+        for task in sorted(self._tasks, key=lambda task: task.get_name()):
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    # The reader.
+
+    def _begin(self) -> None:
+        readers, self._waiting = self._waiting, {}
+        peers, first = self._mesh.peers, self._first_asked(readers)
+        round_ = self._latest = _Round(readers, peers - first)
+        self._unsettled[round_] = None
+        self._ask(round_, peers & first)
+        round_.asked.add(self._router.node_id)
+        if round_.others:
+            loop = asyncio.get_running_loop()
+            round_.timers.append(loop.call_later(ASK_OTHERS_S, self._ask_others, round_))
+        self._answer(sorted(readers), partial(self._take, round_, self._router.node_id))
+
+    def _first_asked(self, groups: Collection[GroupId]) -> frozenset[NodeId]:
+        """A leader elsewhere has to be waited for anyway. One that is here needs any of its
+        voters, and takes the fastest."""
+        leaders = set()
+        for group in groups:
+            replica = self._host.replicas.get(group)
+            if replica is None or replica.leader is None or not _decides_with_leader(replica):
+                return self._router.electorate(groups)
+            leaders.add(replica.leader)
+        return frozenset(leaders)
+
+    def _ask(self, round_: _Round, peers: frozenset[NodeId]) -> None:
+        groups = sorted(round_.readers)
+        for peer in sorted(peers):
+            question = _Question(self._leaders.known_version(peer), groups)
+            answer = self._mesh.ask(peer, "moments", _encode(question), deadline=within(PATIENCE_S))
+            round_.asked.add(peer)
+            answer.add_done_callback(partial(self._answered, round_, peer))
+
+    def _ask_others(self, round_: _Round) -> None:
+        """Those who were asked first do not suffice, or take long."""
+        if round_.readers:
+            others, round_.others = round_.others, frozenset()
+            self._ask(round_, others)
+
+    def _answered(self, round_: _Round, peer: NodeId, answer: asyncio.Future[bytes]) -> None:
+        self._take(round_, peer, read_answer(answer, _decode_answer))
+
+    def _take(self, round_: _Round, node: NodeId, answer: _Answer | None) -> None:
+        """``node`` has answered, or has failed to."""
+        round_.asked.discard(node)
+        if answer is not None:
+            self._leaders.learn(node, answer.version, answer.table)
+            round_.answers[node] = answer
+        self._settle(round_)
+
+    def _settle(self, round_: _Round) -> None:
+        """Give readers their moments, as far as the answers allow."""
+        if not round_.readers:
+            return
+        versions = {node: answer.version for node, answer in round_.answers.items()}
+        confirmed = self._leaders.confirmed(versions)
+        for group in list(round_.readers):
+            leader = confirmed.get(group)
+            if leader is None:
+                continue
+            moment = round_.answers[leader.node].moments.get(group)
+            if moment is None:
+                continue
+            if group not in self._host.replicas:
+                self._router.learn(group, leader.node)
+            for reader in round_.readers.pop(group):
+                if not reader.done():
+                    reader.set_result(moment)
+        if round_.readers and not round_.asked:
+            self._ask_others(round_)
+        if not round_.asked:
+            _fail(round_.readers, NoLeader("not every partition's leader has answered"))
+        if not round_.readers:
+            del self._unsettled[round_]
+            for timer in round_.timers:
+                timer.cancel()
+            self._next(round_)
+
+    def _next(self, round_: _Round) -> None:
+        """``round_`` does not hold up the next one any more."""
+        if self._latest is not round_:
+            return
+        self._latest = None
+        if self._waiting:
+            asyncio.get_running_loop().call_soon(self._begin)
+
+    # Whoever is asked.
+
+    def _serve(self, peer: NodeId, request_id: int, body: bytes) -> None:
+        question = _decode_question(body)
+
+        def reply(answer: _Answer) -> None:
+            table = self._leaders.table_of(answer.version, question.known)
+            if table is not None:
+                answer = msgspec.structs.replace(answer, table=table)
+            self._mesh.reply(peer, request_id, _encode(answer))
+            for group in answer.moments:
+                replica = self._host.replicas.get(group)
+                if replica is not None and replica.raft.commit_untold:
+                    # The reader's own replica may wait to hear of it.
+                    self._host.tell_commit(replica)
+
+        self._answer(question.groups, reply)
+
+    def _answer(self, groups: list[GroupId], give: Callable[[_Answer], None]) -> None:
+        """``give`` the answer, at once where nothing has to be waited for."""
+        led = self._led(groups)
+        if all(replica.has_reached_read_floor for replica in led):
+            answer = self._answer_of(led)
+            if self._host.holds.lowest >= _newest(answer):
+                give(answer)
+                return
+        spawn(self._answer_later(groups, give), self._tasks)
+
+    async def _answer_later(self, groups: list[GroupId], give: Callable[[_Answer], None]) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(FLOOR_PATIENCE_S):
+                floors = [replica.read_floor_reached() for replica in self._led(groups)]
+                await asyncio.gather(*floors, return_exceptions=True)
+        answer = self._answer_of(
+            [replica for replica in self._led(groups) if replica.has_reached_read_floor]
+        )
+        await self._host.holds.passed(_newest(answer))
+        give(answer)
+
+    def _led(self, groups: list[GroupId]) -> list[Replica]:
+        """The replicas of ``groups`` that lead here and may evaluate."""
+        known = [self._host.replicas.get(group) for group in groups]
+        return [
+            replica
+            for replica in known
+            if replica is not None
+            and replica.is_leader
+            and replica.evaluation is not None
+            and replica.failed is None
+        ]
+
+    def _answer_of(self, led: list[Replica]) -> _Answer:
+        """In one turn."""
+        moments = {
+            replica.group: Moment(replica.applied, replica.applied_timestamp) for replica in led
+        }
+        return _Answer(self._leaders.look(), moments)
+
+
+def _decides_with_leader(replica: Replica) -> bool:
+    """Whether it follows, and is a quorum together with its leader."""
+    voters = replica.raft.voters
+    return len(voters) <= 3 and replica.id in voters and not replica.is_leader
+
+
+def _fail(readers: _Readers, error: KotobaError) -> None:
+    for waiting in readers.values():
+        for reader in waiting:
+            if not reader.done():
+                reader.set_exception(error)
+    readers.clear()
+
+
+def _newest(answer: _Answer) -> Timestamp:
+    return max((moment.timestamp for moment in answer.moments.values()), default=0)

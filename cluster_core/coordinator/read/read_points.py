@@ -1,0 +1,357 @@
+"""Read points: which snapshot a read sees, and what a replica needs before it may serve it.
+
+A *strong* read of one partition has its moment from the partition's leader (``read_index.py``). One of
+several partitions is a snapshot of all (``snapshot_rounds.py``). No clock is trusted for any of it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import Expiry, Milliseconds, in_ms, left_ms, within
+from cluster_core.common.hlc import HybridClock, format_timestamp, wall_of
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import (
+    Digest,
+    EntityId,
+    Name,
+    NodeId,
+    Timestamp,
+    group_of,
+    id_of,
+    partition_of,
+)
+from cluster_core.coordinator.read.point_reads import PromptReads
+from cluster_core.coordinator.read.read_index import Moments
+from cluster_core.coordinator.read.snapshot_rounds import Snapshot, SnapshotRounds
+from cluster_core.errors import (
+    ClockCeiling,
+    HistoryCollected,
+    KotobaError,
+    NoLeader,
+    OutcomeUnknown,
+)
+from cluster_core.graph.entities import Entity
+from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.records import decode_record, edge_ends, is_named
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
+from cluster_core.replication.router import RETRY_DELAY_S, Router
+from cluster_core.replication.rpc import decoded
+from cluster_core.scan.host import ReadAgain, ReadPoint
+from cluster_core.scan.local import run_task_bytes
+
+__all__ = ["Reads"]
+
+
+log = logging.getLogger("kotoba.reads")
+
+
+ELSEWHERE_S: Final = 0.3
+"""Two rounds to another continent, and a little more."""
+
+_PASSING: Final = (NoLeader, OutcomeUnknown, ClockCeiling)
+"""What is in the way of a read point now, and may not be in a moment."""
+
+
+class _Asked(msgspec.Struct, array_like=True, frozen=True):
+    """A node without a replica wants the present of an entity."""
+
+    digest: Digest
+    timeout_ms: Milliseconds
+
+
+class _Found(msgspec.Struct, array_like=True, frozen=True):
+    """Its newest version, in a snapshot at ``read_at``."""
+
+    read_at: Timestamp
+    written_at: Timestamp
+    record: bytes
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_asked = msgspec.msgpack.Decoder(_Asked).decode
+_decode_found = msgspec.msgpack.Decoder(_Found | None).decode
+
+
+class Reads:
+    """This node as the query engine sees it (``query.host.QueryHost``), and its read points."""
+
+    def __init__(
+        self,
+        router: Router,
+        leaders: ConfirmedLeaders,
+        engine: Engine,
+        clock: HybridClock,
+        config: ClusterConfig,
+        partition_count: int,
+        indexes: Callable[[], Sequence[IndexDefinition]],
+        steady_s: Callable[[], float],
+        closed: ClosedTimestamps,
+    ) -> None:
+        self._closed = closed
+        self.engine = engine
+        self.warm = router.host.warm
+        self.indexes = indexes
+        self.steady_s = steady_s
+        self.partition_count = partition_count
+        self._router = router
+        self._clock = clock
+        self._config = config
+        self._moments = Moments(router, leaders)
+        self._expiry = Expiry(_unconfirmed)
+        self.prompt = PromptReads(router.host, self._moments, self._expiry, partition_count)
+        self.rounds = SnapshotRounds(router, leaders, clock, partition_count)
+        router.mesh.handle("query", self._serve_query, cancellable=True)
+        router.mesh.handle("entity", self._serve_entity, cancellable=True)
+
+    def on_peer_down(self, peer: NodeId) -> None:
+        self.rounds.on_peer_down(peer)
+
+    async def close(self) -> None:
+        await self.rounds.close()
+        await self._moments.close()
+
+    # Read points.
+
+    async def strong(self, partition: int, deadline: float) -> ReadPoint:
+        """The present of one partition: all that was acknowledged before this call is in it."""
+        group = group_of(partition)
+        while True:
+            try:
+                moment = await self._expiry.watch(self._moments.of(group), deadline)
+                replica = self._router.host.replicas.get(group)
+                if replica is not None and replica.applied < moment.index:
+                    await self._expiry.watch(replica.reached(moment.index), deadline)
+                return ReadPoint(moment.timestamp, {partition: moment.index})
+            except _PASSING as error:
+                await self._pause_after(error, deadline)
+
+    async def snapshot(self, deadline: float) -> Snapshot:
+        """The present of all partitions at one moment."""
+        return await self.rounds.now(deadline)
+
+    async def stands(self, snapshot: Snapshot, deadline: float) -> bool:
+        """Whether what was read in ``snapshot`` may be told; if not, a new one is needed."""
+        if snapshot.verified is None:
+            return True
+        stands = await self._expiry.watch(asyncio.shield(snapshot.verified), deadline)
+        if not stands:
+            self.rounds.too_slow()
+        return stands
+
+    async def at(self, timestamp: Timestamp, deadline: float) -> ReadPoint:
+        """A given moment of all partitions, past or present. Raises InvalidRequest for one that is
+        too far ahead."""
+        while True:
+            try:
+                await self._wait_for_clock(timestamp, deadline)
+                return await self.rounds.at(timestamp, deadline)
+            except _PASSING as error:
+                await self._pause_after(error, deadline)
+
+    async def _pause_after(self, error: KotobaError, deadline: float) -> None:
+        """Before the next try. Raises ``error`` where there is no time for one."""
+        if not self._router.may_try_again(deadline):
+            raise error
+        await asyncio.sleep(RETRY_DELAY_S)
+
+    def eventual(self) -> ReadPoint:
+        """What this node has; intents are passed over."""
+        return ReadPoint(self._clock.latest, skip_intents=True)
+
+    def has_home_of(self, digest: Digest) -> bool:
+        """Whether a replica of the partition that ``digest`` names is here."""
+        return group_of(partition_of(digest, self.partition_count)) in self._router.host.replicas
+
+    async def entity(self, digest: Digest, deadline: float) -> tuple[Entity, Timestamp] | None:
+        """The present of the entity ``digest`` in the partition that its digest names, and the
+        snapshot's time; by a node with a replica of that partition, if none is here.
+
+        None when it is not there, or could not be asked for: ask the query engine then.
+        """
+        partition = partition_of(digest, self.partition_count)
+        if group_of(partition) in self._router.host.replicas:
+            found = await self._entity_here(partition, digest, deadline)
+        else:
+            found = await self._entity_elsewhere(partition, digest, deadline)
+        if found is None:
+            return None
+        return decode_record(id_of(digest), found.written_at, found.record), found.read_at
+
+    async def _entity_elsewhere(
+        self, partition: int, digest: Digest, deadline: float
+    ) -> _Found | None:
+        """That node confirms the leader with those of its group: a snapshot from here would take
+        an answer of every node that has voters of anything. But it may reach fewer than this one
+        does, and wait for nothing."""
+        deadline = min(deadline, within(ELSEWHERE_S))
+        node, body = self._node_with(partition), _encode(_Asked(digest, left_ms(deadline)))
+        try:
+            answer = await self._router.mesh.request(node, "entity", body, deadline=deadline)
+            found: _Found | None = decoded(answer, _decode_found)
+        except KotobaError as error:
+            log.debug("partition %d is read as all others: %s", partition, error.detail)
+            return None
+        return found
+
+    async def _serve_entity(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_asked(body)
+        partition = partition_of(asked.digest, self.partition_count)
+        return _encode(await self._entity_here(partition, asked.digest, in_ms(asked.timeout_ms)))
+
+    async def _entity_here(self, partition: int, digest: Digest, deadline: float) -> _Found | None:
+        replica = self._router.host.replicas.get(group_of(partition))
+        if replica is None:
+            raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
+        while True:
+            timestamp = (await self.strong(partition, deadline)).timestamp
+            if replica.intents:
+                try:
+                    await self._settle_before(deadline, partition, timestamp, digest)
+                except ReadAgain:
+                    continue
+            replica.require_intact()
+            replica.require_readable()
+            if replica.mode.name == "following":
+                return None  # its newest versions may be of half a window
+            found = self.warm.record(replica.group, digest)
+            if found is not None and replica.intents.detaching:
+                ends = map(id_of, edge_ends(found[1]))
+                held = [end for end in ends if end in replica.intents.detaching]
+                if held:
+                    with suppress(ReadAgain):
+                        await self._settle_before(deadline, partition, timestamp, *held)
+                    continue
+            if found is not None and found[0] > timestamp:
+                # It is newer than the moment. But a transaction may have been acknowledged before
+                # this read began of which only the intent was applied then. So this is what we
+                # tell, once the leader would.
+                if (await self.strong(partition, deadline)).timestamp < found[0]:
+                    continue
+                timestamp = found[0]
+            if found is None or not is_named(digest, found[1]):
+                return None
+            return _Found(timestamp, *found)
+
+    async def _settle_before(
+        self, deadline: float, partition: int, timestamp: Timestamp, *names: Name
+    ) -> None:
+        try:
+            async with asyncio.timeout_at(deadline):
+                await self.settle(partition, timestamp, names)
+        except TimeoutError:
+            raise OutcomeUnknown("a transaction on this entity is not decided yet") from None
+
+    async def _wait_for_clock(self, timestamp: Timestamp, deadline: float) -> None:
+        """A client's timestamp never moves our clock: one that is ahead waits, within bounds."""
+        loop = asyncio.get_running_loop()
+        while (now := self._clock.now()) < timestamp:
+            margin_ms = self._config.replication.clock_offset_ms_max
+            self._clock.require_come(timestamp, margin_ms=margin_ms, where="as_of")
+            ahead_ms = wall_of(timestamp) - wall_of(now)
+            # Longer than this where our clock is ahead of wall time: so we look again.
+            ready_at = loop.time() + (ahead_ms + 1) / 1000
+            await asyncio.sleep(min(ready_at, deadline) - loop.time())
+            if loop.time() >= deadline:
+                raise OutcomeUnknown("as_of is ahead of this node's clock; try again")
+
+    # What the query engine asks (query.host.QueryHost).
+
+    @property
+    def node_id(self) -> NodeId:
+        return self._router.node_id
+
+    def serving_node(self, partition: int, point: ReadPoint) -> NodeId:
+        group = group_of(partition)
+        replica = self._router.host.replicas.get(group)
+        if replica is not None and replica.failed is None:
+            return self._router.node_id
+        if partition not in point.applied and not point.skip_intents:
+            raise NoLeader(f"partition {partition} moved away before it was read; ask again")
+        return self._node_with(partition)
+
+    def _node_with(self, partition: int) -> NodeId:
+        """Another node that has a replica, the leader if it is known."""
+        group, peers = group_of(partition), self._router.mesh.peers
+        nodes = self._router.tables[group].nodes
+        in_reach = (node for node in nodes if node in peers)
+        return self._router.leader(group) or next(in_reach, nodes[0])
+
+    async def run_remote(self, node: NodeId, task: bytes) -> bytes:
+        deadline = in_ms(self._config.limits.timeout_ms_max)  # the task has a bound of its own
+        return await self._router.mesh.request(node, "query", task, deadline=deadline)
+
+    async def _serve_query(self, peer: NodeId, body: bytes) -> bytes:
+        return await run_task_bytes(self, body)
+
+    def unsettled(self, partitions: Iterable[int], point: ReadPoint) -> list[int]:
+        replicas, applied = self._router.host.replicas, point.applied
+        return [
+            partition
+            for partition in partitions
+            if (replica := replicas.get(group_of(partition))) is None
+            or replica.failed is not None
+            or replica.applied < applied.get(partition, 0)
+            or replica.intents
+        ]
+
+    async def wait_applied(self, partition: int, index: int) -> None:
+        replica = self._router.host.replicas.get(group_of(partition))
+        if replica is None:
+            raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
+        await replica.reached(index)
+
+    def require_history(self, partition: int, timestamp: Timestamp) -> object:
+        replica = self._router.host.replicas.get(group_of(partition))
+        if replica is None:
+            raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
+        replica.require_readable()
+        if (
+            replica.mode.name == "following"
+            and timestamp > self._closed.of(replica.group).timestamp
+        ):
+            raise NoLeader(f"partition {partition} follows, and has not come so far; ask again")
+        if timestamp < replica.kept_since:
+            raise HistoryCollected(
+                f"{format_timestamp(timestamp)} is older than what is kept",
+                kept_since=format_timestamp(replica.kept_since),
+            )
+        return replica
+
+    def horizon(self, partition: int) -> Timestamp:
+        replica = self._router.host.replicas.get(group_of(partition))
+        return 0 if replica is None else replica.horizon
+
+    def detaching(self, partition: int) -> Set[EntityId]:
+        replica = self._router.host.replicas.get(group_of(partition))
+        return frozenset() if replica is None else replica.intents.detaching
+
+    async def settle(
+        self,
+        partition: int,
+        timestamp: Timestamp,
+        names: Collection[Name] | None,
+        *,
+        past_holds: bool = False,
+    ) -> None:
+        replica = self._router.host.replicas.get(group_of(partition))
+        if replica is None:
+            raise NoLeader(f"{self.node_id} has no replica of partition {partition}")
+        undecided = replica.intents.undecided
+        while (intent := undecided(timestamp, names, past_holds=past_holds)) is not None:
+            commit = await replica.intents.decided(intent.transaction)
+            if commit > timestamp:
+                raise ReadAgain(commit)
+        replica.require_intact()
+
+
+def _unconfirmed() -> OutcomeUnknown:
+    return OutcomeUnknown("leadership was not confirmed in time; try again")

@@ -1,0 +1,64 @@
+"""What statements use of the node that they run at."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import Random
+from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.read.queries import Queries
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.snapshot_rounds import Snapshot
+from cluster_core.coordinator.statements.cid_assignment import Origin
+from cluster_core.coordinator.statements.snapshot_reader import Sight
+from cluster_core.coordinator.statements.statistics import Sampler
+from cluster_core.coordinator.write.writes import Writes
+from cluster_core.cypher.governor import Commons
+from cluster_core.graph.unique import unique_indexes
+from cluster_core.replication.router import Router
+from cluster_core.scan.results import ServedConsistency
+
+__all__ = ["Rooms"]
+
+
+@dataclass(frozen=True, slots=True)
+class Rooms:
+    reads: Reads
+    queries: Queries
+    writes: Writes
+    indexes: IndexTable
+    router: Router
+    sampler: Sampler
+    clock: HybridClock
+    random: Random
+    limits: LimitConfig
+    commons: Commons = field(default_factory=Commons)
+
+    def sight(
+        self,
+        freshness: Freshness = Freshness(),  # noqa: B008 (it is frozen)
+        as_of: Timestamp | None = None,
+        *,
+        noting: bool,
+        lasting: bool = False,
+    ) -> Sight:
+        """However long a statement may take, it waits for its snapshot as long as any request."""
+
+        async def take(deadline: float) -> tuple[Snapshot, ServedConsistency]:
+            soon = min(deadline, in_ms(self.limits.timeout_ms))
+            return await self.queries.lasting(freshness, as_of, soon)
+
+        return Sight(self.reads, self.indexes, self.limits, take, noting=noting, lasting=lasting)
+
+    def origin(self, partition: int | None = None) -> Origin:
+        """A new one; without ``partition``, of one that is led here if any is."""
+        if partition is None:
+            partition = self.writes.partition_here()
+        if partition is None:
+            partition = self.random.randrange(0, self.reads.partition_count)
+        return Origin(self.random.randbytes(16), partition, unique_indexes(self.indexes.known()))

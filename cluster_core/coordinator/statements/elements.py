@@ -1,0 +1,137 @@
+"""The nodes and relationships of a statement, as objects.
+
+One that only reads makes them anew each time, and they go with their rows. One that writes keeps
+one for each entity, so that a change is seen wherever that is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Final
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import ID_BYTES, EntityId, id_of
+from cluster_core.coordinator.statements.results import give
+from cluster_core.coordinator.statements.snapshot_reader import Sight
+from cluster_core.cypher.sizes import property_text_bytes
+from cluster_core.cypher.values import Element, Node, Relationship
+from cluster_core.errors import TooLarge
+from cluster_core.graph.entities import Entity, Vertex
+from cluster_core.graph.operations import CreateNode, values_in
+from cluster_core.graph.records import EDGE, VERTEX
+from cluster_core.graph.values import Value
+from cluster_core.scan.scatter_gather import CHUNK, in_chunks
+
+__all__ = ["Elements", "identity_of", "is_new", "weight_of"]
+
+_WEIGHT_OF_WORK: Final = 8
+"""Ten values, or 4 kB of text, take about as much memory as so many elements without any."""
+
+
+def weight_of(properties: dict[str, Value] | None) -> int:
+    """In elements without any."""
+    if not properties:
+        return 0
+    values, text = values_in(CreateNode((), properties)), property_text_bytes(properties)
+    return _WEIGHT_OF_WORK * (values // 10 + text // 4096)
+
+
+def is_new(element: Element) -> bool:
+    """Whether it was created by a statement, and not found."""
+    return len(element.id) != ID_BYTES
+
+
+def identity_of(element: Element) -> bytes:
+    """What tells it from all others, faster than its own hash."""
+    return element.id + element.source.id if type(element) is Relationship else element.id
+
+
+class Elements:
+    """See the module."""
+
+    def __init__(self, sight: Sight, limits: LimitConfig, *, kept: bool) -> None:
+        self._sight = sight
+        self._limits = limits
+        self._is_kept = kept
+        self._nodes: dict[EntityId, Node] = {}
+        self._relationships: dict[bytes, Relationship] = {}
+        self._weight = 0
+
+    def node(self, id: EntityId) -> Node:
+        if not self._is_kept:
+            return Node(id)
+        return self._nodes.get(id) or self.keep_node(Node(id))
+
+    def relationship(self, id: EntityId, type: str, source: Node, target: Node) -> Relationship:
+        if not self._is_kept:
+            return Relationship(id, type, source, target)
+        known = self._relationships.get(id + source.id)
+        return known or self.keep_relationship(Relationship(id, type, source, target))
+
+    def keep_node(self, node: Node) -> Node:
+        self.weigh(1 + weight_of(node.properties))
+        self._nodes[node.id] = node
+        return node
+
+    def keep_relationship(self, relationship: Relationship) -> Relationship:
+        self.weigh(1 + weight_of(relationship.properties))
+        self._relationships[identity_of(relationship)] = relationship
+        return relationship
+
+    def weigh(self, weight: int) -> None:
+        """So much more is kept. Raises TooLarge."""
+        self._weight += weight
+        if self._weight > (most := self._limits.query_held_max):
+            detail = (
+                f"a transaction that may write keeps all that it meets, up to {most} nodes and "
+                "relationships or fewer large ones; read less, or in one that only reads"
+            )
+            raise TooLarge.beyond("query_held_max", most, detail)
+
+    def of(self, entity: Entity) -> Element:
+        """The one of which the snapshot has this record."""
+        element: Element
+        if isinstance(entity, Vertex):
+            element = self.node(id_of(entity.digest))
+        else:
+            source, target = self.node(id_of(entity.source)), self.node(id_of(entity.target))
+            element = self.relationship(id_of(entity.digest), entity.label, source, target)
+        if element.record is None:
+            self._read(element, entity)
+        return element
+
+    def _read(self, element: Element, entity: Entity | None) -> None:
+        if entity is None:
+            element.deleted = True  # it is of an earlier snapshot
+            return
+        if self._is_kept:
+            self.weigh(weight_of(entity.properties))
+        give(element, entity)
+
+    async def load(self, elements: Iterable[Element]) -> None:
+        """Read those that are unread; of a deleted one, what it was."""
+        nodes: dict[bytes, list[Element]] = {}
+        relationships: dict[bytes, list[Element]] = {}
+        for number, some in enumerate(in_chunks(elements, CHUNK)):
+            if number:
+                await asyncio.sleep(0)
+            for one in some:
+                if one.properties is None:
+                    unread = nodes if type(one) is Node else relationships
+                    unread.setdefault(identity_of(one), []).append(one)
+        if nodes:
+            await self._load(VERTEX, nodes)
+        if relationships:
+            await self._load(EDGE, relationships)
+
+    async def _load(self, kind: int, unread: dict[bytes, list[Element]]) -> None:
+        ids, sources = [one[:ID_BYTES] for one in unread], [one[-ID_BYTES:] for one in unread]
+        found = zip(unread.values(), await self._sight.entities(kind, ids, sources), strict=True)
+        for number, some in enumerate(in_chunks(found, CHUNK)):
+            if number:
+                await asyncio.sleep(0)
+            for same, entity in some:
+                for element in same:
+                    if element.properties is None:
+                        self._read(element, entity)

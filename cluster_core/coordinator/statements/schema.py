@@ -1,0 +1,96 @@
+"""Indexes and constraints as Cypher knows them: by name, and a constraint holds once it is made."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.deadlines import left_ms
+from cluster_core.common.status import IndexStatus
+from cluster_core.cypher.errors import SchemaError
+from cluster_core.cypher.procedures import name_of
+from cluster_core.cypher.store import Index
+from cluster_core.errors import NotFound, OutcomeUnknown
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.values import invalid
+
+__all__ = ["Schema"]
+
+NAME_MAX: Final = 256
+"""Characters of a name: the log of every partition has it."""
+LOOK_EVERY_S: Final = 0.05
+LAST_LOOK_MS: Final = 250
+"""So long before its time is over, who waits for a constraint says how far it is."""
+
+
+class Schema:
+    """See the module."""
+
+    def __init__(self, table: IndexTable) -> None:
+        self._table = table
+
+    def ready(self) -> list[Index]:
+        """As this node knows them."""
+        return [_told(one) for one in self._table.known() if one.state is IndexState.READY]
+
+    async def declared(self, deadline: float) -> list[Index]:
+        found = await self._table.declared(deadline)
+        alive = [(one, status) for one, status in found if one.state < IndexState.DROPPING]
+        return [_told(one)._replace(state=status.state) for one, status in alive]
+
+    async def create(self, index: Index, deadline: float) -> Index | None:
+        """Implements ``Store.create_index``."""
+        if len(index.name) > NAME_MAX:
+            raise invalid([{"where": "name", "why": f"has more than {NAME_MAX} characters"}])
+        status, existing = await self._table.declare(
+            index.label,
+            index.properties,
+            deadline,
+            unique=index.unique,
+            name=index.name,
+            for_relationships=index.for_relationships,
+        )
+        if status.unique and (twins := (await self._built(status, deadline)).twins):
+            if existing is None:
+                await self.drop(index, deadline)
+            first, second = map(cid_text, twins[0])
+            cause = f"nodes {first} and {second} have the same {' and '.join(status.properties)}"
+            raise SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
+        return None if existing is None else _told(existing)
+
+    async def _built(self, status: IndexStatus, deadline: float) -> IndexStatus:
+        while status.state == "building":
+            if left_ms(deadline) < LAST_LOOK_MS:
+                done = f"{status.partitions_done} of {status.partition_count} partitions are done"
+                raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
+            await asyncio.sleep(LOOK_EVERY_S)
+            same = [
+                one
+                for one in await self._table.statuses(deadline)
+                if (one.label, one.properties) == (status.label, status.properties)
+            ]
+            if not same:
+                break  # it was dropped meanwhile
+            status = same[-1]
+        return status
+
+    async def drop(self, index: Index, deadline: float) -> bool:
+        with suppress(NotFound):
+            await self._table.drop(index.label, index.properties, deadline, unique=index.unique)
+            return True
+        return False
+
+
+def _told(definition: IndexDefinition) -> Index:
+    names, unique = definition.unique or (definition.property,), bool(definition.unique)
+    index = Index(
+        definition.label,
+        names,
+        unique,
+        definition.name,
+        for_relationships=definition.for_relationships,
+    )
+    return index._replace(name=name_of(index))

@@ -1,0 +1,363 @@
+"""What a statement sees of the cluster: one snapshot, as records and ids, never cut short.
+
+The snapshot is taken when it is first needed, so who only creates takes none. Where the statement
+writes, all that is asked for here is noted, whether it is found or not.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from typing import Final, TypeVar, cast
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, NodeId, Timestamp
+from cluster_core.coordinator.read.read_points import Reads
+from cluster_core.coordinator.read.snapshot_rounds import Snapshot
+from cluster_core.coordinator.statements.read_tracker import Notes
+from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
+from cluster_core.cypher.sizes import property_text_bytes
+from cluster_core.cypher.store import Links, Search
+from cluster_core.errors import TooLarge
+from cluster_core.graph.entities import Entity, Vertex
+from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.records import EDGE, VERTEX, decode_record, record_entity, record_kind
+from cluster_core.graph.unique import UniqueKey, unique_key
+from cluster_core.graph.values import Value
+from cluster_core.scan import scans
+from cluster_core.scan.host import ReadAgain
+from cluster_core.scan.plan import Count, FindEdges, FindNodes, OrderBy
+from cluster_core.scan.results import CountRow, ServedConsistency
+from cluster_core.scan.scatter_gather import (
+    CHUNK,
+    PIECE_GROWTH,
+    Entries,
+    Expansion,
+    Gather,
+    Hop,
+    decode_rows,
+    in_chunks,
+    together,
+)
+from cluster_core.scan.task_context import PAUSE_AFTER
+from cluster_core.scan.tasks import Stored, Task
+from cluster_core.storage import keys
+
+__all__ = ["KINDS", "Sight", "Take"]
+
+R = TypeVar("R")
+
+Take = Callable[[float], Awaitable[tuple[Snapshot, ServedConsistency]]]
+"""Gives a snapshot, until a deadline."""
+
+KINDS: Final = {"nodes": VERTEX, "edges": EDGE}
+
+PAGE_MAX: Final = 2_000
+"""Entities of a scan at a time: they are sorted in one turn."""
+RANGES_AT_ONCE: Final = 32
+"""Concurrent range scans of a lookup by integer ids."""
+LOADED_ANSWERS: Final = 8
+"""Records that are asked for together may take as much as so many answers."""
+_MEASURED_BYTES_MIN: Final = 512
+"""The strings of a smaller record are not measured: that would slow down ordinary reads."""
+
+
+class _Steadfast(Gather):
+    """Stays with its snapshot where a transaction turns out to be committed above it: no leader
+    had acknowledged that one when it confirmed the snapshot."""
+
+    async def ask(
+        self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
+    ) -> R:
+        while True:
+            try:
+                return await super().ask(node, task, kind, bytes_left, scanned_max)
+            except ReadAgain:
+                continue  # it is decided now, and passed over
+
+
+class Sight:
+    """See the module. ``lasting``: what is read is told before all is read, so nothing can begin
+    again; the snapshot is verified before its first use."""
+
+    def __init__(
+        self,
+        reads: Reads,
+        indexes: IndexTable,
+        limits: LimitConfig,
+        take: Take,
+        *,
+        noting: bool,
+        lasting: bool = False,
+    ) -> None:
+        self.notes: Final = Notes(reads.partition_count) if noting else None
+        self.snapshot: Snapshot | None = None
+        self.consistency: ServedConsistency = "strong"
+        self.deadline = 0.0
+        self.loaded_bytes = 0
+        """Of all records that were asked for by their names."""
+        self._reads = reads
+        self._indexes = indexes
+        self._limits = limits
+        self._take = take
+        self._lasting = lasting
+        self._taking = asyncio.Lock()
+        self._gather: Gather | None = None
+
+    def begin(self, deadline: float) -> None:
+        """Another statement reads, with budgets of its own."""
+        self.deadline, self._gather = deadline, None
+
+    @property
+    def timestamp(self) -> Timestamp:
+        """0 while nothing was read."""
+        return 0 if self.snapshot is None else self.snapshot.point.timestamp
+
+    @property
+    def scanned(self) -> int:
+        return 0 if self._gather is None else self._gather.scanned
+
+    async def stands(self) -> bool:
+        """Whether what was read may be told."""
+        return self.snapshot is None or await self._reads.stands(self.snapshot, self.deadline)
+
+    async def _reading(self) -> Gather:
+        if self._gather is None:
+            async with self._taking:
+                while self.snapshot is None:
+                    snapshot, self.consistency = await self._take(self.deadline)
+                    if not self._lasting or await self._reads.stands(snapshot, self.deadline):
+                        self.snapshot = snapshot
+            kind = _Steadfast if self._lasting else Gather
+            gather = kind(self._reads, self.snapshot.point, self._limits, self.deadline)
+            self._gather = self._gather or gather
+        self._require_whole(self._gather)
+        return self._gather
+
+    def _require_whole(self, gather: Gather, bound: str | None = None) -> None:
+        if gather.exhausted or "scanned" in (bound, gather.bound):
+            most = self._limits.query_scanned_max
+            detail = f"a statement may look at {most} stored entries; narrow it, or add an index"
+            raise TooLarge.beyond("query_scanned_max", most, detail)
+
+    # Searches.
+
+    async def pages(
+        self, search: Search, first: int, order: OrderBy | None = None
+    ) -> AsyncIterator[list[Entity]]:
+        """Some may be empty."""
+        gather = await self._searching(search)
+        order_by = () if order is None else (order,)
+        limit, cursor = max(1, min(first, PAGE_MAX)), None
+        while True:
+            query: FindNodes | FindEdges
+            if search.of == "nodes":
+                query = FindNodes(
+                    labels=search.labels,
+                    where=search.where,
+                    order_by=order_by,
+                    limit=limit,
+                    cursor=cursor,
+                )
+            else:
+                query = FindEdges(
+                    label=next(iter(search.labels), None),
+                    where=search.where,
+                    order_by=order_by,
+                    limit=limit,
+                    cursor=cursor,
+                )
+            answer = await scans.find(query, gather)
+            self._require_whole(gather, answer.bound)
+            yield cast("list[Entity]", answer.rows)
+            if answer.cursor is None:
+                return
+            limit, cursor = min(PIECE_GROWTH * limit, PAGE_MAX), answer.cursor
+
+    async def counts(self, search: Search, group_by: str | None = None) -> list[CountRow]:
+        gather = await self._searching(search)
+        if search.of == "nodes":
+            query = Count(labels=search.labels, where=search.where, group_by=group_by)
+        else:
+            label = next(iter(search.labels), None)
+            query = Count(of="edges", label=label, where=search.where, group_by=group_by)
+        answer = await scans.count(query, gather)
+        self._require_whole(gather, answer.bound)
+        return cast("list[CountRow]", answer.rows)
+
+    async def _searching(self, search: Search) -> Gather:
+        if self.notes is not None:
+            self.notes.search(KINDS[search.of], search.labels, search.where)
+        return await self._reading()
+
+    async def indexes_on(self, labels: Sequence[str]) -> list[IndexDefinition]:
+        """Those that serve the snapshot."""
+        timestamp = (await self._reading()).point.timestamp
+        return [
+            one
+            for one in self._indexes.known()
+            if one.label in labels and one.state is IndexState.READY and one.since <= timestamp
+        ]
+
+    async def owners(self, index: IndexDefinition, wanted: list[list[Value]]) -> list[Vertex]:
+        """The vertices that have some of these values in a unique index."""
+        gather = await self._reading()
+        found = (unique_key(index.id, values) for values in wanted)
+        sought = list(dict.fromkeys(key for key in found if key is not None))
+        if self.notes is not None:
+            self.notes.unique_keys(sought)
+        owners = [one for one in await gather.owners(sought) if one is not None]
+        vertices = await self.entities(VERTEX, owners, owners)
+        return [one for one in vertices if isinstance(one, Vertex)]
+
+    async def peek_owners(self, wanted: list[UniqueKey]) -> list[Digest | None]:
+        """The owner of each unique key. Not added to the read set: the commit checks uniqueness."""
+        return await (await self._reading()).owners(wanted)
+
+    # Entities.
+
+    async def entities(
+        self, kind: int, names: Sequence[Name], sources: Sequence[Name]
+    ) -> list[Entity | None]:
+        """Each lives with its one of ``sources``: a vertex with itself."""
+        if not names:
+            return []
+        gather = await self._reading()
+        found: list[Entity | None] = []
+        most, before = LOADED_ANSWERS * self._limits.query_bytes_max, self.loaded_bytes
+        while (at := len(found)) < len(names):
+            some, places = names[at : at + CHUNK], gather.homes(sources[at : at + CHUNK])
+            if self.notes is not None:
+                self.notes.entities(kind, zip(some, places, strict=True))
+            records = await gather.records(some, kind=kind, partitions=places)
+            decoded = await _decoded(records)
+            self.loaded_bytes += sum(map(_loaded_bytes, records, decoded))
+            if self.loaded_bytes - before > most:
+                detail = f"a statement may read {most} bytes of records at a time"
+                raise TooLarge.beyond("query_bytes_max", most, detail)
+            found += decoded
+        return found
+
+    async def edges(self, digests: Sequence[Digest]) -> list[Entity | None]:
+        """Nothing tells where an edge lives, so all partitions are asked."""
+        gather = await self._reading()
+        records: list[Stored | None] = []
+        for digest in digests:
+            located = (await gather.locate([digest]))[0].get(digest)
+            self._require_whole(gather)
+            stored = None if located is None else located.version
+            is_it = stored is not None and _is_edge(stored, digest)
+            records.append(stored if is_it else None)
+            if self.notes is not None:
+                everywhere = range(self._reads.partition_count)
+                places = [located.partition] if located and is_it else everywhere
+                self.notes.entities(EDGE, ((digest, place) for place in places))
+        return await _decoded(records)
+
+    async def by_integer_id(self, kind: int, ids: Sequence[int]) -> dict[int, list[Entity]]:
+        """The entities with each of these integer ids."""
+        found: dict[int, list[Entity]] = {number: [] for number in ids}
+        if not found:
+            return found
+        gather, count = await self._reading(), self._reads.partition_count
+        ranges = (
+            (number, home) for number in found for home in candidate_partitions(number, count)
+        )
+        most, size = LOADED_ANSWERS * self._limits.query_bytes_max, 0
+        for some in in_chunks(ranges, RANGES_AT_ONCE):
+            scanned = await together(
+                [
+                    scans.id_range(gather, kind, home, *entity_id_range(number))
+                    for number, home in some
+                ]
+            )
+            self._require_whole(gather)
+            size += sum(len(one.record) for records in scanned for one in records)
+            if size > most:
+                detail = f"a statement may read {most} bytes of records at a time"
+                raise TooLarge.beyond("query_bytes_max", most, detail)
+            for (number, home), records in zip(some, scanned, strict=True):
+                entities = [it for it in await decode_rows(records) if integer_id_of(it) == number]
+                found[number] += entities
+                if self.notes is not None:
+                    self.notes.entities(kind, ((one.digest, home) for one in entities))
+        if self.notes is not None and not all(found.values()):
+            self.notes.search(kind, (), None)  # a read set cannot hold a range of ids
+        return found
+
+    # Edges.
+
+    async def adjacent(
+        self, vertices: list[EntityId], hop: Hop, first: int
+    ) -> AsyncIterator[Links]:
+        gather = await self._reading()
+        if self.notes is not None:
+            for some in in_chunks(vertices, CHUNK):
+                self.notes.edges_of(some, hop.direction, hop.labels)
+                await gather.spend(len(some))
+        pieces: list[Entries] = []
+        expansion = Expansion(gather, vertices, hop, pieces.append, max(1, first))
+        more = True
+        while more:
+            more = await expansion.read()
+            self._require_whole(gather)
+            while pieces:
+                piece = pieces.pop(0)
+                found = piece.entries
+                yield Links(
+                    piece.vertices,
+                    found.counts,
+                    piece.outward,
+                    found.fars,
+                    found.edges,
+                    found.labels,
+                )
+
+    async def between(self, source: EntityId, label: str, target: EntityId) -> list[EntityId]:
+        """Entries are in the order of their far ends, so the reading begins at ``target``."""
+        gather = await self._reading()
+        if self.notes is not None:
+            self.notes.edges_between(source, label, target)
+        node, hop = gather.node_of(gather.home(source)), Hop(direction="out", labels=(label,))
+        after = keys.OUT + label.encode() + b"\0" + target + bytes(ID_BYTES)
+        found: list[EntityId] = []
+        while True:
+            limit = min(2 + PIECE_GROWTH * len(found), CHUNK)
+            result = await gather.expand_some(node, [source], hop, limit, after)
+            self._require_whole(gather, result.bound)
+            count = result.outs.fars.count(target)
+            found += result.outs.edges[:count]
+            if result.next is None or count < len(result.outs.fars):
+                return found
+            after = result.after
+
+
+def _is_edge(stored: Stored, digest: Digest) -> bool:
+    """Not a later version with this CID, nor a deletion."""
+    record = stored.record
+    return bool(record) and (record_kind(record), record_entity(stored.id, record)) == (
+        EDGE,
+        digest,
+    )
+
+
+def _loaded_bytes(stored: Stored | None, entity: Entity | None) -> int:
+    """The size of a record, or of its decoded strings, which can be four times as large."""
+    if stored is None or entity is None:
+        return 0
+    size = len(stored.record)
+    return size if size < _MEASURED_BYTES_MIN else max(size, property_text_bytes(entity.properties))
+
+
+async def _decoded(records: list[Stored | None]) -> list[Entity | None]:
+    """A few take no turn of the loop."""
+    found: list[Entity | None] = []
+    for some in in_chunks(records, PAUSE_AFTER):
+        if found:
+            await asyncio.sleep(0)
+        found += [
+            decode_record(one.id, one.timestamp, one.record) if one and one.record else None
+            for one in some
+        ]
+    return found

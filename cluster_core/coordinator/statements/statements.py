@@ -1,0 +1,202 @@
+"""The way of a statement at the node that was asked.
+
+One that reads runs on one snapshot. One that writes does so as well, and is committed as one
+transaction if its premises still hold; else it runs again, until its time is over.
+
+Under an Idempotency-Key each run may come to other operations. So the key alone names the home of
+the transaction, where its answer is remembered with the commit; also that of a run that changed
+nothing or was refused, for an earlier one may be on its way still. The first to get there counts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Mapping
+from functools import partial
+from hashlib import sha256
+
+from msgspec.structs import replace
+
+from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.statements.admission import Admission
+from cluster_core.coordinator.statements.batches import Batches
+from cluster_core.coordinator.statements.context import Rooms
+from cluster_core.coordinator.statements.results import as_remembered, recalled
+from cluster_core.coordinator.statements.retry import (
+    Statement,
+    Tries,
+    committed,
+    prepared_of,
+    run_once,
+    writable,
+)
+from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.coordinator.statements.transactions import OpenTransaction
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.values import Datum
+from cluster_core.errors import (
+    IdempotencyKeyReused,
+    KotobaError,
+    OutcomeUnknown,
+    RefusedBefore,
+    RequestError,
+    RetryError,
+)
+from cluster_core.graph.operations import keyed_partition, request_name
+from cluster_core.graph.values import encode_message, invalid
+from cluster_core.txn.items import Recalled, TransactionItem
+
+__all__ = ["Statements"]
+
+
+class Statements:
+    """See the module."""
+
+    def __init__(self, rooms: Rooms) -> None:
+        self._rooms = rooms
+        self._admission = Admission(rooms.limits)
+
+    async def prepare(
+        self, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool = False
+    ) -> Statement:
+        return await prepared_of(self._rooms, text, parameters, integer_ids=integer_ids)
+
+    def begin(
+        self,
+        freshness: Freshness,
+        *,
+        read_only: bool,
+        timeout_ms: int | None,
+        eager_constraints: bool,
+        integer_ids: bool,
+    ) -> OpenTransaction:
+        return OpenTransaction(
+            self._rooms,
+            self._admission,
+            freshness,
+            read_only=read_only,
+            timeout_ms=timeout_ms,
+            eager_constraints=eager_constraints,
+            integer_ids=integer_ids,
+        )
+
+    async def run(
+        self,
+        statement: Statement,
+        freshness: Freshness,
+        as_of: Timestamp | None,
+        idempotency_key: str | None,
+        principal: str,
+        deadline: float,
+    ) -> CypherResult:
+        access, begin_s = statement.program.access, self._rooms.reads.steady_s()
+        if access != "read":
+            _require_present(freshness, as_of)
+        with self._admission.statement():
+            if access != "write":
+                result = await self._read(statement, freshness, as_of, deadline)
+            elif idempotency_key is None:
+                result = await self._write(statement, None, Tries(self._rooms, deadline))
+            else:
+                result = await self._write_once(
+                    statement, idempotency_key, principal, Tries(self._rooms, deadline)
+                )
+        elapsed_ms = (self._rooms.reads.steady_s() - begin_s) * 1000
+        return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
+
+    async def _read(
+        self, statement: Statement, freshness: Freshness, as_of: Timestamp | None, deadline: float
+    ) -> CypherResult:
+        rooms = self._rooms
+
+        def make_store() -> SnapshotStore:
+            return SnapshotStore(rooms, rooms.sight(freshness, as_of, noting=False), rooms.origin)
+
+        async def end(_store: SnapshotStore, result: CypherResult, _none: object) -> CypherResult:
+            return result
+
+        work = partial(run_once, rooms, statement)
+        return await Tries(rooms, deadline).until_done(
+            make_store, work, end, is_present=as_of is None
+        )
+
+    # Writing.
+
+    async def _write(
+        self, statement: Statement, keyed: TransactionItem | None, tries: Tries
+    ) -> CypherResult:
+        if statement.program.in_transactions:
+            return await Batches(self._rooms, tries.deadline).run(statement)
+        make_store = partial(writable, self._rooms, None if keyed is None else keyed.partition)
+        work = partial(run_once, self._rooms, statement)
+        return await tries.until_done(make_store, work, partial(committed, tries, keyed))
+
+    async def _write_once(
+        self, statement: Statement, key: str, principal: str, tries: Tries
+    ) -> CypherResult:
+        keyed = self._keyed(statement, key, principal)
+        try:
+            if statement.program.in_transactions:
+                ending = self._keyed(statement, f"{key}\0end", principal)
+                return await self._write_batches_once(statement, keyed, ending, tries)
+            return await self._or_refuse(
+                self._write(statement, keyed, tries), keyed, tries.deadline
+            )
+        except RefusedBefore as before:
+            raise before.refusal from None
+        except RetryError as error:
+            raise tries.as_told(error) from None
+
+    def _keyed(self, statement: Statement, key: str, principal: str) -> TransactionItem:
+        asked = encode_message(["statement", statement.text, dict(statement.parameters)])
+        home = keyed_partition(principal, key, 0, self._rooms.reads.partition_count)
+        return TransactionItem(home, [], request_name(principal, key), sha256(asked).digest()[:16])
+
+    async def _or_refuse(
+        self, writing: Awaitable[CypherResult], keyed: TransactionItem, deadline: float
+    ) -> CypherResult:
+        """A refusal is remembered, unless an earlier try has got another answer."""
+        try:
+            return await writing
+        except (RefusedBefore, IdempotencyKeyReused):
+            raise
+        except RequestError as error:
+            refusal = replace(keyed, refusal=error.fields())
+            earlier = await self._rooms.writes.statement(refusal, deadline)
+            if not isinstance(earlier, Recalled):
+                raise
+            return recalled(earlier.answer, earlier.timestamp)
+
+    async def _write_batches_once(
+        self, statement: Statement, keyed: TransactionItem, ending: TransactionItem, tries: Tries
+    ) -> CypherResult:
+        """Several commits cannot be remembered with one. So it is remembered who has begun, and
+        nobody else does; and under another name how it ended."""
+        deliver, mark = self._rooms.writes.statement, self._rooms.random.randbytes(16)
+        deadline = tries.deadline
+        begun = await deliver(replace(keyed, answer=mark), deadline)
+        if isinstance(begun, Recalled) and begun.answer != mark:
+            ended = await deliver(replace(ending, asks=True), deadline)
+            if not isinstance(ended, Recalled):
+                raise OutcomeUnknown("it was begun under this Idempotency-Key, and has not ended")
+            return recalled(ended.answer, ended.timestamp)
+        try:
+            result = await self._or_refuse(self._write(statement, None, tries), ending, deadline)
+        except RetryError as error:
+            raise OutcomeUnknown(f"{error.detail}; it runs only once under a key") from None
+        try:
+            await deliver(replace(ending, answer=as_remembered(result)), deadline)
+        except KotobaError:
+            return result  # it is done all the same
+        return result
+
+
+def _require_present(freshness: Freshness, as_of: Timestamp | None) -> None:
+    given = {
+        "consistency": freshness.consistency != "strong",
+        "as_of": as_of is not None,
+        "max_staleness_ms": freshness.max_staleness_ms is not None,
+    }
+    why = "is for statements that only read"
+    if any(given.values()):
+        raise invalid([{"where": name, "why": why} for name, is_given in given.items() if is_given])

@@ -1,0 +1,284 @@
+"""The store of one transaction (``cypher.store.Store``), put together of its parts."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import aclosing
+from typing import Any, TypeVar, cast
+
+from cluster_core.common.types import Digest, EntityId, id_of
+from cluster_core.coordinator.statements.cid_assignment import Naming, Origin
+from cluster_core.coordinator.statements.context import Rooms
+from cluster_core.coordinator.statements.elements import Elements, is_new
+from cluster_core.coordinator.statements.results import element_of, elements_in, with_elements
+from cluster_core.coordinator.statements.schema import Schema
+from cluster_core.coordinator.statements.snapshot_reader import KINDS, PAGE_MAX, Sight
+from cluster_core.coordinator.statements.uniqueness import UniquenessCheck
+from cluster_core.coordinator.statements.write_buffer import Changes
+from cluster_core.coordinator.statements.write_overlay import Finding
+from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
+from cluster_core.cypher.errors import NeedsImplicitTransaction, StillConnected
+from cluster_core.cypher.statements import Effects
+from cluster_core.cypher.store import Census, Index, Links, Of, Search, Store
+from cluster_core.cypher.values import Datum, Element, Node, Relationship
+from cluster_core.errors import InvalidRequest, TooLarge
+from cluster_core.graph.records import EDGE, VERTEX
+from cluster_core.graph.values import Value
+from cluster_core.scan.plan import Direction, OrderBy
+from cluster_core.scan.scatter_gather import in_chunks
+from cluster_core.scan.task_context import PAUSE_AFTER
+
+__all__ = ["Apart", "SnapshotStore"]
+
+T = TypeVar("T")
+
+Apart = Callable[[Callable[[Store], Awaitable[Any]]], Awaitable[Any]]
+"""Does some work in a transaction of its own."""
+
+
+class SnapshotStore:
+    """It may be changed where its ``sight`` takes notes."""
+
+    def __init__(
+        self,
+        rooms: Rooms,
+        sight: Sight,
+        origin: Callable[[], Origin],
+        apart: Apart | None = None,
+        *,
+        eager_constraints: bool = False,
+    ) -> None:
+        self._rooms = rooms
+        self._origin = origin
+        self._apart = apart
+        self._schema = Schema(rooms.indexes)
+        self._effects = Effects()
+        """Of the statement at work, beside those of its changes."""
+        self._scanned_before = 0
+        self._undetached: list[EntityId] = []
+        self._show(sight)
+        self._uniqueness = (
+            UniquenessCheck(sight, self.changes, self.digest_of) if eager_constraints else None
+        )
+
+    def _show(self, sight: Sight) -> None:
+        limits, writes = self._rooms.limits, sight.notes is not None
+        self.sight = sight
+        self._elements = Elements(sight, limits, kept=writes)
+        self.changes = Changes(self._elements, limits, allowed=writes)
+        self.naming = Naming(self.changes, self._origin, limits, self._rooms.reads.partition_count)
+        self._finding = Finding(sight, self._elements, self.changes, self._rooms.sampler, limits)
+
+    @property
+    def scanned(self) -> int:
+        return self._scanned_before + self.sight.scanned
+
+    async def census(self, labels: Iterable[str], types: Iterable[str]) -> Census:
+        sampler = self._rooms.sampler
+        nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
+        return Census(nodes, edges, self._schema.ready())
+
+    # Reading.
+
+    def scan(
+        self, search: Search, *, first: int = 1_000, order: OrderBy | None = None
+    ) -> AsyncGenerator[Sequence[Element], None]:
+        return self._finding.scan(search, first, order)
+
+    async def count(self, search: Search) -> int:
+        return await self._finding.count(search)
+
+    async def count_by_label(self, of: Of) -> dict[str, int]:
+        return await self._finding.count_by_label(of)
+
+    async def seek(
+        self, labels: tuple[str, ...], names: tuple[str, ...], wanted: Sequence[Sequence[Datum]]
+    ) -> list[list[Node]]:
+        return await self._finding.seek(labels, names, wanted)
+
+    async def by_digest(self, of: Of, digests: Sequence[Digest]) -> list[Element | None]:
+        named = self.naming.named
+        known = {one: named[one] for one in digests if one in named}
+        asked = [one for one in dict.fromkeys(digests) if one not in known]
+        if of == "nodes":
+            stored = await self.sight.entities(VERTEX, asked, asked)
+        else:
+            stored = await self.sight.edges(asked)
+        known |= {one.digest: self._elements.of(one) for one in stored if one is not None}
+        kind = Node if of == "nodes" else Relationship
+        found = map(known.get, digests)
+        return [one if isinstance(one, kind) and not one.deleted else None for one in found]
+
+    async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
+        kind = Node if of == "nodes" else Relationship
+        own = [
+            [one for one in self.naming.by_integer_id.get(number, ()) if type(one) is kind]
+            for number in ids
+        ]
+        unknown = [number for number, new in zip(ids, own, strict=True) if not new]
+        stored = await self.sight.by_integer_id(KINDS[of], unknown)
+        found = (
+            new or map(self._elements.of, stored[number])
+            for number, new in zip(ids, own, strict=True)
+        )
+        return [[one for one in some if not one.deleted] for some in found]
+
+    def expand(
+        self,
+        nodes: Iterable[EntityId],
+        direction: Direction,
+        types: tuple[str, ...] | None,
+        *,
+        typed: bool = False,
+        first: int = 8_192,
+    ) -> AsyncGenerator[Links, None]:
+        return self._finding.expand(nodes, direction, types, typed, first)
+
+    async def between(
+        self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
+    ) -> list[list[Relationship]]:
+        return await self._finding.between(pairs, types)
+
+    def node(self, id: EntityId) -> Node:
+        return self._elements.node(id)
+
+    def relationship(self, id: EntityId, type: str, source: Node, target: Node) -> Relationship:
+        return self._elements.relationship(id, type, source, target)
+
+    async def load(self, elements: Iterable[Element]) -> None:
+        await self._elements.load(elements)
+
+    def digest_of(self, element: Element) -> Digest:
+        return self.naming.digest_of(element)
+
+    # Changing.
+
+    def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
+        return self.changes.create_node(labels, properties)
+
+    def create_relationship(
+        self, type: str, source: Node, target: Node, properties: Mapping[str, Value]
+    ) -> Relationship:
+        return self.changes.create_relationship(type, source, target, properties)
+
+    def set_properties(
+        self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
+    ) -> None:
+        self.changes.set_properties(element, properties, replace=replace)
+
+    def set_labels(
+        self, node: Node, *, add: Iterable[str] = (), remove: Iterable[str] = ()
+    ) -> None:
+        self.changes.set_labels(node, add, remove)
+
+    async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
+        given = list(elements)
+        await self.load(one for one in given if not one.deleted)
+        for some in in_chunks(given, PAUSE_AFTER):
+            for element in some:
+                self.changes.delete(element)
+            await asyncio.sleep(0)
+        touched = self.changes.touched
+        nodes = list({one.id: None for one in given if type(one) is Node and one.id in touched})
+        if not detach:
+            self._undetached += nodes
+            return
+        for some_nodes in in_chunks(nodes, PAGE_MAX):
+            async for links in self.expand(some_nodes, "both", None, typed=True, first=PAGE_MAX):
+                for relationship in self._finding.relationships_in(links):
+                    self.changes.delete(relationship, detached=True)
+
+    # CALL { … } IN TRANSACTIONS.
+
+    async def in_transaction(self, work: Callable[[Store], Awaitable[T]]) -> T:
+        if self._apart is None:
+            raise NeedsImplicitTransaction
+        if self.changes.touched:
+            raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
+        return cast("T", await self._apart(work))
+
+    def renew(self) -> None:
+        assert not self.changes.touched
+        sight = self._rooms.sight(noting=True, lasting=True)
+        sight.begin(self.sight.deadline)
+        self._scanned_before = self.scanned
+        self._show(sight)
+
+    def adopt(self, value: Datum) -> Datum:
+        return with_elements(value, self._adopted)
+
+    def _adopted(self, element: Element) -> Element:
+        if element.deleted or (is_new(element) and element.record is None):
+            return element
+        stored = element.id if element.record is None else id_of(element.record.digest)
+        if not isinstance(element, Relationship):
+            return self.node(stored)
+        source, target = self.adopt([element.source, element.target])
+        return self.relationship(stored, element.type, source, target)
+
+    def add(self, effects: Effects, scanned: int) -> None:
+        """What a transaction inside of the statement has done."""
+        self._effects.add(effects)
+        self._scanned_before += scanned
+
+    # Indexes and constraints.
+
+    async def indexes(self) -> list[Index]:
+        return await self._schema.declared(self.sight.deadline)
+
+    async def create_index(self, index: Index) -> Index | None:
+        existing = await self._schema.create(index, self.sight.deadline)
+        is_new = existing is None
+        self._effects.constraints_added += is_new and index.unique
+        self._effects.indexes_added += is_new and not index.unique
+        return existing
+
+    async def drop_index(self, index: Index) -> bool:
+        was_there = await self._schema.drop(index, self.sight.deadline)
+        self._effects.constraints_removed += was_there and index.unique
+        self._effects.indexes_removed += was_there and not index.unique
+        return was_there
+
+    # The end of a statement.
+
+    async def finish(self) -> Effects:
+        """What it has changed. Raises StillConnected, and AlreadyExists with eager constraints."""
+        deleted, self._undetached = list(dict.fromkeys(self._undetached)), []
+        if deleted:
+            async with aclosing(self.expand(deleted, "both", None, first=1)) as pieces:
+                if await anext(pieces, None) is not None:
+                    raise StillConnected
+        effects, self._effects = self._effects, Effects()
+        if self.changes.touched:
+            await self.load(self.naming.unread_ends())
+            if self._uniqueness is not None:
+                await self._uniqueness.check_statement(self._rooms.indexes.known())
+            effects.add(self.changes.take_effects())
+        return effects
+
+    async def presented(self, rows: list[list[Datum]]) -> list[list[Datum]]:
+        """``rows`` as a client gets them: what comes after changes nothing in them."""
+        most, before = self._rooms.limits.query_bytes_max, self.sight.loaded_bytes
+        presented: list[list[Datum]] = []
+        copies: dict[int, Element] = {}
+        for some in in_chunks(rows, PAGE_MAX):
+            if presented:
+                await asyncio.sleep(0)
+            await self.load(elements_in(some))
+            if self.sight.loaded_bytes - before > most:
+                detail = f"the nodes and relationships of an answer may take {most} bytes"
+                raise TooLarge.beyond("query_bytes_max", most, detail)
+            await self._copy(elements_in(some), copies)
+            presented += with_elements(some, lambda one: copies[id(one)]) if copies else some
+        return presented
+
+    async def _copy(self, elements: Iterable[Element], copies: dict[int, Element]) -> None:
+        """Where nothing can be changed, nothing is copied."""
+        for number, element in enumerate(elements, 1):
+            if self.sight.notes is None:
+                self.naming.digest_of(element)  # raises where it is gone
+            elif id(element) not in copies:
+                copies[id(element)] = element_of(self.naming.record_of(element))
+            if number % (CREATIONS_PER_TURN if is_new(element) else PAGE_MAX) == 0:
+                await asyncio.sleep(0)

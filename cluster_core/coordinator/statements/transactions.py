@@ -1,0 +1,186 @@
+"""Transactions of several statements.
+
+They are optimistic: the statements see one snapshot and their own changes, nothing is held while
+the client thinks, and at the end all is committed as one statement is. Where its premises are
+outdated by then, a small transaction is *replayed* on the present. If each statement gives the
+answer that the client has got, he would have sent the same, and that is committed instead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from functools import cache
+from typing import Final
+
+from msgspec.structs import replace
+
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.types import Timestamp
+from cluster_core.coordinator.read.follower_reads import Freshness
+from cluster_core.coordinator.statements.admission import Admission
+from cluster_core.coordinator.statements.context import Rooms
+from cluster_core.coordinator.statements.results import encode_answer
+from cluster_core.coordinator.statements.retry import (
+    Statement,
+    Tries,
+    in_time,
+    lost,
+    prepared_of,
+    run_once,
+)
+from cluster_core.coordinator.statements.store import SnapshotStore
+from cluster_core.cypher.errors import NeedsImplicitTransaction
+from cluster_core.cypher.statements import CypherResult
+from cluster_core.cypher.values import Datum
+from cluster_core.errors import (
+    InvalidRequest,
+    NameTaken,
+    Outdated,
+    RequestError,
+    TooLarge,
+)
+from cluster_core.graph.multi_op import PlacedOperation
+from cluster_core.graph.values import encode_message
+
+__all__ = ["OpenTransaction"]
+
+REPLAYED_BYTES_MAX: Final = 256 << 10
+"""Statements, parameters and answers that are kept for a replay."""
+
+
+class OpenTransaction:
+    """A ``cypher.statements.CypherTransaction``; see the module."""
+
+    def __init__(
+        self,
+        rooms: Rooms,
+        admission: Admission,
+        freshness: Freshness,
+        *,
+        read_only: bool,
+        timeout_ms: int | None,
+        eager_constraints: bool,
+        integer_ids: bool,
+    ) -> None:
+        """Without ``timeout_ms`` it has the most that a request may ask for, and each step as much
+        as a request has. Raises Overloaded."""
+        admission.open()
+        self._rooms = rooms
+        self._admission = admission
+        self._is_read_only = read_only
+        self._integer_ids = integer_ids
+        self._session = freshness.session or 0
+        self._origin = cache(rooms.origin)
+        sight = rooms.sight(
+            freshness if read_only else Freshness(), noting=not read_only, lasting=True
+        )
+        self._store: SnapshotStore | None = SnapshotStore(
+            rooms, sight, self._origin, eager_constraints=eager_constraints
+        )
+        """None once it has ended."""
+        self._said: list[tuple[Statement, bytes]] | None = None if read_only else []
+        """Each statement with its answer; None where they are too many."""
+        self._said_bytes = 0
+        self._whole_ms = timeout_ms or rooms.limits.timeout_ms_max
+        self._step_ms = timeout_ms or rooms.limits.timeout_ms
+        self._deadline = in_ms(self._whole_ms)
+        self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
+        self._has_expired = False
+
+    async def run(
+        self, statement: str, parameters: Mapping[str, Datum] | None = None
+    ) -> CypherResult:
+        store = self._require_open()
+        try:
+            prepared = await prepared_of(
+                self._rooms, statement, parameters, integer_ids=self._integer_ids
+            )
+            self._require_allowed(prepared)
+            store.sight.begin(self._step())
+            with self._admission.statement():
+                async with in_time(store.sight.deadline):
+                    result = await run_once(self._rooms, prepared, store)
+        except BaseException:
+            self.rollback()
+            raise
+        self._keep(prepared, result)
+        return replace(result, asked_session=self._session)
+
+    async def commit(self) -> Timestamp:
+        store, said = self._require_open(), self._said
+        self.rollback()  # whatever comes of it, it is the end
+        if not store.changes.touched:
+            return max(store.sight.timestamp, self._session) or self._rooms.clock.latest
+        tries = Tries(self._rooms, self._step())
+
+        async def end(
+            store: SnapshotStore, _: None, operations: list[PlacedOperation]
+        ) -> Timestamp:
+            if not operations:
+                return store.sight.timestamp or self._rooms.clock.latest
+            return (await tries.commit(store, operations)).timestamp
+
+        with self._admission.statement():
+            try:
+                return await end(store, None, await store.naming.operations())
+            except (Outdated, NameTaken) as error:
+                if said is None or isinstance(error, NameTaken):
+                    raise lost() from None
+            await tries.pause()
+            return await tries.until_done(self._another, lambda new: self._replay(said, new), end)
+
+    def rollback(self) -> None:
+        if self._store is not None:
+            self._store = self._said = None
+            self._timer.cancel()
+            self._admission.close()
+
+    def _expire(self) -> None:
+        self._has_expired = True
+        self.rollback()
+
+    def _step(self) -> float:
+        return min(self._deadline, in_ms(self._step_ms))
+
+    def _require_open(self) -> SnapshotStore:
+        if self._has_expired:
+            detail = f"the transaction was open for {self._whole_ms} ms, and is rolled back"
+            raise TooLarge.beyond("timeout_ms", self._whole_ms, detail)
+        if self._store is None:
+            raise InvalidRequest("this transaction has ended")
+        return self._store
+
+    def _require_allowed(self, statement: Statement) -> None:
+        if self._is_read_only and statement.program.access != "read":
+            raise InvalidRequest("this transaction was begun as one that only reads")
+        if statement.program.in_transactions:
+            raise NeedsImplicitTransaction
+
+    # Replaying.
+
+    def _keep(self, statement: Statement, result: CypherResult) -> None:
+        if self._said is None or statement.program.access == "schema":
+            return
+        answer = encode_answer(result)
+        self._said_bytes += len(
+            encode_message([statement.text, dict(statement.parameters), answer])
+        )
+        if answer is None or self._said_bytes > REPLAYED_BYTES_MAX:
+            self._said = None
+        else:
+            self._said.append((statement, answer))
+
+    def _another(self) -> SnapshotStore:
+        return SnapshotStore(self._rooms, self._rooms.sight(noting=True), self._origin)
+
+    async def _replay(self, said: list[tuple[Statement, bytes]], store: SnapshotStore) -> None:
+        """Raises Conflict unless all is answered as before."""
+        for statement, answer in said:
+            store.sight.begin(store.sight.deadline)
+            try:
+                result = await run_once(self._rooms, statement, store)
+            except RequestError:
+                raise lost() from None
+            if encode_answer(result) != answer:
+                raise lost()

@@ -1,0 +1,83 @@
+"""Early check of uniqueness constraints, after each statement of an explicit transaction.
+
+Neo4j reports a violation from the statement that causes it, and its clients handle it only there.
+This check sees the snapshot and the transaction's own changes. The commit remains the authority: it
+also detects duplicates that concurrent transactions created.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from cluster_core.common.types import Digest, id_of
+from cluster_core.coordinator.statements.snapshot_reader import Sight
+from cluster_core.coordinator.statements.write_buffer import Changes
+from cluster_core.cypher.values import Element, Node
+from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.key_ownership import key_taken
+from cluster_core.graph.unique import (
+    UniqueIndexes,
+    UniqueKey,
+    index_of,
+    unique_indexes,
+    unique_keys,
+)
+from cluster_core.scan.scatter_gather import in_chunks
+
+__all__ = ["UniquenessCheck"]
+
+_NODES_PER_TURN: Final = 250
+
+
+class UniquenessCheck:
+    """Tracks the unique keys of the nodes that one transaction has changed."""
+
+    def __init__(
+        self, sight: Sight, changes: Changes, digest_of: Callable[[Element], Digest]
+    ) -> None:
+        self._sight = sight
+        self._changes = changes
+        self._digest_of = digest_of
+        self._claims: dict[UniqueKey, Node] = {}
+        """The last changed node that had each key. It may have lost the key since."""
+
+    async def check_statement(self, known: Iterable[IndexDefinition]) -> None:
+        """Raise AlreadyExists if the current statement left a duplicate under a ``known`` index."""
+        nodes = self._changes.changed_nodes()
+        constrained = {one.label for one in known if one.unique and one.state is IndexState.READY}
+        labels = [label for label in constrained if any(label in (it.labels or ()) for it in nodes)]
+        if not labels:
+            return  # without taking a snapshot
+        definitions = {one.id: one for one in await self._sight.indexes_on(labels)}
+        indexes = unique_indexes(definitions.values())
+        for some in in_chunks(nodes, _NODES_PER_TURN):
+            if duplicate := await self._find_duplicate(some, indexes):
+                key, owner = duplicate
+                raise key_taken(owner, definitions[index_of(key)])
+            await asyncio.sleep(0)
+
+    async def _find_duplicate(
+        self, nodes: Sequence[Node], indexes: UniqueIndexes
+    ) -> tuple[UniqueKey, Digest] | None:
+        """A key of ``nodes`` that another node has too, and that node."""
+        unclaimed: list[UniqueKey] = []
+        for node in nodes:
+            for key in sorted(_keys_of(node, indexes)):
+                holder = self._claims.get(key)
+                self._claims[key] = node
+                if holder is None:
+                    unclaimed.append(key)
+                elif holder is not node and key in _keys_of(holder, indexes):
+                    return key, self._digest_of(holder)
+        owners = await self._sight.peek_owners(unclaimed)
+        for key, owner in zip(unclaimed, owners, strict=True):
+            # An owner that this transaction has changed keeps the key only if it claims it.
+            if owner is not None and id_of(owner) not in self._changes.touched:
+                return key, owner
+        return None
+
+
+def _keys_of(node: Node, indexes: UniqueIndexes) -> set[UniqueKey]:
+    return set() if node.deleted else unique_keys(indexes, node.labels or (), node.properties or {})

@@ -1,0 +1,382 @@
+"""What a statement finds: what its snapshot has, as its own changes leave it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Final, cast
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import ID_BYTES, EntityId
+from cluster_core.coordinator.statements.elements import Elements, identity_of, is_new, weight_of
+from cluster_core.coordinator.statements.snapshot_reader import PAGE_MAX, Sight
+from cluster_core.coordinator.statements.statistics import Sampler
+from cluster_core.coordinator.statements.write_buffer import Changes, values_key
+from cluster_core.cypher.store import Links, Of, Search
+from cluster_core.cypher.values import Datum, Element, Node, Relationship
+from cluster_core.errors import TooLarge
+from cluster_core.graph.entities import Entity, Vertex
+from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.records import VERTEX
+from cluster_core.graph.values import Value, problem_of, problem_of_text
+from cluster_core.scan.ordering import compile_order
+from cluster_core.scan.plan import (
+    GROUP_BY_LABEL,
+    AllOf,
+    Comparison,
+    Direction,
+    FindNodes,
+    OrderBy,
+    Where,
+    check_query,
+)
+from cluster_core.scan.predicates import compile_where
+from cluster_core.scan.ranges import RANGES_MAX
+from cluster_core.scan.scatter_gather import Hop, in_chunks, together
+from cluster_core.scan.task_context import PAUSE_AFTER
+
+__all__ = ["Finding"]
+
+SOUGHT_MAX: Final = 2_000
+"""Values that are sought by one scan, or by one look for unique keys."""
+RECORDS_PER_SEEK: Final = 50
+"""To look for a value in the indexes of 64 partitions takes as long as to read so many records."""
+PAIRS_AT_ONCE: Final = 32
+_KEY_BYTES: Final = 512
+"""Of what was sought: they take as much memory as an element."""
+
+_Fits = Callable[[Sequence[str], Mapping[str, Value]], bool]
+_Wanted = dict[bytes, dict[str, Value]]
+"""Properties that are sought, by their :func:`values_key`."""
+_Pair = tuple[EntityId, EntityId, tuple[str, ...] | None]
+
+
+class Finding:
+    """The reading half of ``cypher.store.Store``, which says what the methods do."""
+
+    def __init__(
+        self,
+        sight: Sight,
+        elements: Elements,
+        changes: Changes,
+        sampler: Sampler,
+        limits: LimitConfig,
+    ) -> None:
+        self._sight = sight
+        self._elements = elements
+        self._changes = changes
+        self._sampler = sampler
+        self._limits = limits
+        self._remembers = sight.notes is not None
+        self._sought: dict[tuple[tuple[str, ...], ...], dict[bytes, list[Node]]] = {}
+        self._paired: dict[_Pair, list[Relationship]] = {}
+
+    def _is_label(self, label: str) -> bool:
+        """Whether anything can have it."""
+        is_text = "\0" not in label and problem_of_text(label) is None
+        return is_text and 0 < len(label) <= self._limits.label_bytes_max
+
+    def _is_possible(self, search: Search) -> bool:
+        check_query(FindNodes(where=search.where), self._limits)
+        return all(map(self._is_label, search.labels))
+
+    # Searches.
+
+    async def scan(
+        self, search: Search, first: int, order: OrderBy | None
+    ) -> AsyncGenerator[Sequence[Element], None]:
+        if not self._is_possible(search):
+            return
+        touched = dict(self._changes.touched)
+        own = await self._changed(search)
+        if order is not None and own:
+            async for page in self._pages(search, PAGE_MAX, None):
+                own += [one for one in page if identity_of(one) not in touched]
+            place = compile_order((order,))
+            own.sort(key=lambda one: place(one.properties or {}))
+        else:
+            async for page in self._pages(search, first, order):
+                kept = [one for one in page if identity_of(one) not in touched] if touched else page
+                if kept:
+                    yield kept
+        for some in in_chunks(own, PAGE_MAX):
+            yield some
+
+    async def _pages(
+        self, search: Search, first: int, order: OrderBy | None
+    ) -> AsyncGenerator[list[Element], None]:
+        """Of the snapshot."""
+        index = await self._unique_for(search)
+        if index is None:
+            async for page in self._sight.pages(search, first, order):
+                yield list(map(self._elements.of, page))
+            return
+        fits, equal = _fitting(search), _equalities(search.where)
+        owners = await self._sight.owners(index, [[equal[name] for name in index.unique]])
+        yield [self._elements.of(one) for one in owners if fits(one.labels, one.properties)]
+
+    async def _unique_for(self, search: Search) -> IndexDefinition | None:
+        """One in which it names a key."""
+        equal = _equalities(search.where) if search.of == "nodes" else {}
+        return _unique_among(await self._sight.indexes_on(search.labels), equal) if equal else None
+
+    def _touched(self, of: Of) -> list[Element]:
+        kind = Node if of == "nodes" else Relationship
+        return [one for one in self._changes.touched.values() if type(one) is kind]
+
+    async def _changed(self, search: Search) -> list[Element]:
+        """Of what was touched, what fits now."""
+        found: list[Element] = []
+        if self._changes.touched:
+            fits = _fitting(search)
+            for some in in_chunks(self._touched(search.of), PAUSE_AFTER):
+                alive = (one for one in some if not one.deleted)
+                found += [one for one in alive if fits(_labels_of(one), one.properties or {})]
+                await asyncio.sleep(0)
+        return found
+
+    async def _replaced(self, of: Of) -> list[Entity]:
+        """What the snapshot has of what was touched."""
+        touched = self._touched(of)
+        await self._elements.load(touched)
+        return [one.record for one in touched if one.record is not None]
+
+    async def count(self, search: Search) -> int:
+        if not self._is_possible(search):
+            return 0
+        if await self._unique_for(search) is not None:
+            return sum([len(page) async for page in self.scan(search, 1, None)])
+        (row,) = await self._sight.counts(search)
+        if not self._changes.touched:
+            return row.count
+        fits, replaced = _fitting(search), await self._replaced(search.of)
+        gone = sum(fits(_stored_labels(one), one.properties) for one in replaced)
+        return row.count - gone + len(await self._changed(search))
+
+    async def count_by_label(self, of: Of) -> dict[str, int]:
+        rows = await self._sight.counts(Search(of), GROUP_BY_LABEL)
+        counts = Counter({row.group: row.count for row in rows if isinstance(row.group, str)})
+        for entity in await self._replaced(of):
+            counts.subtract(_stored_labels(entity))
+        for element in await self._changed(Search(of)):
+            counts.update(_labels_of(element))
+        return dict(+counts)
+
+    # Nodes by their values.
+
+    async def seek(
+        self, labels: tuple[str, ...], names: tuple[str, ...], wanted: Sequence[Sequence[Datum]]
+    ) -> list[list[Node]]:
+        if not all(map(self._is_label, labels)):
+            return [[] for _ in wanted]
+        known = self._sought.setdefault((labels, names), {}) if self._remembers else {}
+        keys: list[bytes | None] = []
+        missing: _Wanted = {}
+        for number, values in enumerate(wanted, 1):
+            properties = dict(zip(names, values, strict=True))
+            keys.append(key := values_key(properties, names) if _can_equal(values) else None)
+            if key is not None and key not in known:
+                missing[key] = properties
+            if number % PAUSE_AFTER == 0:
+                await asyncio.sleep(0)
+        if missing and self._remembers:
+            self._elements.weigh(len(missing) + sum(map(len, missing)) // _KEY_BYTES)
+        if missing:
+            known |= await self._seek(labels, names, missing)
+        # Each key once: a thousand rows may want the same million.
+        left = {key: [] if key is None else known[key] for key in keys}
+        if self._changes.touched:
+            own = await self._changes.nodes_by(names)
+            left |= {
+                key: self._as_left(labels, left[key], own(key)) for key in left if key is not None
+            }
+        return [left[key] for key in keys]
+
+    async def _seek(
+        self, labels: tuple[str, ...], names: tuple[str, ...], wanted: _Wanted
+    ) -> dict[bytes, list[Node]]:
+        """In the snapshot. What one round finds may be what another is for."""
+        found: dict[bytes, list[Node]] = {key: [] for key in wanted}
+        held = 0
+        indexes = await self._sight.indexes_on(labels)
+        unique = _unique_among(indexes, names)
+        size = SOUGHT_MAX if unique else await self._values_per_scan(indexes, names, len(wanted))
+        for some in map(dict, in_chunks(wanted.items(), size)):
+            async for page in self._candidates(labels, names, list(some.values()), unique):
+                for vertex in page:
+                    key = values_key(vertex.properties, names)
+                    if key in some and all(label in vertex.labels for label in labels):
+                        found[key].append(cast("Node", self._elements.of(vertex)))
+                        held += 1 + weight_of(vertex.properties)
+                if held > (most := self._limits.query_held_max):
+                    detail = (
+                        f"a join by values may find {most} nodes at a time, or fewer large ones"
+                    )
+                    raise TooLarge.beyond("query_held_max", most, detail)
+        return found
+
+    async def _values_per_scan(
+        self, indexes: list[IndexDefinition], names: tuple[str, ...], count: int
+    ) -> int:
+        """As many as an index looks up one by one, unless to read all is less."""
+        index = next((one for one in indexes if not one.unique and one.property in names), None)
+        if index is None or count <= RANGES_MAX:
+            return SOUGHT_MAX
+        population = await self._sampler.of(VERTEX, index.label)
+        is_less = population.count < min(count, SOUGHT_MAX) * RECORDS_PER_SEEK
+        return SOUGHT_MAX if is_less else RANGES_MAX
+
+    async def _candidates(
+        self,
+        labels: tuple[str, ...],
+        names: tuple[str, ...],
+        wanted: list[dict[str, Value]],
+        unique: IndexDefinition | None,
+    ) -> AsyncGenerator[list[Vertex], None]:
+        if unique is not None:
+            values = [[one[name] for name in unique.unique] for one in wanted]
+            yield await self._sight.owners(unique, values)
+            return
+        # The list of an ``in`` may have lists here: it is not checked as a client's would be.
+        among = [
+            Comparison(name, "in", cast("Value", [one[name] for one in wanted])) for name in names
+        ]
+        async for page in self._sight.pages(Search("nodes", labels, AllOf(tuple(among))), PAGE_MAX):
+            yield cast("list[Vertex]", page)
+
+    def _as_left(
+        self, labels: tuple[str, ...], stored: list[Node], own: Iterable[Node]
+    ) -> list[Node]:
+        return [node for node in stored if node.id not in self._changes.touched] + [
+            node
+            for node in own
+            if not node.deleted and all(label in (node.labels or ()) for label in labels)
+        ]
+
+    # Relationships.
+
+    async def expand(
+        self,
+        nodes: Iterable[EntityId],
+        direction: Direction,
+        types: tuple[str, ...] | None,
+        typed: bool,
+        first: int,
+    ) -> AsyncGenerator[Links, None]:
+        stored = list(nodes)
+        own = self._changes.new_links(stored, direction, types)
+        if self._changes.touched:
+            stored = [one for one in stored if len(one) == ID_BYTES]
+        labels = None if types is None else tuple(filter(self._is_label, types))
+        if stored and labels != ():
+            hop = Hop(direction=direction, labels=labels, labelled=typed)
+            async for links in self._sight.adjacent(stored, hop, first):
+                if (left := self._changes.without_deleted(links)).edges:
+                    yield left
+        for links in own:
+            yield links
+
+    def relationships_in(self, links: Links) -> list[Relationship]:
+        """``links`` has types."""
+        node, found = self._elements.node, []
+        for near, far, edge, label in _each_of(links):
+            source, target = (near, far) if links.outward else (far, near)
+            found.append(self._elements.relationship(edge, label, node(source), node(target)))
+        return found
+
+    async def between(
+        self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
+    ) -> list[list[Relationship]]:
+        known = self._paired if self._remembers else {}
+        missing = {
+            (source.id, target.id, types): (source, target)
+            for source, target in pairs
+            if not (is_new(source) or is_new(target) or (source.id, target.id, types) in known)
+        }
+        if self._remembers:
+            self._elements.weigh(len(missing))
+        if types is None:
+            known |= await self._of_any_type(missing)
+        else:
+            for some in map(dict, in_chunks(missing.items(), PAIRS_AT_ONCE)):
+                found = await together([self._of_types(*ends, types) for ends in some.values()])
+                known |= zip(some, found, strict=True)
+        return [
+            [
+                one
+                for one in (
+                    *known.get((source.id, target.id, types), ()),
+                    *self._changes.new_between(source, target),
+                )
+                if not one.deleted and (types is None or one.type in types)
+            ]
+            for source, target in pairs
+        ]
+
+    async def _of_types(
+        self, source: Node, target: Node, types: tuple[str, ...]
+    ) -> list[Relationship]:
+        return [
+            self._elements.relationship(edge, label, source, target)
+            for label in dict.fromkeys(filter(self._is_label, types))
+            for edge in await self._sight.between(source.id, label, target.id)
+        ]
+
+    async def _of_any_type(
+        self, pairs: dict[_Pair, tuple[Node, Node]]
+    ) -> dict[_Pair, list[Relationship]]:
+        found: dict[_Pair, list[Relationship]] = {pair: [] for pair in pairs}
+        sources = list(dict.fromkeys(source for source, _, _ in pairs))
+        if not sources:
+            return found
+        hop = Hop(direction="out", labelled=True)
+        async for links in self._sight.adjacent(sources, hop, PAGE_MAX):
+            for near, far, edge, label in _each_of(links):
+                if (pair := (near, far, None)) in pairs:
+                    found[pair].append(self._elements.relationship(edge, label, *pairs[pair]))
+        return found
+
+
+def _each_of(links: Links) -> Iterator[tuple[EntityId, EntityId, EntityId, str]]:
+    """Node, far end, edge and type."""
+    nears = (near for near, n in zip(links.nodes, links.counts, strict=False) for _ in range(n))
+    return zip(nears, links.fars, links.edges, links.types, strict=True)
+
+
+def _can_equal(values: Sequence[Datum]) -> bool:
+    """Whether properties can."""
+    return all(
+        one is not None and problem_of(one) is None and not (type(one) is list and None in one)
+        for one in values
+    )
+
+
+def _labels_of(element: Element) -> Sequence[str]:
+    if isinstance(element, Relationship):
+        return (element.type,)
+    return cast("Node", element).labels or ()
+
+
+def _stored_labels(entity: Entity) -> Sequence[str]:
+    return entity.labels if isinstance(entity, Vertex) else (entity.label,)
+
+
+def _fitting(search: Search) -> _Fits:
+    wanted = frozenset(search.labels)
+    holds = None if search.where is None else compile_where(search.where)
+    return lambda labels, values: wanted.issubset(labels) and (holds is None or holds(values))
+
+
+def _equalities(where: Where | None) -> dict[str, Value]:
+    """Values that all have which satisfy ``where``."""
+    if isinstance(where, Comparison) and where.op == "eq" and _can_equal([where.value]):
+        return {where.property: where.value}
+    inner = where.conditions if isinstance(where, AllOf) else ()
+    return {name: value for one in inner for name, value in _equalities(one).items()}
+
+
+def _unique_among(indexes: list[IndexDefinition], names: Iterable[str]) -> IndexDefinition | None:
+    """A unique one that needs no other properties."""
+    given = set(names)
+    return next((one for one in indexes if one.unique and given.issuperset(one.unique)), None)

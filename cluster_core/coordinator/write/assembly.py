@@ -1,0 +1,334 @@
+"""Assembling a transaction at the node that was asked: from the request to what its home executes.
+
+Everything that does not depend on the graph happens here: checks, the CIDs of creations (so every
+ref is known before anything is executed), the place of each operation.
+
+The new vertices of a transaction are put into one partition, where their number allows it: then a
+transaction that creates a small graph is one entry of one log. Under an Idempotency-Key that is the
+partition that the key chooses, so that every retry makes the same CIDs; else one led here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from types import MappingProxyType
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.ports import Random
+from cluster_core.common.types import Digest, partition_of
+from cluster_core.coordinator.write.vertex_placement import StickyPlacement
+from cluster_core.errors import KotobaError, TooLarge
+from cluster_core.graph.keyed_operations import FindingOperation, fingerprint_of_finding
+from cluster_core.graph.multi_op import (
+    PlacedOperation,
+    fingerprint_among,
+    fingerprint_several,
+    fold_updates,
+)
+from cluster_core.graph.operations import (
+    BatchOperation,
+    CreateEdge,
+    CreateNode,
+    Creation,
+    DeleteEdge,
+    DeleteNode,
+    Operation,
+    TransactionResult,
+    UpdateEdge,
+    UpdateNode,
+    check_operation,
+    check_refs,
+    check_size,
+    create,
+    keyed_partition,
+    place_among,
+    place_creation,
+    renamed,
+    request_name,
+    resolve_refs,
+    values_in,
+    work_of,
+)
+from cluster_core.graph.unique import UniqueKey
+from cluster_core.graph.values import invalid
+from cluster_core.txn.items import TransactionItem
+
+__all__ = [
+    "CREATIONS_PER_TURN",
+    "NOTHING_FOUND",
+    "Assembler",
+    "Found",
+    "created_once",
+    "fingerprint_in_pauses",
+]
+
+CREATIONS_PER_TURN: Final = 50
+"""After so many (3 ms of trying nonces with 64 partitions) the event loop gets a turn."""
+
+CHECKS_PER_TURN: Final = 500
+"""At up to 10 µs each."""
+
+Found = Mapping[int, tuple[tuple[UniqueKey, Digest], ...]]
+"""For the index of an operation, unique keys and the vertices to which they led."""
+
+NOTHING_FOUND: Final[Found] = MappingProxyType({})
+
+Locate = Callable[[list[Digest], float], Awaitable[dict[Digest, Digest]]]
+
+
+async def fingerprint_in_pauses(
+    operations: Sequence[BatchOperation | FindingOperation],
+) -> bytes:
+    """What tells their content; others get their turns in between."""
+    each: list[bytes] = []
+    unpaused = 0
+    for one in operations:
+        if isinstance(one, FindingOperation):
+            each.append(fingerprint_of_finding(one))
+        else:
+            each.append(fingerprint_among(one))
+        unpaused += work_of(one.operation)
+        if unpaused >= CHECKS_PER_TURN:
+            unpaused = 0
+            await asyncio.sleep(0)
+    return fingerprint_several(each)
+
+
+class Assembler:
+    """See the module. ``locate(edges, deadline)`` finds the source of each edge."""
+
+    def __init__(
+        self,
+        placement: StickyPlacement,
+        limits: LimitConfig,
+        partition_count: int,
+        random: Random,
+        locate: Locate,
+    ) -> None:
+        self._placement = placement
+        self._limits = limits
+        self._partition_count = partition_count
+        self._random = random
+        self._locate = locate
+
+    async def assemble(
+        self,
+        operations: Sequence[BatchOperation],
+        key: str | None,
+        principal: str,
+        deadline: float,
+        taken: Mapping[int, int],
+        found: Found = NOTHING_FOUND,
+        fingerprint: bytes = b"",
+    ) -> tuple[TransactionItem, list[int]]:
+        """The transaction, and for each operation of the request the index of the one that does its
+        work (see ``fold_updates``). ``taken``: how many names other entities were found to have, by
+        the index of the creation; ``found``: which unique keys led to vertices of an operation;
+        ``fingerprint`` tells the content of the request, where it has a key.
+        Raises what is wrong with the request, with ``index``."""
+        await self._check(operations)
+        folded = fold_updates(operations)
+        workers = [worker for _, worker in folded]
+        resolved = await self._resolve([one for one, _ in folded], workers, key, principal, taken)
+        sources = await self._find_sources(resolved, deadline)
+        placed = [
+            msgspec.structs.replace(one, found=found[one.index]) if one.index in found else one
+            for one in self._place(resolved, sources)
+        ]
+        if key is None:
+            return TransactionItem(placed[0].partition, placed), workers
+        asked = self.named(key, principal, fingerprint)
+        return msgspec.structs.replace(asked, operations=placed, workers=workers), workers
+
+    def named(self, key: str, principal: str, fingerprint: bytes) -> TransactionItem:
+        """A request under an Idempotency-Key, which alone says where its home is; without
+        operations as yet."""
+        home = keyed_partition(principal, key, 0, self._partition_count)
+        return TransactionItem(home, [], request_name(principal, key), fingerprint)
+
+    def unfolded(
+        self,
+        operations: Sequence[BatchOperation],
+        item: TransactionItem,
+        workers: Sequence[int],
+        result: TransactionResult,
+    ) -> TransactionResult:
+        """``result`` with one result for each operation of the request. Of one that an earlier
+        version remembered there may be those alone that did the work."""
+        if item.workers and len(result.results) == len(workers):
+            return created_once(result)
+        by_worker = {
+            one.index: answer for one, answer in zip(item.operations, result.results, strict=True)
+        }
+        results = [
+            by_worker[worker]
+            if worker == index
+            else msgspec.structs.replace(by_worker[worker], created=False)
+            for index, worker in enumerate(workers)
+        ]
+        return TransactionResult(results, result.timestamp)
+
+    # Checks.
+
+    async def _check(self, operations: Sequence[BatchOperation]) -> None:
+        if not operations:
+            raise invalid([{"where": "operations", "why": "must not be empty"}])
+        bound = self._limits.transaction_operations_max
+        if len(operations) > bound:
+            detail = f"a transaction may have {bound} operations, this has {len(operations)}"
+            raise TooLarge.beyond("transaction_operations_max", bound, detail)
+        check_refs(operations)
+        unpaused = values = 0
+        for index, one in enumerate(operations):
+            values += values_in(one.operation)
+            if values > self._limits.transaction_values_max:
+                bound = self._limits.transaction_values_max
+                detail = f"a transaction may have {bound} properties and items, this has more"
+                raise TooLarge.beyond("transaction_values_max", bound, detail)
+            with _Indexed(index):
+                check_operation(one.operation, self._limits, f"operations.{index}", one.refs)
+            unpaused += work_of(one.operation)
+            if unpaused >= CHECKS_PER_TURN:
+                unpaused = 0
+                await asyncio.sleep(0)
+
+    # CIDs and places.
+
+    async def _resolve(
+        self,
+        operations: Sequence[BatchOperation],
+        workers: Sequence[int],
+        key: str | None,
+        principal: str,
+        taken: Mapping[int, int],
+    ) -> list[tuple[int, Operation, Creation | None]]:
+        """The operations that are executed, with all refs replaced, and the creations among them
+        with their CIDs."""
+        common = self._common_partition(key, principal)
+        known: dict[str, Digest | None] = {}
+        digests: list[Digest] = []
+        resolved: list[tuple[int, Operation, Creation | None]] = []
+        unpaused = 0
+        for index, one in enumerate(operations):
+            if workers[index] != index:
+                digests.append(digests[workers[index]])
+            else:
+                operation, made = resolve_refs(one, known), None
+                if isinstance(operation, CreateNode | CreateEdge):
+                    with _Indexed(index):
+                        made = self._create(operation, index, common, key, principal)
+                        for _ in range(taken.get(index, 0)):
+                            made = renamed(operation, made.nonce, self._partition_count)
+                    unpaused += work_of(operation)
+                    if unpaused >= CREATIONS_PER_TURN:
+                        unpaused = 0
+                        await asyncio.sleep(0)
+                digests.append(_entity_of(operation, made))
+                resolved.append((index, operation, made))
+            if one.ref is not None:
+                known[one.ref] = digests[index]
+        return resolved
+
+    def _common_partition(self, key: str | None, principal: str) -> int:
+        """Where this transaction's new vertices live."""
+        count = self._partition_count
+        if key is not None:
+            return keyed_partition(principal, key, 0, count)
+        own = self._placement.partition()
+        return partition_of(self._random.randbytes(8), count) if own is None else own
+
+    def _create(
+        self,
+        operation: CreateNode | CreateEdge,
+        index: int,
+        common: int,
+        key: str | None,
+        principal: str,
+    ) -> Creation:
+        """Raises TooLarge."""
+        count = self._partition_count
+        check_operation(operation, self._limits, f"operations.{index}")
+        if key is not None:
+            made = place_creation(operation, principal, key, index, count, partition=common)
+        elif isinstance(operation, CreateNode):
+            made = place_among(operation, (common,), self._random.randbytes(16), count)
+        else:
+            made = create(operation, self._random.randbytes(16), count)
+        check_size(made.block, self._limits)
+        return made
+
+    async def _find_sources(
+        self, resolved: Sequence[tuple[int, Operation, Creation | None]], deadline: float
+    ) -> dict[Digest, Digest]:
+        """Where the edges live that are named without a hint."""
+        sources: dict[Digest, Digest] = {}
+        lost: list[Digest] = []
+        for _, operation, made in resolved:
+            if isinstance(operation, CreateEdge):
+                assert made is not None
+                sources[made.digest] = operation.source
+            elif isinstance(operation, UpdateEdge | DeleteEdge) and operation.source is None:
+                lost.append(operation.digest)
+        lost = list(dict.fromkeys(digest for digest in lost if digest not in sources))
+        if lost:
+            sources.update(await self._locate(lost, deadline))
+        return sources
+
+    def _place(
+        self,
+        resolved: Sequence[tuple[int, Operation, Creation | None]],
+        sources: dict[Digest, Digest],
+    ) -> list[PlacedOperation]:
+        placed: list[PlacedOperation] = []
+        for index, operation, made in resolved:
+            if made is not None:
+                one = PlacedOperation(index, made.partition, operation, made.nonce)
+            elif isinstance(operation, UpdateNode | DeleteNode):
+                one = PlacedOperation(index, self._partition_of(operation.digest), operation)
+            else:
+                assert isinstance(operation, UpdateEdge | DeleteEdge)
+                # An edge that is nowhere is looked for, and not found, where an edge with its
+                # digest as source would be: so that it fails in its turn.
+                source = operation.source or sources.get(operation.digest, operation.digest)
+                one = PlacedOperation(index, self._partition_of(source), operation)
+            placed.append(one)
+        return placed
+
+    def _partition_of(self, digest: Digest) -> int:
+        return partition_of(digest, self._partition_count)
+
+
+def created_once(result: TransactionResult) -> TransactionResult:
+    """``result``, where several operations have that of one creation: only the first made it."""
+    made: set[Digest] = set()
+    results = []
+    for one in result.results:
+        is_first = one.digest not in made
+        results.append(one if is_first else msgspec.structs.replace(one, created=False))
+        made.add(one.digest)
+    return TransactionResult(results, result.timestamp)
+
+
+class _Indexed:
+    """Says of an error inside which operation it is about."""
+
+    def __init__(self, index: int) -> None:
+        self._index = index
+
+    def __enter__(self) -> None:
+        return None
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if isinstance(error, KotobaError):
+            error.extra["index"] = self._index
+
+
+def _entity_of(operation: Operation, made: Creation | None) -> Digest:
+    if made is not None:
+        return made.digest
+    assert not isinstance(operation, CreateNode | CreateEdge)
+    return operation.digest

@@ -1,0 +1,429 @@
+"""Executes operations that find before they write: each becomes a creation or an update.
+
+What was found may be gone when it is written. So an update holds the key that led to it, a creation
+fails where the key was taken meanwhile, and either way all is looked up once more, until one of the
+two succeeds. Only what is certain is tried again: whoever repeated a merge of unknown outcome could
+undo what somebody else wrote since.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.key_resolver import KeyFinder
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.deadlines import within
+from cluster_core.common.ports import Random
+from cluster_core.common.types import Digest
+from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN, Found
+from cluster_core.coordinator.write.delivery import Delivery, Outcome
+from cluster_core.coordinator.write.pending_writes import Between, Foreseen, Led
+from cluster_core.errors import (
+    AlreadyExists,
+    Conflict,
+    KeyMoved,
+    KotobaError,
+    NotFound,
+    Overloaded,
+    RetryError,
+)
+from cluster_core.graph.blocks import NONCE_BYTES, encode_content
+from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.keyed_operations import (
+    FindingOperation,
+    MergeEdge,
+    MergeNode,
+    NodeKey,
+    check_finding,
+    edge_creation,
+    edge_update,
+    node_creation,
+    node_update,
+    with_found,
+)
+from cluster_core.graph.operations import (
+    BatchOperation,
+    CreateEdge,
+    CreateNode,
+    Operation,
+    OperationResult,
+    TransactionResult,
+    UpdateEdge,
+    check_size,
+    home_partition,
+    place_among,
+)
+from cluster_core.graph.unique import UniqueKey, partition_of_key
+from cluster_core.graph.values import invalid
+from cluster_core.txn.items import Item
+from cluster_core.txn.key_owners import Owners
+
+__all__ = ["LATE", "PAUSE_S", "Findings", "Merges"]
+
+PAUSE_S = 0.005
+"""Before what was found is looked up again."""
+
+AT_ONCE: Final = 1_000
+"""Operations that go on together. Most are transactions, which end together, too: if ten thousand
+did not come to their end in time, nobody would know of any of them what became of it."""
+
+LOOK_S: Final = 0.2
+"""How long operations wait for the owners of each other's keys."""
+
+OWN_REFUSALS: Final = 10
+"""So often the same vertex may have had the key of a merge each time when it was made, and not when
+it was looked for. After that it is in the way of what else the transaction does to the new one."""
+
+KEYS_PER_TURN: Final = 200
+"""At some 10 us each."""
+
+
+@dataclass(slots=True)
+class _Try:
+    """One operation while it is executed."""
+
+    asked: FindingOperation
+    keys: list[UniqueKey] = field(default_factory=list)
+    """Those that it names, in the order of ``node_keys``."""
+    edge: Digest = b""
+    """Of a merge, the one that was there already."""
+    refused: str = ""
+    """By whom a merge was refused last: maybe by the very vertex that it looks for, which somebody
+    else made meanwhile."""
+    refusals: int = 0
+    """How often, one after another."""
+    hindrance: KotobaError = field(default_factory=lambda: Conflict(LATE))
+    """What to say when there is no more time."""
+    outcome: Outcome | None = None
+
+
+class Merges:
+    """See the module."""
+
+    def __init__(
+        self,
+        indexes: IndexTable,
+        owners: Owners,
+        delivery: Delivery,
+        limits: LimitConfig,
+        partition_count: int,
+        random: Random,
+    ) -> None:
+        self._indexes = indexes
+        self.owners = owners
+        self._delivery = delivery
+        self.limits = limits
+        self._partition_count = partition_count
+        self._random = random
+
+    async def each(
+        self, asked: Sequence[FindingOperation], eventual: bool, deadline: float
+    ) -> list[Outcome]:
+        """All of ``asked``, each for itself; outcomes in order."""
+        tries = [_Try(one) for one in asked]
+        for at in range(0, len(tries), AT_ONCE):
+            portion = tries[at : at + AT_ONCE]
+            if at and asyncio.get_running_loop().time() >= deadline:
+                for one in portion:
+                    one.hindrance = Overloaded("its turn did not come in time; try again")
+            else:
+                await self._try(portion, eventual, deadline)
+        return [one.outcome or one.hindrance for one in tries]
+
+    async def _try(self, tries: list[_Try], eventual: bool, deadline: float) -> None:
+        await self._find_keys(tries, deadline)
+        while left := [one for one in tries if one.outcome is None]:
+            await self._round(left, eventual, deadline)
+            if any(one.outcome is None for one in left):
+                if asyncio.get_running_loop().time() >= deadline:
+                    break
+                await asyncio.sleep(PAUSE_S)
+
+    async def _find_keys(self, tries: list[_Try], deadline: float) -> None:
+        finder = self.finder()
+        for number, one in enumerate(tries, 1):
+            if number % KEYS_PER_TURN == 0:
+                await asyncio.sleep(0)
+            try:
+                one.keys = await _keys_of(one.asked, finder, deadline)
+            except KotobaError as error:
+                one.outcome = error
+
+    def finder(self) -> KeyFinder:
+        return KeyFinder(self._indexes)
+
+    async def _round(self, tries: list[_Try], eventual: bool, deadline: float) -> None:
+        soon = min(deadline, within(LOOK_S))
+        owners = await self.owners.each([key for one in tries for key in one.keys], soon)
+        sent: list[tuple[_Try, Item]] = []
+        hindered: list[_Try] = []
+        for number, one in enumerate(tries, 1):
+            if number % CREATIONS_PER_TURN == 0:
+                await asyncio.sleep(0)
+            try:
+                sent.append((one, self._item(one, owners)))
+            except RetryError as error:
+                one.hindrance = error
+                hindered.append(one)
+            except KotobaError as error:
+                one.outcome = error
+        outcomes = await self._delivery.each([item for _, item in sent], eventual, deadline)
+        for (one, item), outcome in zip(sent, outcomes, strict=True):
+            if isinstance(outcome, OperationResult):
+                one.outcome = one.asked.answer(outcome)
+            elif not _is_overtaken(one, item.operation, outcome):
+                one.outcome = outcome
+        await self._find_keys(hindered, deadline)  # maybe an index was dropped, and declared anew
+
+    def _item(self, one: _Try, owners: Mapping[UniqueKey, Digest | KotobaError]) -> Item:
+        """Raises NotFound where a key that is not merged leads to nothing, and what kept an owner
+        from being found."""
+        asked, found = one.asked, list[tuple[UniqueKey, Digest]]()
+        for key in one.keys:
+            owner = owners[key]
+            if isinstance(owner, KotobaError):
+                raise owner
+            found.append((key, owner))
+        merge = asked.operation
+        if isinstance(merge, MergeNode):
+            ((key, owner),) = found
+            return (
+                self._creation(merge, key)
+                if not owner
+                else self._placed(node_update(merge, owner), found)
+            )
+        fields = {}
+        for field_name, (_, owner) in zip(sorted(asked.keys), found, strict=True):
+            if not owner:
+                raise nothing_has(asked.keys[field_name], field_name)
+            fields[field_name] = owner
+        return self._placed(_as_executed(with_found(merge, fields), one.edge), found)
+
+    def _creation(self, merge: MergeNode, key: UniqueKey) -> Item:
+        """Beside its key: both are one entry of one log."""
+        creation, there = node_creation(merge), partition_of_key(key, self._partition_count)
+        nonce = self._random.randbytes(NONCE_BYTES)
+        made = place_among(creation, (there,), nonce, self._partition_count)
+        check_size(made.block, self.limits)
+        return Item(there, creation, made.nonce, digest=made.digest, block=made.block)
+
+    def _placed(self, operation: Operation, found: list[tuple[UniqueKey, Digest]]) -> Item:
+        is_creation = isinstance(operation, CreateNode | CreateEdge)
+        nonce = self._random.randbytes(NONCE_BYTES) if is_creation else b""
+        home = home_partition(operation, nonce, self._partition_count)
+        if home is None:
+            why = "must be given where a node is named by a key"
+            raise invalid([{"where": "source_cid", "why": why}])
+        return Item(home, operation, nonce, found=tuple(found))
+
+
+_Merged = tuple[Between, bytes]
+"""Where an edge belongs, and the values of its key."""
+
+
+class Findings:
+    """The operations of a transaction, some of which find before they write."""
+
+    def __init__(
+        self, merges: Merges, operations: Sequence[BatchOperation | FindingOperation]
+    ) -> None:
+        self._merges = merges
+        self._operations = operations
+        self._tries: dict[int, _Try] = {}
+        """Of those that merge nodes, by index."""
+        self._merged: dict[int, _Merged] = {}
+        """Of those that merge edges, by index."""
+        self._edges: dict[tuple[int, _Merged], Digest] = {}
+        """The edge that each of them found: an operation in between may delete it."""
+        self._executed: list[BatchOperation] = []
+        self.may_differ = any(isinstance(one, FindingOperation) for one in operations)
+        """Whether the same request may be other operations at its next try."""
+        self.were_sent = False
+        """To their home: what it says is about the graph."""
+
+    async def resolve(self, deadline: float) -> tuple[Sequence[BatchOperation], Found]:
+        """What to execute, and which keys led to it. Raises what is wrong, with ``index``."""
+        finder = self._merges.finder()
+        indexes = range(len(self._operations))
+        keys = [await self._keys_of(index, finder, deadline) for index in indexes]
+        asked = {
+            key: node_key
+            for one, ones in zip(self._operations, keys, strict=True)
+            if isinstance(one, FindingOperation)
+            for key, node_key in zip(ones, one.node_keys(), strict=True)
+        }
+        owners = await self._merges.owners.find(asked, deadline)
+        foreseen = Foreseen(asked, owners)
+        found: dict[int, Led] = {}
+        self._executed = []
+        for index, one in enumerate(self._operations):
+            if isinstance(one, FindingOperation):
+                resolved, found[index] = self._resolved(one, keys[index], owners, foreseen, index)
+            else:
+                resolved = one
+            try:
+                self._executed.append(foreseen.note(resolved, _own_ref(index)))
+            except KotobaError as error:
+                error.extra["index"] = index
+                raise
+        return self._executed, found
+
+    async def _keys_of(self, index: int, finder: KeyFinder, deadline: float) -> list[UniqueKey]:
+        one = self._operations[index]
+        if not isinstance(one, FindingOperation):
+            return []
+        try:
+            check_finding(one, self._merges.limits, f"operations.{index}")
+            return await _keys_of(one, finder, deadline)
+        except KotobaError as error:
+            error.extra["index"] = index
+            raise
+
+    def _resolved(
+        self,
+        asked: FindingOperation,
+        keys: Sequence[UniqueKey],
+        owners: Mapping[UniqueKey, Digest],
+        foreseen: Foreseen,
+        index: int,
+    ) -> tuple[BatchOperation, Led]:
+        merge, refs = asked.operation, dict(asked.refs)
+        if isinstance(merge, MergeNode):
+            (key,) = keys
+            holder = foreseen.holder(key)
+            if not holder:
+                return BatchOperation(node_creation(merge), asked.ref or _own_ref(index), refs), ()
+            if isinstance(holder, str):
+                refs["cid"] = holder
+                return BatchOperation(node_update(merge, b""), asked.ref, refs), ()
+            return BatchOperation(node_update(merge, holder), asked.ref, refs), foreseen.led(key)
+        fields: dict[str, Digest] = {}
+        found: Led = ()
+        for name, key in zip(sorted(asked.keys), keys, strict=True):
+            holder = foreseen.holder(key)
+            if isinstance(holder, str):
+                refs[name] = holder
+            elif owners[key]:  # whoever had it before: so two vertices may swap their keys
+                fields[name] = owners[key]
+                found += ((key, owners[key]),)
+            else:
+                raise nothing_has(asked.keys[name], name, index=index)
+        operation = with_found(merge, fields)
+        if isinstance(operation, MergeEdge):
+            return self._merged_edge(operation, asked.ref, refs, foreseen, index), found
+        return BatchOperation(operation, asked.ref, refs), found
+
+    def _merged_edge(
+        self,
+        merge: MergeEdge,
+        ref: str | None,
+        refs: dict[str, str],
+        foreseen: Foreseen,
+        index: int,
+    ) -> BatchOperation:
+        """One that the transaction has made, one that is there, or else a new one."""
+        creation = BatchOperation(edge_creation(merge), ref, refs)
+        between = foreseen.between(creation)
+        self._merged[index] = merged = (between, encode_content(merge.key))
+        made = foreseen.edge(between, merge.key)
+        if isinstance(made, str):
+            return BatchOperation(UpdateEdge(b"", merge.properties), ref, {"cid": made})
+        if edge := self._edges.get((index, merged)):
+            hint = {field: name for field, name in refs.items() if field == "source_cid"}
+            return BatchOperation(edge_update(merge, edge), ref, hint)
+        return creation
+
+    def answer(self, result: TransactionResult) -> TransactionResult:
+        """``result``, as whoever asked is told it."""
+        results = [
+            one.answer(done) if isinstance(one, FindingOperation) else done
+            for one, done in zip(self._operations, result.results, strict=True)
+        ]
+        return TransactionResult(results, result.timestamp)
+
+    def is_overtaken(self, error: KotobaError) -> bool:
+        """Whether what was found is no longer so: then it is resolved once more."""
+        index = error.extra.get("index", 0)
+        asked = self._operations[index]
+        if isinstance(error, KeyMoved):
+            return True
+        if not isinstance(asked, FindingOperation):
+            return False
+        executed = self._executed[index].operation
+        if isinstance(asked.operation, MergeEdge):
+            return self._is_edge_overtaken(index, executed, error)
+        return _is_overtaken(self._tries.setdefault(index, _Try(asked)), executed, error)
+
+    def _is_edge_overtaken(self, index: int, executed: Operation, error: KotobaError) -> bool:
+        if isinstance(error, AlreadyExists):
+            self._note_edges({at: parse_cid(cid) for at, cid in error.extra["alike"].items()})
+            return True
+        gone = isinstance(error, NotFound) and isinstance(executed, UpdateEdge)
+        if not gone or not self._edges.get((index, self._merged[index])):
+            return False
+        self._note_edges({index: b""})
+        return True
+
+    def _note_edges(self, found: Mapping[int, Digest]) -> None:
+        """What a merge has found, or that there is none, is likely to hold for the same merge
+        further down; about those before it says nothing."""
+        latest: dict[_Merged, Digest] = {}
+        for index, merged in sorted(self._merged.items()):
+            if index in found:
+                latest[merged] = found[index]
+            if merged in latest:
+                self._edges[index, merged] = latest[merged]
+
+
+async def _keys_of(asked: FindingOperation, finder: KeyFinder, deadline: float) -> list[UniqueKey]:
+    return [(await finder.find(one, deadline))[0] for one in asked.node_keys()]
+
+
+def _own_ref(index: int) -> str:
+    """Of an operation that others name by a key; clients' refs do not begin so."""
+    return f"\0{index}"
+
+
+def _as_executed(operation: Operation | MergeEdge, edge: Digest) -> Operation:
+    if isinstance(operation, MergeEdge):
+        return edge_update(operation, edge) if edge else edge_creation(operation)
+    return operation
+
+
+LATE: Final = "others changed what was found each time; try again"
+
+
+def _is_overtaken(one: _Try, executed: Operation, outcome: Outcome) -> bool:
+    """Whether what was found is no longer so: then it is looked up once more."""
+    merge = one.asked.operation
+    if isinstance(outcome, KeyMoved):
+        return True
+    if isinstance(merge, MergeNode):
+        if isinstance(outcome, AlreadyExists):
+            if "existing" not in outcome.extra:
+                return False  # an operation of the same transaction has the values
+            existing = outcome.extra["existing"]
+            one.refusals = one.refusals + 1 if one.refused == existing else 1
+            one.refused = existing
+            own = (merge.label, sorted(merge.key))
+            is_own = own == (outcome.extra.get("label"), outcome.extra.get("properties"))
+            return one.refusals <= (OWN_REFUSALS if is_own else 1)
+        return isinstance(outcome, NotFound)
+    if isinstance(merge, MergeEdge):
+        if isinstance(outcome, AlreadyExists):
+            one.edge = parse_cid(outcome.extra["existing"])
+            return True
+        if isinstance(outcome, NotFound) and isinstance(executed, UpdateEdge):
+            one.edge = b""
+            return True
+    return False
+
+
+def nothing_has(node_key: NodeKey, where: str, **extra: Any) -> NotFound:
+    """Nobody has this key."""
+    detail = f"there is no {node_key.label} with {node_key.told()}"
+    return NotFound(detail, where=where, **extra)

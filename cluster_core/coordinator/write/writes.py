@@ -1,0 +1,659 @@
+"""The first half of a write's way, at the node that was asked: checked, counted and placed.
+
+Placing says in which partition an operation belongs, and gives a new entity the nonce from which
+its CID follows. Where another node leads that partition, and the client wants to go there himself,
+this is the end of it; else :mod:`~cluster_core.coordinator.write.delivery` goes on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.ports import Random
+from cluster_core.common.types import Digest, NodeId, group_of, name_of, partition_of
+from cluster_core.coordinator.write.assembly import Assembler, created_once, fingerprint_in_pauses
+from cluster_core.coordinator.write.delivery import Delivery, Outcome, as_told, unknown
+from cluster_core.coordinator.write.format1_requests import Format1Requests
+from cluster_core.coordinator.write.merges import LATE, PAUSE_S, Findings, Merges
+from cluster_core.coordinator.write.vertex_placement import (
+    PACKED_MIN,
+    StickyPlacement,
+    packed_partitions,
+)
+from cluster_core.errors import (
+    AlreadyExists,
+    Conflict,
+    IdempotencyKeyReused,
+    InternalError,
+    InvalidRequest,
+    KotobaError,
+    NameTaken,
+    NotFound,
+    NotLeader,
+    Outdated,
+    Overloaded,
+    RefusedBefore,
+    RequestError,
+    TooLarge,
+)
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.keyed_operations import FindingOperation, check_finding, in_turns, with_refs
+from cluster_core.graph.multi_op import fingerprint_of_batch
+from cluster_core.graph.operations import (
+    BatchOperation,
+    CreateEdge,
+    CreateNode,
+    Creation,
+    DeleteEdge,
+    Operation,
+    OperationResult,
+    TransactionResult,
+    UpdateEdge,
+    answer_name,
+    batch_name,
+    check_batch,
+    check_operation,
+    check_size,
+    entity_nonce,
+    fingerprint,
+    home_partition,
+    place_among,
+    place_creation,
+    request_name,
+    resolve_refs,
+    work_of,
+)
+from cluster_core.replication.router import Router
+from cluster_core.txn.items import Item, TransactionItem
+
+__all__ = ["Writes"]
+
+OPERATIONS_PER_TURN: Final = 500
+"""Operations of a batch that are checked and placed between two pauses, at some 10 us each."""
+
+
+_WATCHED: Final = ("conflict", "no_leader", "overloaded", "storage_full", "timeout", "unavailable")
+"""What a cluster may do to its clients is counted from 0 on, so that its first time is a rise."""
+
+FINDING_AT_ONCE: Final = 64
+"""Of the operations of a keyed batch that find before they write: each is a transaction."""
+
+
+class _Origin(NamedTuple):
+    """Of the operations of a batch: who sent it, under which key. With a key, ``batch`` names it
+    and ``fingerprint`` tells its content."""
+
+    principal: str
+    key: str | None = None
+    batch: bytes = b""
+    fingerprint: bytes = b""
+    packed: frozenset[int] = frozenset()
+    """The partitions that its new vertices share; none where the key names one for each."""
+
+
+LocateEdges = Callable[[list[Digest], float], Any]
+
+
+class Writes:
+    """See the module. ``locate(edges, deadline)`` finds the source of each edge that exists."""
+
+    def __init__(
+        self,
+        router: Router,
+        delivery: Delivery,
+        config: ClusterConfig,
+        partition_count: int,
+        random: Random,
+        locate: LocateEdges,
+        address_of: Callable[[NodeId], str],
+        merges: Merges,
+        format1: Format1Requests,
+    ) -> None:
+        self.merges = merges
+        self._format1 = format1
+        self.processed = 0
+        self.failures: Final = Counter(dict.fromkeys(_WATCHED, 0))
+        """By the codes of their errors."""
+        self._router = router
+        self._delivery = delivery
+        self._config = config
+        self._limits = config.limits
+        self._partition_count = partition_count
+        self._random = random
+        self._locate = locate
+        self._address_of = address_of
+        self._placement = StickyPlacement(router, partition_count, random)
+        self._assembler = Assembler(self._placement, config.limits, partition_count, random, locate)
+        self._inflight = 0
+
+    async def operation(
+        self,
+        operation: Operation,
+        *,
+        eventual: bool,
+        idempotency_key: str | None,
+        principal: str,
+        nonce: bytes | None,
+        forward: bool,
+        deadline: float,
+    ) -> OperationResult:
+        """One operation. Without ``forward``, raises NotLeader where another node leads."""
+        check_operation(operation, self._limits)
+        self._enter(1)
+        try:
+            item: Item | None
+            if idempotency_key is not None and self._format1.may_exist:
+                first = await self._format1.operation(
+                    operation, principal, idempotency_key, deadline
+                )
+                if first is not None:
+                    self.processed += 1
+                    return first
+            if idempotency_key is not None and not isinstance(operation, CreateNode):
+                item = await self._claimed(operation, idempotency_key, principal, deadline)
+            elif (item := self._item_alone(operation, idempotency_key, principal, nonce)) is None:
+                item = await self._located(operation, deadline)
+            elif not forward:
+                await self._require_leader_here(item, deadline)
+            result = await self._delivered(item, eventual, deadline)
+        except NotLeader:
+            raise  # a redirect is no failure
+        except KotobaError as error:
+            self.failures[error.code] += 1
+            raise
+        finally:
+            self._inflight -= 1
+        self.processed += 1
+        return result
+
+    async def finding(
+        self,
+        asked: FindingOperation,
+        *,
+        eventual: bool,
+        idempotency_key: str | None,
+        principal: str,
+        deadline: float,
+    ) -> OperationResult:
+        """One operation that finds before it writes, wherever that leads."""
+        check_finding(asked, self._limits)
+        if idempotency_key is not None:
+            try:
+                done = await self.transaction(
+                    [asked], idempotency_key=idempotency_key, principal=principal, deadline=deadline
+                )
+            except KotobaError as error:
+                error.extra.pop("index", None)  # there is only one
+                raise
+            return done.results[0]
+        self._enter(1)
+        try:
+            (outcome,) = await self.merges.each([asked], eventual, deadline)
+        finally:
+            self._inflight -= 1
+        self._count(outcome)
+        if isinstance(outcome, KotobaError):
+            raise outcome
+        return outcome
+
+    async def batch(
+        self,
+        operations: Sequence[BatchOperation | FindingOperation],
+        *,
+        eventual: bool,
+        idempotency_key: str | None,
+        principal: str,
+        deadline: float,
+    ) -> list[Outcome]:
+        """Each operation for itself, results in order. Those that name refs wait for what they
+        name."""
+        check_batch(operations, self._limits)
+        self._enter(len(operations))
+        try:
+            origin = _Origin(principal)
+            if idempotency_key is not None:
+                origin = await self._claim_batch(operations, idempotency_key, principal, deadline)
+            outcomes: list[Outcome | None] = [None] * len(operations)
+            known: dict[str, Digest | None] = {}
+            todo = list(range(len(operations)))
+            while todo:
+                wave = [i for i in todo if _are_known(operations[i].refs, known)]
+                assert wave, "a ref names an earlier operation"
+                await self._wave(
+                    wave,
+                    operations,
+                    known,
+                    outcomes,
+                    eventual,
+                    origin,
+                    deadline,
+                )
+                done = set(wave)
+                todo = [position for position in todo if position not in done]
+        finally:
+            self._inflight -= len(operations)
+        finished = [
+            one or InternalError("an operation ended without an outcome") for one in outcomes
+        ]
+        for outcome in finished:
+            self._count(outcome)
+        return finished
+
+    async def _claim_batch(
+        self,
+        operations: Sequence[BatchOperation | FindingOperation],
+        key: str,
+        principal: str,
+        deadline: float,
+    ) -> _Origin:
+        """From now on ``key`` stands for this batch, and for how it names its vertices: a version
+        that packs none may have begun it. Raises IdempotencyKeyReused."""
+        print_ = await fingerprint_in_pauses(operations)
+        origin = _Origin(principal, key, batch_name(principal, key), print_)
+        creations = sum(isinstance(one.operation, CreateNode) for one in operations)
+        is_format1 = self._format1.may_exist and await self._format1.has_batch(
+            operations, principal, key, print_, deadline
+        )
+        if creations >= PACKED_MIN and not is_format1:
+            asked = self._assembler.named(key, principal, fingerprint_of_batch(print_, packed=True))
+            with suppress(IdempotencyKeyReused):
+                await self._delivery.transaction(asked, deadline)
+                packed = packed_partitions(asked.partition, self._partition_count)
+                return origin._replace(packed=packed)
+        asked = self._assembler.named(key, principal, fingerprint_of_batch(print_))
+        await self._delivery.transaction(asked, deadline)
+        return origin
+
+    async def transaction(
+        self,
+        operations: Sequence[BatchOperation | FindingOperation],
+        *,
+        idempotency_key: str | None,
+        principal: str,
+        deadline: float,
+    ) -> TransactionResult:
+        """All of ``operations`` or none, at one timestamp. Raises the error of the first that
+        failed, with its ``index``."""
+        self._enter(len(operations))
+        try:
+            result = await self._transact(operations, idempotency_key, principal, deadline)
+        except KotobaError as error:
+            self.failures[error.code] += 1
+            raise
+        finally:
+            self._inflight -= len(operations)
+        self.processed += len(operations)
+        return result
+
+    async def statement(self, item: TransactionItem, deadline: float) -> TransactionResult:
+        """What a statement has assembled itself. However large, it leaves room for others."""
+        count = min(len(item.operations), self._limits.transaction_operations_max)
+        self._enter(count)
+        try:
+            result = await self._delivery.transaction(item, deadline)
+        except (Outdated, NameTaken):
+            raise  # it runs again
+        except KotobaError as error:
+            self.failures[error.code] += 1
+            raise
+        finally:
+            self._inflight -= count
+        self.processed += len(item.operations)
+        return result
+
+    def partition_here(self) -> int | None:
+        """One that is led here, for new vertices that shall live together."""
+        return self._placement.partition()
+
+    async def _transact(
+        self,
+        operations: Sequence[BatchOperation | FindingOperation],
+        idempotency_key: str | None,
+        principal: str,
+        deadline: float,
+        *,
+        refuses_for_good: bool = True,
+    ) -> TransactionResult:
+        findings = Findings(self.merges, operations)
+        if idempotency_key is None:
+            return await self._find_and_transact(findings, None, principal, b"", deadline)
+        if self._format1.may_exist:
+            first = await self._format1.transaction(
+                operations, principal, idempotency_key, deadline
+            )
+            if first is not None:
+                return first
+        print_ = await fingerprint_in_pauses(operations)
+        try:
+            return await self._find_and_transact(
+                findings, idempotency_key, principal, print_, deadline
+            )
+        except RequestError as error:
+            # Said here, these are about the request, whatever the graph holds: no try does more.
+            # But the indexes may be others than they were when an earlier try found its nodes.
+            is_unsound = isinstance(error, InvalidRequest | TooLarge) and not findings.were_sent
+            if is_unsound and not findings.may_differ:
+                raise
+            asked = self._assembler.named(idempotency_key, principal, print_)
+            if is_unsound or not refuses_for_good:
+                asked = msgspec.structs.replace(asked, asks=True)
+            earlier = await self._refused(asked, error, deadline)
+            return findings.answer(created_once(earlier))
+
+    async def _refused(
+        self, asked: TransactionItem, error: RequestError, deadline: float
+    ) -> TransactionResult:
+        """Have it remembered that ``asked`` ends with ``error``, unless it only asks, and raise
+        that. An earlier try may have got another answer, and may have been what was in the way:
+        then that counts."""
+        if isinstance(error, RefusedBefore):
+            raise error.refusal from None
+        if isinstance(error, IdempotencyKeyReused):
+            raise error
+        refusal = msgspec.structs.replace(asked, refusal=error.fields())
+        try:
+            earlier = await self._delivery.transaction(refusal, deadline)
+        except RefusedBefore as before:
+            raise before.refusal from None
+        if not earlier.results:
+            raise error
+        return earlier
+
+    async def _find_and_transact(
+        self,
+        findings: Findings,
+        idempotency_key: str | None,
+        principal: str,
+        print_: bytes,
+        deadline: float,
+    ) -> TransactionResult:
+        """Assembled anew where a creation needs another name, for other operations may name it, and
+        where what operations had found is no longer so."""
+        taken: Counter[int] = Counter()
+        unsure = False
+        while True:
+            resolved, found = await findings.resolve(deadline)
+            item, workers = await self._assembler.assemble(
+                resolved, idempotency_key, principal, deadline, taken, found, print_
+            )
+            findings.were_sent = True
+            try:
+                result = await self._delivery.transaction(item, deadline)
+            except RequestError as error:
+                unsure = error.extra.pop("unsure", False) or unsure
+                is_late = asyncio.get_running_loop().time() >= deadline
+                if isinstance(error, NameTaken) and not is_late:
+                    taken[error.extra["index"]] += 1
+                elif not findings.is_overtaken(error):
+                    is_open = unsure and isinstance(error, AlreadyExists)
+                    told = unknown() if is_open else as_told(error)
+                    if told is error:
+                        raise
+                    raise told from error
+                elif is_late:
+                    raise (unknown() if unsure else Conflict(LATE)) from error
+                else:
+                    await asyncio.sleep(PAUSE_S)
+            else:
+                return findings.answer(self._assembler.unfolded(resolved, item, workers, result))
+
+    # Steps of both.
+
+    def _enter(self, count: int) -> None:
+        bound = max(self._limits.inflight_requests_max, count)
+        if self._inflight + count > bound and self._inflight:
+            self.failures[Overloaded.code] += 1
+            name, limit = "inflight_requests_max", self._limits.inflight_requests_max
+            detail = f"{limit} writes are in flight at this node ({name})"
+            raise Overloaded(detail, limit=limit, name=name)
+        self._inflight += count
+
+    def _count(self, outcome: Outcome) -> None:
+        if isinstance(outcome, KotobaError):
+            self.failures[outcome.code] += 1
+        else:
+            self.processed += 1
+
+    async def _wave(
+        self,
+        wave: list[int],
+        operations: Sequence[BatchOperation | FindingOperation],
+        known: dict[str, Digest | None],
+        outcomes: list[Outcome | None],
+        eventual: bool,
+        origin: _Origin,
+        deadline: float,
+    ) -> None:
+        items: list[tuple[int, Item]] = []
+        lost: list[tuple[int, Operation]] = []
+        finding: list[tuple[int, FindingOperation]] = []
+        unpaused = 0
+        partitions = self._placement.for_batch(len(wave))
+        for position in wave:
+            one = operations[position]
+            unpaused += work_of(one.operation)
+            if unpaused >= OPERATIONS_PER_TURN:
+                unpaused = 0
+                await asyncio.sleep(0)
+            try:
+                if isinstance(one, FindingOperation):
+                    check_finding(one, self._limits)
+                    finding.append((position, with_refs(one, known)))
+                    continue
+                operation = resolve_refs(one, known)
+                check_operation(operation, self._limits)
+                item = self._batch_item(operation, partitions, origin, position)
+            except KotobaError as error:
+                outcomes[position] = error
+                continue
+            if item is None:
+                lost.append((position, operation))
+            else:
+                items.append((position, item))
+        if lost:
+            found = await self._locate_all(lost, outcomes, deadline)
+            items += [(position, _answered(item, origin, position)) for position, item in found]
+        if origin.key is not None and self._format1.may_exist:
+            asked = [(position, item.operation) for position, item in items]
+            first = await self._format1.batch_outcomes(
+                asked, origin.principal, origin.key, deadline
+            )
+            for position, answered in first.items():
+                outcomes[position] = answered
+            items = [(position, item) for position, item in items if position not in first]
+        results = await self._delivery.each([item for _, item in items], eventual, deadline)
+        for (position, _), result in zip(items, results, strict=True):
+            outcomes[position] = result
+        for turn in in_turns(finding):
+            await self._find_all(turn, outcomes, eventual, origin, deadline)
+        for position in wave:
+            ref, outcome = operations[position].ref, outcomes[position]
+            if ref is not None:
+                known[ref] = outcome.digest if isinstance(outcome, OperationResult) else None
+
+    async def _find_all(
+        self,
+        finding: list[tuple[int, FindingOperation]],
+        outcomes: list[Outcome | None],
+        eventual: bool,
+        origin: _Origin,
+        deadline: float,
+    ) -> None:
+        """Under an Idempotency-Key each is a request of its own, which its place in the batch
+        names; but as of all of a batch, a refusal is not remembered."""
+        if origin.key is None:
+            found = await self.merges.each([one for _, one in finding], eventual, deadline)
+        else:
+            turns = asyncio.Semaphore(FINDING_AT_ONCE)
+
+            async def alone(position: int, one: FindingOperation) -> Outcome:
+                key = f"{origin.key}\0{position}"
+                async with turns:
+                    try:
+                        done = await self._transact(
+                            [one], key, origin.principal, deadline, refuses_for_good=False
+                        )
+                    except KotobaError as error:
+                        error.extra.pop("index", None)
+                        return error
+                    return done.results[0]
+
+            found = await asyncio.gather(*(alone(position, one) for position, one in finding))
+        for (position, _), outcome in zip(finding, found, strict=True):
+            outcomes[position] = outcome
+
+    def _created_here(self, operation: CreateNode) -> Item | None:
+        made = self._placement.place(operation)
+        return None if made is None else self._created(operation, made)
+
+    def _created(self, operation: CreateNode, made: Creation) -> Item:
+        check_size(made.block, self._limits)
+        return Item(made.partition, operation, made.nonce, digest=made.digest, block=made.block)
+
+    def _batch_item(
+        self, operation: Operation, partitions: frozenset[int], origin: _Origin, index: int
+    ) -> Item | None:
+        """``partitions`` are for creations without a key."""
+        principal, key, batch, fingerprint, packed = origin
+        if packed and key is not None and isinstance(operation, CreateNode):
+            nonce = entity_nonce(principal, key, index, 0)
+            return self._created(
+                operation, place_among(operation, packed, nonce, self._partition_count)
+            )
+        if key is None and isinstance(operation, CreateNode):
+            made = self._placement.place_in(partitions, operation)
+            if made is not None:
+                return self._created(operation, made)
+        if key is None or not isinstance(operation, (CreateNode, CreateEdge)):
+            alone = self._item(operation)
+            return None if alone is None else _answered(alone, origin, index)
+        if isinstance(operation, CreateEdge):  # who executes it makes the block
+            home = partition_of(operation.source, self._partition_count)
+            nonce = entity_nonce(principal, key, index, 0)
+            return Item(home, operation, nonce, fingerprint=fingerprint, batch=batch)
+        made = place_creation(operation, principal, key, index, self._partition_count)
+        item = self._created(operation, made)
+        return msgspec.structs.replace(item, fingerprint=fingerprint, batch=batch)
+
+    def _item_alone(
+        self, operation: Operation, key: str | None, principal: str, nonce: bytes | None
+    ) -> Item | None:
+        """As :meth:`_item`, of a request; only a vertex's creation may have a ``key`` here."""
+        if not isinstance(operation, CreateNode):
+            return self._item(operation, nonce)
+        if key is not None:
+            made = place_creation(operation, principal, key, 0, self._partition_count)
+            check_size(made.block, self._limits)
+            name, print_ = request_name(principal, key), fingerprint(operation)
+            return Item(made.partition, operation, made.nonce, name, print_)
+        created = self._created_here(operation) if nonce is None else None
+        return created or self._item(operation, nonce)
+
+    async def _claimed(
+        self, operation: Operation, key: str, principal: str, deadline: float
+    ) -> Item:
+        """An operation that is not placed by its ``key``, which stands for it from now on, and for
+        no other. Its answer is remembered where it writes: so it need be no transaction of both
+        places, for which others would wait who write to the same entity."""
+        nonce = None
+        if isinstance(operation, CreateEdge):
+            made = place_creation(operation, principal, key, 0, self._partition_count)
+            check_size(made.block, self._limits)
+            nonce = made.nonce
+        asked = self._assembler.named(key, principal, fingerprint(operation))
+        try:
+            item = self._item(operation, nonce) or await self._located(operation, deadline)
+            if item.partition != asked.partition:  # else the answer itself will be there
+                await self._delivery.transaction(asked, deadline)
+        except RequestError as error:
+            await self._refused(asked, error, deadline)
+            raise
+        return msgspec.structs.replace(item, dedupe=asked.dedupe, fingerprint=asked.fingerprint)
+
+    def _item(self, operation: Operation, nonce: bytes | None = None) -> Item | None:
+        """The operation with its nonce and its place; None when only a look-up can tell where an
+        edge lives."""
+        if isinstance(operation, CreateNode | CreateEdge):
+            nonce = nonce or self._random.randbytes(16)
+        partition = home_partition(operation, nonce, self._partition_count)
+        return None if partition is None else Item(partition, operation, nonce or b"")
+
+    async def _delivered(self, item: Item, eventual: bool, deadline: float) -> OperationResult:
+        try:
+            return await self._delivery.one(item, eventual, deadline)
+        except RequestError as error:
+            if not item.dedupe:
+                raise
+            asked = TransactionItem(item.partition, [], item.dedupe, item.fingerprint)
+            return (await self._refused(asked, error, deadline)).results[0]
+
+    async def _located(self, operation: Operation, deadline: float) -> Item:
+        outcomes: list[Outcome | None] = [None]
+        found = await self._locate_all([(0, operation)], outcomes, deadline)
+        if isinstance(outcomes[0], KotobaError):
+            raise outcomes[0]
+        return found[0][1]
+
+    async def _locate_all(
+        self,
+        lost: list[tuple[int, Operation]],
+        outcomes: list[Outcome | None],
+        deadline: float,
+    ) -> list[tuple[int, Item]]:
+        """Ask all partitions for the edges among ``lost``; what is nowhere is not found. Where that
+        cannot be asked, these alone fail: others of their batch may have been executed."""
+        digests = [_edge_of(operation) for _, operation in lost]
+        try:
+            sources: dict[Digest, Digest] = await self._locate(digests, deadline)
+        except KotobaError as error:
+            for position, _ in lost:
+                outcomes[position] = error
+            return []
+        items = []
+        for (position, operation), digest in zip(lost, digests, strict=True):
+            source = sources.get(digest)
+            if source is None:
+                cid = cid_text(digest)
+                outcomes[position] = NotFound(f"there is no edge {cid}", cid=cid)
+                continue
+            placed = msgspec.structs.replace(operation, source=source)
+            item = self._item(placed)
+            assert item is not None
+            items.append((position, item))
+        return items
+
+    async def _require_leader_here(self, item: Item, deadline: float) -> None:
+        group = group_of(item.partition)
+        node = await self._router.find_leader(group, deadline)
+        if node != self._router.node_id:
+            leader = {"node_id": name_of(node), "address": self._address_of(node)}
+            extra: dict[str, Any] = {"leader": leader}
+            if item.nonce:
+                extra["nonce"] = item.nonce.hex()
+            raise NotLeader(f"{name_of(node)} leads partition {item.partition}", **extra)
+
+
+def _are_known(refs: dict[str, str], known: dict[str, Digest | None]) -> bool:
+    return not refs or all(name in known for name in refs.values())
+
+
+def _answered(item: Item, origin: _Origin, index: int) -> Item:
+    """An update or a deletion of a batch: under a key its answer is remembered."""
+    if not origin.batch:
+        return item
+    dedupe = answer_name(origin.batch, index)
+    return msgspec.structs.replace(
+        item, dedupe=dedupe, fingerprint=origin.fingerprint, batch=origin.batch
+    )
+
+
+def _edge_of(operation: Operation) -> Digest:
+    assert isinstance(operation, UpdateEdge | DeleteEdge)
+    return operation.digest

@@ -1,0 +1,280 @@
+"""Patterns are checked: those to be found become a graph, those to be made a list of elements."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import (
+    Create,
+    Graph,
+    Link,
+    NamedPath,
+    NewNode,
+    NewRelationship,
+)
+from cluster_core.cypher.binder.expressions import check, check_condition, conjuncts, slots_of
+from cluster_core.cypher.binder.scopes import Scope
+from cluster_core.cypher.errors import syntax_error
+from cluster_core.cypher.parser import expressions
+from cluster_core.cypher.parser.expressions import (
+    ElementPattern,
+    Expression,
+    NodePattern,
+    PathPattern,
+    RelationshipPattern,
+    Slot,
+)
+from cluster_core.cypher.values import Kind
+
+__all__ = ["PATTERN_NODES_MAX", "check_creation", "check_graph", "check_merge"]
+
+PATTERN_NODES_MAX: Final = 100
+"""In the patterns of one clause that searches; a statement has room for five such clauses."""
+_PAIRS_MAX: Final = 5 * PATTERN_NODES_MAX**2
+
+
+def check_graph(patterns: list[PathPattern], where: Expression | None, scope: Scope) -> Graph:
+    """Its new variables are added to ``scope``."""
+    return _GraphChecker(scope).check(patterns, where)
+
+
+class _GraphChecker:
+    def __init__(self, scope: Scope) -> None:
+        self.scope = scope
+        self.findings = scope.findings
+        self.graph = Graph()
+        self.elements: list[tuple[ElementPattern, int, Link | None]] = []
+        self.relationship_names: set[str] = set()
+
+    def check(self, patterns: list[PathPattern], where: Expression | None) -> Graph:
+        nodes = sum(len(pattern.nodes) for pattern in patterns)
+        self.findings.graphs += 1
+        self.findings.pairs += nodes**2
+        if nodes > PATTERN_NODES_MAX or self.findings.pairs > _PAIRS_MAX:
+            sentence = f"too much to plan: search for at most {PATTERN_NODES_MAX} nodes at a time"
+            raise syntax_error("PatternTooLarge", sentence, patterns[0].start)
+        first = len(self.findings.names)
+        for pattern in patterns:
+            self._path(pattern)
+        graph = self.graph
+        graph.declares = set(range(first, len(self.findings.names)))
+        # Only now, for a property of one element may name another that stands behind it.
+        for element, slot, link in self.elements:
+            self._conditions(element, slot, link)
+        if where is not None:
+            conditions = conjuncts(check_condition(where, self.scope))
+            graph.conditions += conditions
+            graph.post_filters = _post_filters(graph, conditions)
+        for condition in graph.conditions:
+            if isinstance(condition, expressions.HasLabels):
+                self.findings.labels.update(condition.labels.names("all") or ())
+        self.findings.has_choices |= self.findings.graphs > 1 or not _has_one_beginning(graph)
+        return graph
+
+    def _path(self, pattern: PathPattern) -> None:
+        if pattern.shortest and len(pattern.relationships) != 1:
+            sentence = "a shortest path is between two nodes: shortestPath((a)-[*]-(b))"
+            raise syntax_error("InvalidRelationshipPattern", sentence, pattern.start)
+        first = left = self._node(pattern.nodes[0])
+        links = []
+        for relationship, node in zip(pattern.relationships, pattern.nodes[1:], strict=True):
+            if pattern.shortest and not pattern.selector and relationship.length is None:
+                relationship.length = (1, 1)
+            link = self._link(relationship, left)
+            link.right = left = self._node(node)
+            link.shortest, link.selector = pattern.shortest, pattern.selector
+            links.append(link.slot)
+        if pattern.variable is not None:
+            slot = self.scope.declare(pattern.variable, Kind.PATH)
+            self.graph.paths.append(NamedPath(slot, first, links))
+
+    def _node(self, node: NodePattern) -> int:
+        slot = _slot_of(node, Kind.NODE, self.scope)
+        if slot not in self.graph.nodes:
+            self.graph.nodes.append(slot)
+        self.elements.append((node, slot, None))
+        return slot
+
+    def _link(self, relationship: RelationshipPattern, left: int) -> Link:
+        slot = _slot_of(
+            relationship, Kind.LIST if relationship.length else Kind.RELATIONSHIP, self.scope
+        )
+        if variable := relationship.variable:
+            if variable.name in self.relationship_names:
+                sentence = f"`{variable.name}` is here twice, but no relationship is walked twice"
+                raise syntax_error("RelationshipUniquenessViolation", sentence, variable.start)
+            self.relationship_names.add(variable.name)
+        names = relationship.labels.names("any") if relationship.labels else None
+        types = tuple(dict.fromkeys(names)) if names else None
+        self.findings.types.update(types or ())
+        link = Link(slot, left, left, relationship.direction, types, relationship.length)
+        link.clause = self.findings.graphs
+        self.graph.links.append(link)
+        self.elements.append((relationship, slot, link))
+        return link
+
+    def _conditions(self, element: ElementPattern, slot: int, link: Link | None) -> None:
+        scope = self.scope
+        if link is not None and link.length is not None:  # in here, its name means each of them
+            scope = scope.inner()
+            slot = self.findings.slot(Kind.RELATIONSHIP)
+            if element.variable is not None:
+                scope.own[element.variable.name] = slot
+        conditions = _equalities(element, slot, scope)
+        if element.labels is not None and (link is None or link.types is None):
+            conditions.insert(
+                0, expressions.HasLabels(Slot(slot), element.labels, start=element.start)
+            )
+        if element.where is not None:
+            conditions += conjuncts(check_condition(element.where, scope))
+        if link is not None and link.length is not None:
+            link.each = [(slot, condition) for condition in conditions]
+        else:
+            self.graph.conditions += conditions
+
+
+def _post_filters(graph: Graph, where: list[Expression]) -> list[Expression]:
+    """Return the conditions that read a selected path. The others commute with the selection."""
+    selected = {link.slot for link in graph.links if link.selector}
+    selected |= {path.slot for path in graph.paths if not selected.isdisjoint(path.links)}
+    return [it for it in where if selected & slots_of(it)] if selected else []
+
+
+def _has_one_beginning(graph: Graph) -> bool:
+    """A single node, or one hop from a CID: no census could tell a better way."""
+    if len(graph.nodes) == 1 and not graph.links:
+        return all(
+            slots_of(it) <= graph.declares
+            or (isinstance(it, expressions.Binary) and it.operator == "=")
+            for it in graph.conditions
+        )
+    if len(graph.nodes) != 2 or len(graph.links) != 1:
+        return False
+    return any(
+        isinstance(it, expressions.Binary)
+        and it.operator == "="
+        and isinstance(it.left, expressions.Call)
+        and it.left.name in ("elementid", "id")
+        and isinstance(it.right, expressions.Parameter | expressions.Constant)
+        for it in graph.conditions
+    )
+
+
+def _slot_of(element: ElementPattern, kind: Kind, scope: Scope) -> int:
+    variable = element.variable
+    if variable is None or scope.find(variable.name) is None:
+        return scope.declare(variable, kind)
+    slot = scope.use(variable).index
+    if not (found := scope.findings.kinds[slot]) & kind:
+        sentence = f"`{variable.name}` is {found}, and cannot be {kind} here"
+        raise syntax_error("VariableTypeConflict", sentence, variable.start)
+    return slot
+
+
+def _equalities(element: ElementPattern, slot: int, scope: Scope) -> list[Expression]:
+    properties = element.properties
+    if properties is None:
+        return []
+    if not isinstance(properties, expressions.MapOf):
+        sentence = "a parameter cannot stand for all properties here: write {name: $map.name}"
+        raise syntax_error("InvalidParameterUse", sentence, properties.start)
+    return [
+        expressions.Binary(
+            "=", expressions.Property(Slot(slot), key), check(value, scope), start=value.start
+        )
+        for key, value in zip(properties.keys, properties.values, strict=True)
+    ]
+
+
+def check_creation(patterns: list[PathPattern], scope: Scope) -> Create:
+    create = Create([], [])
+    for pattern in patterns:
+        _refuse_what_is_not_made(pattern, scope, merging=False)
+        nodes = [_created_node(node, scope, create) for node in pattern.nodes]
+        links = []
+        for index, relationship in enumerate(pattern.relationships):
+            properties = _properties(relationship, scope)
+            links.append(scope.declare(relationship.variable, Kind.RELATIONSHIP))
+            create.elements.append(
+                _new_relationship(relationship, links[-1], nodes[index : index + 2], properties)
+            )
+        if pattern.variable is not None:
+            slot = scope.declare(pattern.variable, Kind.PATH)
+            create.paths.append(NamedPath(slot, nodes[0], links))
+    return create
+
+
+def check_merge(pattern: PathPattern, scope: Scope) -> tuple[Graph, Create]:
+    """How it is found, and how it is made: into the same slots."""
+    _refuse_what_is_not_made(pattern, scope, merging=True)
+    before = Scope(scope.findings, scope.own, scope.outer)
+    checker = _GraphChecker(scope)
+    graph = checker.check([pattern], None)
+    create = Create([], graph.paths)
+    nodes: list[int] = []
+    for node, slot, link in checker.elements:
+        if link is None:
+            if slot in graph.declares and slot not in nodes:
+                create.elements.append(NewNode(slot, _labels(node), _properties(node, before)))
+            else:
+                _refuse_if_described(node, scope)
+            nodes.append(slot)
+    for relationship, link in zip(pattern.relationships, graph.links, strict=True):
+        ends, properties = [link.left, link.right], _properties(relationship, before)
+        create.elements.append(_new_relationship(relationship, link.slot, ends, properties))
+    return graph, create
+
+
+def _refuse_what_is_not_made(pattern: PathPattern, scope: Scope, *, merging: bool) -> None:
+    if not pattern.relationships and (variable := pattern.nodes[0].variable):
+        scope.refuse_if_bound(variable)
+    conditions = [it.where for it in (*pattern.nodes, *pattern.relationships) if it.where]
+    if pattern.shortest or conditions:
+        sentence = "WHERE and shortest paths are for patterns that are matched, not made"
+        raise syntax_error("UnexpectedSyntax", sentence, pattern.start)
+    for it in pattern.relationships:
+        if it.variable is not None:
+            scope.refuse_if_bound(it.variable)
+        if it.length is not None:
+            sentence = "a relationship that is made has no variable length"
+            raise syntax_error("CreatingVarLength", sentence, it.start)
+        if it.labels is None or len(it.labels.names("any") or ()) != 1:
+            sentence = "a relationship that is made has exactly one type, as in -[:KNOWS]->"
+            raise syntax_error("NoSingleRelationshipType", sentence, it.start)
+        if it.direction == "both" and not merging:
+            sentence = "a relationship that is made has one direction: -[…]-> or <-[…]-"
+            raise syntax_error("RequiresDirectedRelationship", sentence, it.start)
+
+
+def _created_node(node: NodePattern, scope: Scope, create: Create) -> int:
+    if node.variable is not None and scope.find(node.variable.name) is not None:
+        _refuse_if_described(node, scope)
+        return _slot_of(node, Kind.NODE, scope)
+    properties = _properties(node, scope)
+    slot = scope.declare(node.variable, Kind.NODE)
+    create.elements.append(NewNode(slot, _labels(node), properties))
+    return slot
+
+
+def _refuse_if_described(node: ElementPattern, scope: Scope) -> None:
+    if node.variable is not None and (node.labels or node.properties):
+        scope.refuse_if_bound(node.variable)
+
+
+def _new_relationship(
+    pattern: RelationshipPattern, slot: int, ends: list[int], properties: Expression | None
+) -> NewRelationship:
+    source, target = reversed(ends) if pattern.direction == "in" else ends
+    return NewRelationship(slot, _labels(pattern)[0], source, target, properties)
+
+
+def _labels(element: ElementPattern) -> list[str]:
+    names = [] if element.labels is None else element.labels.names("all")
+    if names is None:
+        sentence = "name the labels of what is made, as in (:A:B)"
+        raise syntax_error("UnexpectedSyntax", sentence, element.start)
+    return names
+
+
+def _properties(element: ElementPattern, scope: Scope) -> Expression | None:
+    return None if element.properties is None else check(element.properties, scope)

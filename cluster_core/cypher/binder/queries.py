@@ -1,0 +1,268 @@
+"""A query is checked, clause by clause."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final, Literal
+
+from cluster_core.cypher.binder import bound_tree
+from cluster_core.cypher.binder.calls import check_call
+from cluster_core.cypher.binder.expressions import check, is_aggregate
+from cluster_core.cypher.binder.patterns import check_creation, check_graph, check_merge
+from cluster_core.cypher.binder.projections import check_amount, check_projection
+from cluster_core.cypher.binder.scopes import Findings, Scope
+from cluster_core.cypher.binder.type_inference import item_kind, require
+from cluster_core.cypher.errors import CypherError, syntax_error
+from cluster_core.cypher.parser import clauses as tree
+from cluster_core.cypher.parser import expressions
+from cluster_core.cypher.parser.expressions import Expression, Placed, Slot, Variable
+from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
+from cluster_core.cypher.procedures import SHOWN
+from cluster_core.cypher.values import Kind
+
+__all__ = ["check_statement"]
+
+Place = Literal["statement", "call", "expression"]
+
+_WRITING: Final = (tree.Create, tree.Merge, tree.Update, tree.Delete, tree.Foreach)
+
+
+def check_statement(query: tree.Query) -> tuple[bound_tree.Query, Findings]:
+    """Raises the first fault as a CypherError that has its offset."""
+    findings = Findings(_nested)
+    result = _query(query, Scope(findings), "statement")
+    if 0 < findings.writes_in_transactions < findings.writes:
+        raise _misplaced("beside CALL { … } IN TRANSACTIONS nothing else can write", query)
+    return result, findings
+
+
+def _query(
+    query: tree.Query, scope: Scope, place: Place, importable: Scope | None = None
+) -> bound_tree.Query:
+    """``importable``: what a ``WITH`` at the beginning of a branch sees."""
+    findings = scope.findings
+    writes_before = findings.writes
+    branches = []
+    for clauses in query.branches:
+        first = clauses[0]
+        imports = importable is not None and isinstance(first, tree.Projection) and not first.final
+        own = importable.visible() if importable is not None and imports else None
+        branches.append(_Branch(Scope(findings, own, scope.outer), place, clauses))
+    columns = branches[0].columns
+    for branch, clauses in zip(branches, query.branches, strict=True):
+        if branch.columns.keys() != columns.keys():
+            sentence = "all parts of a UNION must return columns of the same names"
+            raise syntax_error("DifferentColumnsInUnion", sentence, clauses[-1].start)
+    if len(branches) > 1 or place == "call":
+        columns = _common_columns(branches, findings)
+    writes = findings.writes > writes_before
+    return bound_tree.Query([it.clauses for it in branches], query.distinct, columns, writes)
+
+
+def _common_columns(branches: list[_Branch], findings: Findings) -> dict[str, int]:
+    columns = {}
+    for name in branches[0].columns:
+        kinds = {findings.kinds[branch.columns[name]] for branch in branches}
+        columns[name] = findings.slot(kinds.pop() if len(kinds) == 1 else Kind.ANY, name)
+    for branch in branches:
+        copies: list[bound_tree.Assignment]
+        copies = [(slot, Slot(branch.columns[name])) for name, slot in columns.items()]
+        branch.clauses.append(bound_tree.Projection(copies))
+    return columns
+
+
+class _Branch:
+    """Checks its clauses when it is made."""
+
+    def __init__(self, scope: Scope, place: Place, clauses: list[tree.Clause]) -> None:
+        self.scope = scope
+        self.findings = scope.findings
+        self.place = place
+        self.alone = place == "statement" and len(clauses) == 1
+        self.columns: dict[str, int] = {}
+        self.clauses: list[bound_tree.Clause] = []
+        for clause in clauses:
+            if _ends(clause) and clause is not clauses[-1]:
+                raise _misplaced("nothing can follow RETURN or FINISH: use WITH", clause)
+            if isinstance(clauses[0], tree.Show) and len(self.clauses) == 1:
+                _require_shown(clause, clauses[0].subject)
+            if not isinstance(clause, tree.Finish):
+                self.clauses.append(self._clause(clause))
+        self._conclude(clauses)
+
+    def _conclude(self, clauses: list[tree.Clause]) -> None:
+        last = clauses[-1]
+        shows = len(clauses) == 2 and isinstance(clauses[0], tree.Show)
+        if shows and isinstance(last, tree.Projection) and last.everything:
+            self.columns = dict(sorted(self.scope.own.items(), key=lambda column: column[1]))
+        elif shows or (self.alone and isinstance(last, tree.CallProcedure)):
+            self.columns = self.scope.own
+        elif not (_ends(last) or isinstance(last, _WRITING) or self.place == "expression"):
+            final = self.clauses[-1]
+            silent = (isinstance(final, bound_tree.CallProcedure) and not final.yields) or (
+                isinstance(final, bound_tree.CallSubquery) and not final.query.columns
+            )
+            if not silent:
+                raise _misplaced("a query ends with RETURN, or with a clause that writes", last)
+
+    def _clause(self, clause: tree.Clause) -> bound_tree.Clause:
+        scope = self.scope
+        match clause:
+            case tree.Match():
+                graph = check_graph(clause.patterns, clause.where, scope)
+                return bound_tree.Match(graph, clause.optional)
+            case tree.Unwind():
+                source = check(clause.source, scope)
+                slot = scope.declare(clause.variable, item_kind(source, self.findings))
+                return bound_tree.Unwind(source, slot)
+            case tree.Projection():
+                return self._projection(clause)
+            case tree.CallSubquery():
+                return self._subquery(clause)
+            case tree.CallProcedure():
+                return check_call(clause, scope, alone=self.alone)
+            case tree.Show():
+                call = tree.CallProcedure(clause.subject, [], "*", None)
+                return check_call(call, scope, alone=True, procedure=SHOWN[clause.subject])
+        return _writing(clause, scope)
+
+    def _projection(self, clause: tree.Projection) -> bound_tree.Clause:
+        projection, self.scope = check_projection(clause, self.scope)
+        if clause.final:
+            self.columns = self.scope.own
+            for item in clause.items:
+                if self.place == "call" and not item.named:
+                    sentence = "what a subquery returns needs a name: add AS …"
+                    raise syntax_error("NoExpressionAlias", sentence, item.start)
+        return projection
+
+    def _subquery(self, call: tree.CallSubquery) -> bound_tree.Clause:
+        scope, findings = self.scope, self.findings
+        rows = check_amount(call.rows_per_transaction, scope, "IN TRANSACTIONS")
+        if rows is not None and self.place != "statement":
+            raise _misplaced("IN TRANSACTIONS cannot be inside a subquery", call)
+        writes_before = findings.writes
+        findings.depth += SUBQUERY_NESTING
+        if call.imports is None:
+            query = _query(call.query, Scope(findings), "call", importable=scope)
+        else:
+            imported = scope
+            if call.imports != "*":
+                imported = Scope(findings, {it.name: scope.use(it).index for it in call.imports})
+            query = _query(call.query, imported.inner(), "call")
+        findings.depth -= SUBQUERY_NESTING
+        if rows is not None:
+            findings.writes += 1
+            findings.writes_in_transactions += findings.writes - writes_before
+        for name, slot in query.columns.items():
+            scope.refuse_if_bound(Variable(name, start=call.query.branches[0][-1].start))
+            scope.own[name] = slot
+        return bound_tree.CallSubquery(query, call.optional, rows)
+
+
+def _require_shown(clause: tree.Clause, subject: str) -> None:
+    """Refuse the ``YIELD`` of a column that this ``SHOW`` command does not have."""
+    shown = SHOWN[subject]
+    for item in clause.items if isinstance(clause, tree.Projection) else ():
+        column = item.expression
+        if isinstance(column, Variable) and column.name not in shown.gives:
+            message = f"{shown.name} has no column `{column.name}`, only {', '.join(shown.gives)}"
+            raise syntax_error("UndefinedVariable", message, column.start)
+
+
+def _ends(clause: tree.Clause) -> bool:
+    return isinstance(clause, tree.Finish) or (isinstance(clause, tree.Projection) and clause.final)
+
+
+def _misplaced(sentence: str, where: Placed) -> CypherError:
+    return syntax_error("InvalidClauseComposition", sentence, where.start)
+
+
+def _writing(clause: tree.Clause, scope: Scope) -> bound_tree.Clause:
+    scope.findings.writes += 1
+    match clause:
+        case tree.Create():
+            return check_creation(clause.patterns, scope)
+        case tree.Merge():
+            graph, create = check_merge(clause.pattern, scope)
+            on_create, on_match = (
+                _changes(clause.on_create, scope),
+                _changes(clause.on_match, scope),
+            )
+            return bound_tree.Merge(graph, create, on_create, on_match)
+        case tree.Update():
+            return bound_tree.Update(_changes(clause.changes, scope))
+        case tree.Delete():
+            return bound_tree.Delete([_deleted(it, scope) for it in clause.targets], clause.detach)
+        case tree.Foreach():
+            source = require(check(clause.source, scope), Kind.LIST, scope.findings, "FOREACH")
+            inner = scope.inner()
+            slot = inner.shadow(clause.variable, item_kind(source, scope.findings))
+            return bound_tree.Foreach(source, slot, [_writing(it, inner) for it in clause.clauses])
+    raise _misplaced("in FOREACH there are only clauses that write: use UNWIND", clause)
+
+
+def _changes(changes: list[tree.Change], scope: Scope) -> list[tree.Change]:
+    return [_change(change, scope) for change in changes]
+
+
+def _change(change: tree.Change, scope: Scope) -> tree.Change:
+    findings = scope.findings
+    wanted = Kind.NODE if isinstance(change, tree.SetLabels) else Kind.ELEMENT
+    change = replace(change, subject=require(check(change.subject, scope), wanted, findings, "SET"))
+    if isinstance(change, tree.SetProperty):
+        change.key, change.value = check(change.key, scope), check(change.value, scope)
+    elif isinstance(change, tree.SetProperties):
+        change.value = require(check(change.value, scope), Kind.MAP | Kind.ELEMENT, findings, "SET")
+    return change
+
+
+def _deleted(target: Expression, scope: Scope) -> Expression:
+    if isinstance(target, expressions.HasLabels):
+        raise syntax_error("InvalidDelete", "a label is taken away by REMOVE", target.start)
+    wanted = Kind.ELEMENT | Kind.PATH
+    if not isinstance(target, expressions.Binary):
+        wanted |= Kind.LIST
+    return require(check(target, scope), wanted, scope.findings, "DELETE")
+
+
+def _nested(expression: Expression, scope: Scope) -> Expression:
+    findings = scope.findings
+    first_slot, first_use = len(findings.names), len(findings.uses)
+    kind, query = _as_query(expression, scope)
+    findings.depth += SUBQUERY_NESTING
+    inner = _query(query, scope.inner(), "expression")
+    findings.depth -= SUBQUERY_NESTING
+    if inner.writes:
+        raise _misplaced("a subquery in an expression cannot write: use CALL { … }", expression)
+    if kind == "COLLECT" and len(inner.columns) != 1:
+        raise _misplaced("COLLECT { … } ends with the RETURN of one column", expression)
+    outside = sorted({slot for slot in findings.uses[first_use:] if slot < first_slot})
+    imports: list[Expression] = [Slot(slot, start=expression.start) for slot in outside]
+    return bound_tree.Nested(kind, inner, imports, start=expression.start, end=expression.end)
+
+
+def _as_query(expression: Expression, scope: Scope) -> tuple[str, tree.Query]:
+    """Patterns in expressions are short for subqueries."""
+    match expression:
+        case expressions.Subquery():
+            return expression.kind, expression.query
+        case expressions.PatternPredicate(pattern):
+            for element in (*pattern.nodes, *pattern.relationships):
+                if element.variable is not None:
+                    scope.use(element.variable)  # it cannot bring new ones
+            return "EXISTS", tree.Query([[tree.Match([pattern], None)]])
+        case expressions.PatternComprehension(pattern, condition, result):
+            if is_aggregate(result):
+                sentence = "an aggregate cannot stand in a comprehension"
+                raise syntax_error("InvalidAggregation", sentence, result.start)
+            return "COLLECT", _returning(tree.Match([pattern], condition), result)
+    assert isinstance(expression, expressions.ShortestPath)
+    path = Variable("")  # a name that nobody can type
+    match = tree.Match([replace(expression.pattern, variable=path)], None)
+    return "FIRST" if expression.pattern.shortest == "one" else "COLLECT", _returning(match, path)
+
+
+def _returning(match: tree.Match, result: Expression) -> tree.Query:
+    item = tree.Item(result, "item", True)
+    return tree.Query([[match, tree.Projection(True, False, False, [item], [], None, None, None)]])

@@ -1,0 +1,105 @@
+"""What type an expression has as far as the text tells, and where that cannot be right.
+
+Only what is wrong for every value is refused here; the rest is found when it runs.
+"""
+
+from __future__ import annotations
+
+from functools import reduce
+from operator import or_
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import Nested
+from cluster_core.cypher.binder.scopes import Findings
+from cluster_core.cypher.errors import COMPILE_TIME, CypherError, syntax_error
+from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
+from cluster_core.cypher.parser import expressions
+from cluster_core.cypher.parser.expressions import Expression
+from cluster_core.cypher.values import Kind, kind_of
+
+__all__ = ["check_operands", "item_kind", "kind", "require"]
+
+_SCALABLE: Final = Kind.NUMBER | Kind.DURATION
+_WITH_KEYS: Final = Kind.MAP | Kind.ELEMENT | Kind.TEMPORAL
+_JOINABLE: Final = Kind.STRING | Kind.LIST
+_OPERANDS: Final = {
+    "-": (Kind.NUMBER | Kind.TEMPORAL, _SCALABLE),
+    "*": (_SCALABLE, _SCALABLE),
+    "/": (_SCALABLE, Kind.NUMBER),
+    "%": (Kind.NUMBER, Kind.NUMBER),
+    "^": (Kind.NUMBER, Kind.NUMBER),
+    "||": (_JOINABLE, _JOINABLE),
+    "IN": (Kind.ANY, Kind.LIST),
+}
+_RESULTS: Final = {
+    "+": Kind.NUMBER | Kind.TEMPORAL | _JOINABLE | Kind.BYTES,
+    "-": Kind.NUMBER | Kind.TEMPORAL,
+    "*": _SCALABLE,
+    "/": _SCALABLE,
+    "%": Kind.NUMBER,
+    "^": Kind.FLOAT,
+    "||": _JOINABLE,
+    "EXISTS": Kind.BOOLEAN,
+    "COUNT": Kind.INTEGER,
+    "COLLECT": Kind.LIST,
+    "FIRST": Kind.PATH,
+}
+_ALWAYS: Final[dict[type, Kind]] = {
+    **dict.fromkeys((expressions.ListOf, expressions.Slice, expressions.Comprehension), Kind.LIST),
+    **dict.fromkeys((expressions.MapOf, expressions.MapProjection), Kind.MAP),
+    **dict.fromkeys(
+        (expressions.HasLabels, expressions.Connective, expressions.Quantifier), Kind.BOOLEAN
+    ),
+}
+
+
+def kind(expression: Expression, findings: Findings) -> Kind:
+    """Of one that was checked."""
+    match expression:
+        case expressions.Slot():
+            return findings.kinds[expression.index]
+        case expressions.Constant():
+            return kind_of(expression.value)
+        case expressions.Binary() | expressions.Unary():
+            return _RESULTS.get(expression.operator, Kind.BOOLEAN)
+        case expressions.Call():
+            return (FUNCTIONS.get(expression.name) or AGGREGATES[expression.name]).gives
+        case Nested():
+            return _RESULTS[expression.kind]
+    return _ALWAYS.get(type(expression), Kind.ANY)
+
+
+def item_kind(items: Expression, findings: Findings) -> Kind:
+    if isinstance(items, expressions.ListOf) and items.items:
+        return reduce(or_, (kind(item, findings) for item in items.items))
+    return Kind.ANY
+
+
+def require(expression: Expression, wanted: Kind, findings: Findings, who: str) -> Expression:
+    if wanted is not Kind.ANY and not (found := kind(expression, findings)) & wanted:
+        sentence = f"{who} takes {wanted}, not {found}"
+        raise syntax_error("InvalidArgumentType", sentence, expression.start)
+    return expression
+
+
+def check_operands(expression: Expression, findings: Findings) -> None:
+    match expression:
+        case expressions.Property(subject):
+            found = kind(subject, findings)
+            if not found & _WITH_KEYS:
+                raise CypherError(
+                    "SyntaxError" if found is Kind.PATH else "TypeError",
+                    "InvalidArgumentType",
+                    f"{found} has no properties",
+                    phase=COMPILE_TIME,
+                    offset=subject.start,
+                )
+        case expressions.Binary(operator, left, right) if operator in _OPERANDS:
+            require(left, _OPERANDS[operator][0], findings, operator)
+            require(right, _OPERANDS[operator][1], findings, operator)
+        case expressions.Unary("-" | "+" as operator, operand):
+            require(operand, _SCALABLE, findings, operator)
+        case expressions.HasLabels(subject):
+            require(subject, Kind.ELEMENT, findings, "a test for labels")
+        case expressions.MapProjection(subject):
+            require(subject, Kind.ELEMENT | Kind.MAP, findings, "a map projection")

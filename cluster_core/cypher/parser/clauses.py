@@ -1,0 +1,178 @@
+"""The tree of a statement: queries, their clauses, and the commands about the schema."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Literal
+
+from cluster_core.cypher.parser.expressions import Expression, PathPattern, Placed, Variable
+
+
+@dataclass(slots=True)
+class Clause(Placed):
+    pass
+
+
+@dataclass(slots=True)
+class Query(Placed):
+    """One list of clauses, or the ``UNION`` of several."""
+
+    branches: list[list[Clause]]
+    distinct: bool = False
+
+
+@dataclass(slots=True)
+class Match(Clause):
+    patterns: list[PathPattern]
+    where: Expression | None
+    optional: bool = False
+
+
+@dataclass(slots=True)
+class Unwind(Clause):
+    source: Expression
+    variable: Variable
+
+
+@dataclass(slots=True)
+class Item(Placed):
+    expression: Expression
+    name: str
+    """The alias; without one the variable's name, or what was typed."""
+    named: bool
+    """Whether it has an alias or is a variable."""
+
+
+@dataclass(slots=True)
+class SortKey:
+    expression: Expression
+    descending: bool
+
+
+@dataclass(slots=True)
+class Projection(Clause):
+    """``RETURN`` if it is ``final``, else ``WITH``."""
+
+    final: bool
+    distinct: bool
+    everything: bool
+    items: list[Item]
+    order: list[SortKey]
+    skip: Expression | None
+    limit: Expression | None
+    where: Expression | None
+
+
+@dataclass(slots=True)
+class Finish(Clause):
+    pass
+
+
+@dataclass(slots=True)
+class Create(Clause):
+    patterns: list[PathPattern]
+
+
+@dataclass(slots=True)
+class SetProperty:
+    """``REMOVE n.key`` is read as ``SET n.key = null``."""
+
+    subject: Expression
+    key: Expression
+    value: Expression
+
+
+@dataclass(slots=True)
+class SetProperties:
+    subject: Expression
+    value: Expression
+    replace: bool
+
+
+@dataclass(slots=True)
+class SetLabels:
+    subject: Expression
+    labels: list[str]
+    present: bool
+
+
+Change = SetProperty | SetProperties | SetLabels
+
+
+@dataclass(slots=True)
+class Update(Clause):
+    """``SET`` or ``REMOVE``."""
+
+    changes: list[Change]
+
+
+@dataclass(slots=True)
+class Merge(Clause):
+    pattern: PathPattern
+    on_create: list[Change]
+    on_match: list[Change]
+
+
+@dataclass(slots=True)
+class Delete(Clause):
+    targets: list[Expression]
+    detach: bool
+
+
+@dataclass(slots=True)
+class Foreach(Clause):
+    variable: Variable
+    source: Expression
+    clauses: list[Clause]
+
+
+@dataclass(slots=True)
+class CallSubquery(Clause):
+    query: Query
+    imports: list[Variable] | Literal["*"] | None
+    """What stands in ``CALL (…) {``; without parentheses a first ``WITH`` imports."""
+    optional: bool
+    rows_per_transaction: Expression | None
+    """Of ``IN TRANSACTIONS``."""
+
+
+@dataclass(slots=True)
+class CallProcedure(Clause):
+    name: str
+    arguments: list[Expression] | None
+    """None without parentheses: they are the parameters of the same names."""
+    yields: list[tuple[str, Variable]] | Literal["*"] | None
+    where: Expression | None
+    optional: bool = False
+
+
+@dataclass(slots=True)
+class Show(Clause):
+    """``SHOW INDEXES`` and the like: a table, which the clauses behind it may go on with."""
+
+    subject: str
+
+
+@dataclass(slots=True)
+class CreateIndex(Placed):
+    """``CREATE INDEX``, or if it is ``unique``, ``CREATE CONSTRAINT``."""
+
+    name: str | None
+    label: str
+    properties: list[str]
+    unique: bool
+    if_not_exists: bool
+    for_relationships: bool
+
+
+@dataclass(slots=True)
+class DropIndex(Placed):
+    name: str
+    unique: bool
+    if_exists: bool
+
+
+@dataclass(slots=True)
+class Statement:
+    body: Query | CreateIndex | DropIndex
+    mode: Literal["run", "explain", "profile"]

@@ -1,0 +1,292 @@
+"""Expressions are read, by precedence climbing. The levels are those of CIP2021-08-10."""
+
+from __future__ import annotations
+
+import math
+from abc import abstractmethod
+from typing import Final
+
+from cluster_core.cypher.parser import expressions
+from cluster_core.cypher.parser.clauses import Match, Query
+from cluster_core.cypher.parser.expressions import Expression
+from cluster_core.cypher.parser.lexer import NUMBER, PARAMETER, QUOTED, STRING
+from cluster_core.cypher.parser.numbers import number_of
+from cluster_core.cypher.parser.pattern_parser import SHORTEST, PatternParser
+from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
+
+__all__ = ["ExpressionParser"]
+
+_OR, _XOR, _AND, _NOT, _COMPARISON, _PREDICATE, _SUM, _PRODUCT, _POWER, _SIGN = range(1, 11)
+_LEVELS: Final = {
+    "OR": _OR,
+    "XOR": _XOR,
+    "AND": _AND,
+    **dict.fromkeys(("=", "<>", "!=", "<", "<=", ">", ">="), _COMPARISON),
+    **dict.fromkeys(("IS", "IN", "STARTS", "ENDS", "CONTAINS", "=~"), _PREDICATE),
+    **dict.fromkeys(("+", "-", "||"), _SUM),
+    **dict.fromkeys(("*", "/", "%"), _PRODUCT),
+    "^": _POWER,
+}
+_WORDS: Final = {"TRUE": True, "FALSE": False, "NULL": None}
+_FLOATS: Final = {"NaN": math.nan, "Infinity": math.inf, "Inf": math.inf}
+
+
+class ExpressionParser(PatternParser):
+    chains = 0
+    """Of comparisons, so far."""
+
+    @abstractmethod
+    def query(self) -> Query: ...
+
+    def expression(self, above: int = 0) -> Expression:
+        """With all operators that bind more tightly than the level ``above``."""
+        self.descend()
+        start = self.token.start
+        left = self._prefixed()
+        while (level := _LEVELS.get(self.keys[self.position], 0)) > above:
+            left = self.placed(self._infix(left, level), start)
+        self.depth -= 1
+        return left
+
+    def _prefixed(self) -> Expression:
+        start, key = self.token.start, self.key
+        if key not in ("NOT", "-", "+"):
+            return self.postfixed()
+        self.take()
+        if key == "-" and self.key == NUMBER:
+            return self.placed(expressions.Constant(number_of(self.take(), negative=True)), start)
+        return self.placed(
+            expressions.Unary(key, self.expression(_NOT if key == "NOT" else _SIGN)), start
+        )
+
+    def _infix(self, left: Expression, level: int) -> Expression:
+        if level == _COMPARISON:
+            return self._comparisons(left)
+        operator = self.take().key
+        if level <= _AND:
+            others = self.separated(lambda: self.expression(level), operator)
+            return expressions.Connective(operator, [left, *others])
+        if operator == "IS":
+            operator = "IS NOT NULL" if self.accept("NOT") else "IS NULL"
+            self.expect("NULL")
+            return expressions.Unary(operator, left)
+        if operator in ("STARTS", "ENDS"):
+            self.expect("WITH")
+            operator += " WITH"
+        return expressions.Binary(operator, left, self.expression(level))
+
+    def _comparisons(self, left: Expression) -> Expression:
+        """``a < b < c`` is ``a < b AND b < c``."""
+        chain: list[Expression] = []
+        chains_before = self.chains
+        while _LEVELS.get(self.key) == _COMPARISON:
+            if self.key == "!=":
+                raise self.refusal("unequal is written `<>`")
+            if chain and self.chains > chains_before:  # each would double the work of the next
+                raise self.unsupported("a < b < c cannot stand inside of another: write AND")
+            operator, right = self.take().key, self.expression(_COMPARISON)
+            chain.append(self.placed(expressions.Binary(operator, left, right), left.start))
+            left = right
+        self.chains += len(chain) > 1
+        return chain[0] if len(chain) == 1 else expressions.Connective("AND", chain)
+
+    def postfixed(self) -> Expression:
+        start = self.token.start
+        subject = self.atom()
+        while self.key in (".", "["):
+            if self.take().key == ".":
+                subject = expressions.Property(subject, self.name("the name of a property"))
+            else:
+                subject = self._subscript(subject)
+            self.placed(subject, start)
+        if self.key == ":":
+            return self.placed(expressions.HasLabels(subject, self.labels()), start)
+        return subject
+
+    def _subscript(self, subject: Expression) -> Expression:
+        low = None if self.key == ".." else self.expression()
+        if low is not None and self.accept("]"):
+            return expressions.Subscript(subject, low)
+        if not self.accept(".."):
+            raise self.unexpected("`]` or `..`")
+        high = None if self.key == "]" else self.expression()
+        self.expect("]")
+        return expressions.Slice(subject, low, high)
+
+    def atom(self) -> Expression:
+        token = self.token
+        found: Expression
+        if token.is_name:
+            found = self._named()
+        elif token.key == NUMBER:
+            found = expressions.Constant(number_of(self.take()))
+        elif token.key == STRING:
+            found = expressions.Constant(self.take().text)
+        elif token.key == PARAMETER:
+            found = expressions.Parameter(self.take().text)
+        elif token.key == "[":
+            found = self._bracketed()
+        elif self.accept("{"):
+            entries = self.until("}", self._entry)
+            found = expressions.MapOf([key for key, _ in entries], [value for _, value in entries])
+        elif self.begins_pattern(self.position):
+            found = expressions.PatternPredicate(self.path())
+        elif self.accept("("):
+            found = self.expression()
+            self.expect(")")
+        else:
+            raise self.unexpected("an expression")
+        return self.placed(found, token.start)
+
+    def _entry(self) -> tuple[str, Expression]:
+        key = self.take().text if self.key == QUOTED else self.name("a key")
+        self.expect(":")
+        return key, self.expression()
+
+    def _named(self) -> Expression:
+        key, following = self.key, self.keys[self.position + 1]
+        if key in _WORDS:
+            return expressions.Constant(_WORDS[self.take().key])
+        if self.token.text in _FLOATS and self.key == self.token.text.upper():
+            return expressions.Constant(_FLOATS[self.take().text])
+        if key == "CASE":
+            return self._case()
+        if following == "{":
+            return self._subquery() if key in ("EXISTS", "COUNT", "COLLECT") else self._projection()
+        if following == "(":
+            return self._special_form(key) or self._call()
+        end = self.position + 1
+        while self.keys[end] == "." and self.tokens[end + 1].is_name:
+            end += 2
+        return self._call() if self.keys[end] == "(" else self.variable()
+
+    def _call(self) -> Expression:
+        name = ".".join(self.separated(self.name, ".")).lower()
+        self.expect("(")
+        if name == "count":
+            if self.accept("*", ")"):
+                return expressions.Call(name, [])
+            if self.key == ")":
+                raise self.refusal("count() takes `*` or one argument", "InvalidNumberOfArguments")
+        distinct = self.accept("DISTINCT")
+        return expressions.Call(name, self.until(")", self.expression), distinct)
+
+    def _special_form(self, key: str) -> Expression | None:
+        """What looks like the call of a function, and is none."""
+        if key in SHORTEST:
+            return expressions.ShortestPath(self.path())
+        if key not in ("ALL", "ANY", "NONE", "SINGLE", "REDUCE", "EXISTS"):
+            return None
+        opening = self.position + 1
+        self.position += 2
+        found: Expression
+        if key == "REDUCE":
+            found = self._reduce(opening)
+        elif key == "EXISTS":
+            found = self.expression()
+            if isinstance(found, expressions.PatternPredicate):
+                found = expressions.Subquery("EXISTS", Query([[Match([found.pattern], None)]]))
+            else:
+                found = expressions.Unary("IS NOT NULL", found)
+        else:
+            variable, source = self.iteration()
+            self.expect("WHERE")
+            found = expressions.Quantifier(key.lower(), variable, source, self.expression())
+        self.expect(")")
+        return found
+
+    def iteration(self) -> tuple[expressions.Variable, Expression]:
+        variable = self.variable()
+        self.expect("IN")
+        return variable, self.expression()
+
+    def _reduce(self, opening: int) -> Expression:
+        self._reserve_bar(opening)
+        accumulator = self.variable()
+        self.expect("=")
+        initial = self.expression()
+        self.expect(",")
+        variable, source = self.iteration()
+        self.expect("|")
+        return expressions.Reduce(accumulator, initial, variable, source, self.expression())
+
+    def _reserve_bar(self, opening: int) -> None:
+        """The first ``|``; but a ``WHERE`` before it has all except the last for its labels."""
+        signs = [at for at in self.directly_inside(opening) if self.keys[at] in ("|", "WHERE")]
+        if signs:
+            self.bars.add(signs[0] if self.keys[signs[0]] == "|" else signs[-1])
+
+    def _bracketed(self) -> Expression:
+        opening = self.position
+        self.take()
+        second = self.keys[self.position + 1] if self.token.is_name else None
+        iterates = second == "IN" and self.key not in _WORDS
+        matches = self.begins_pattern(self.position + 2 * (second == "="))
+        if not (iterates or matches) or any(
+            self.keys[at] == "," for at in self.directly_inside(opening)
+        ):
+            return expressions.ListOf(self.until("]", self.expression))
+        self._reserve_bar(opening)
+        found: Expression
+        if iterates:
+            variable, source = self.iteration()
+            condition = self.where()
+            result = self.expression() if self.accept("|") else None
+            found = expressions.Comprehension(variable, source, condition, result)
+        else:
+            pattern, condition = self.path(), self.where()
+            self.expect("|")
+            found = expressions.PatternComprehension(pattern, condition, self.expression())
+        self.expect("]")
+        return found
+
+    def _case(self) -> Expression:
+        self.take()
+        case = expressions.Case(None if self.key == "WHEN" else self.expression(), [], [], None)
+        while self.accept("WHEN"):
+            case.conditions.append(self.expression())
+            self.expect("THEN")
+            case.results.append(self.expression())
+        if not case.conditions:
+            raise self.unexpected("`WHEN`")
+        case.otherwise = self.expression() if self.accept("ELSE") else None
+        self.expect("END")
+        return case
+
+    def _projection(self) -> Expression:
+        subject = self.variable()
+        projection = expressions.MapProjection(subject, False, [], [])
+        self.expect("{")
+        for entry in self.until("}", lambda: self._projected(subject)):
+            if entry is None:
+                projection.everything = True
+            else:
+                projection.keys.append(entry[0])
+                projection.values.append(entry[1])
+        return projection
+
+    def _projected(self, subject: Expression) -> tuple[str, Expression] | None:
+        start = self.token.start
+        if self.accept(".", "*"):
+            return None
+        if self.accept("."):
+            key = self.name("the name of a property")
+            return key, self.placed(expressions.Property(subject, key), start)
+        if self.keys[self.position + 1] == ":":
+            return self._entry()
+        variable = self.variable()
+        return variable.name, variable
+
+    def _subquery(self) -> Expression:
+        kind = self.take().key
+        self.expect("{")
+        self.descend(SUBQUERY_NESTING)
+        start = self.token.start
+        if self.key == "(" or self.keys[self.position + 1] == "=":
+            match = self.placed(Match(self.separated(self.path), self.where()), start)
+            query = self.placed(Query([[match]]), start)
+        else:
+            query = self.query()
+        self.depth -= SUBQUERY_NESTING
+        self.expect("}")
+        return expressions.Subquery(kind, query)

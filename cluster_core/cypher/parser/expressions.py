@@ -1,0 +1,287 @@
+"""The tree of an expression, and of the patterns that may stand in one.
+
+Two trees are equal when they say the same, wherever they stand in the text. The checker gives back
+trees of the same classes, in which every :class:`Variable` has become a :class:`Slot`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any, ClassVar, Literal, TypeVar
+
+if TYPE_CHECKING:
+    from cluster_core.cypher.parser.clauses import Query
+
+Direction = Literal["out", "in", "both"]
+E = TypeVar("E", bound="Expression")
+
+
+@dataclass(slots=True)
+class Placed:
+    """What has a place in the text: ``text[start:end]``."""
+
+    start: int = field(default=0, compare=False, repr=False, kw_only=True)
+    end: int = field(default=0, compare=False, repr=False, kw_only=True)
+
+
+@dataclass(slots=True)
+class Expression(Placed):
+    PARTS: ClassVar[tuple[str, ...]] = ()
+    """The fields that hold expressions: one, none, or a list of them."""
+
+    def parts(self) -> Iterator[Expression]:
+        for name in self.PARTS:
+            part = getattr(self, name)
+            if isinstance(part, list):
+                yield from part
+            elif part is not None:
+                yield part
+
+    def walk(self) -> Iterator[Expression]:
+        """This expression and all inside of it, but for the clauses of subqueries."""
+        waiting: list[Expression] = [self]
+        while waiting:
+            yield (expression := waiting.pop())
+            if expression.PARTS:
+                waiting.extend(expression.parts())
+
+    def rebuilt(self: E, change: Callable[[Expression], Expression]) -> E:
+        """A copy with each part changed."""
+        changed: dict[str, Any] = {}
+        for name in self.PARTS:
+            part = getattr(self, name)
+            if isinstance(part, list):
+                changed[name] = [change(each) for each in part]
+            elif part is not None:
+                changed[name] = change(part)
+        return replace(self, **changed) if changed else self
+
+
+@dataclass(slots=True, eq=False)
+class Constant(Expression):
+    value: bool | int | float | str | None
+
+    def __eq__(self, other: object) -> bool:
+        # Python takes true, 1 and 1.0 for the same.
+        return isinstance(other, Constant) and repr(self.value) == repr(other.value)
+
+    __hash__ = None  # type: ignore[assignment]
+
+
+@dataclass(slots=True)
+class Parameter(Expression):
+    name: str
+
+
+@dataclass(slots=True)
+class Variable(Expression):
+    name: str
+
+
+@dataclass(slots=True)
+class Slot(Expression):
+    """A place in the row."""
+
+    index: int
+
+
+@dataclass(slots=True)
+class ListOf(Expression):
+    PARTS = ("items",)
+    items: list[Expression]
+
+
+@dataclass(slots=True)
+class MapOf(Expression):
+    PARTS = ("values",)
+    keys: list[str]
+    values: list[Expression]
+
+
+@dataclass(slots=True)
+class MapProjection(Expression):
+    """``n {.name, .*, age: 3}``; ``.name`` is read as ``name: n.name``."""
+
+    PARTS = ("subject", "values")
+    subject: Expression
+    everything: bool
+    keys: list[str]
+    values: list[Expression]
+
+
+@dataclass(slots=True)
+class Property(Expression):
+    PARTS = ("subject",)
+    subject: Expression
+    key: str
+
+
+@dataclass(slots=True)
+class Subscript(Expression):
+    PARTS = ("subject", "index")
+    subject: Expression
+    index: Expression
+
+
+@dataclass(slots=True)
+class Slice(Expression):
+    PARTS = ("subject", "low", "high")
+    subject: Expression
+    low: Expression | None
+    high: Expression | None
+
+
+@dataclass(slots=True)
+class Labels:
+    """A label expression: all or any of its terms, or none of them. Without terms ``any`` is
+    ``%``: whatever has a label."""
+
+    operator: Literal["all", "any", "none"]
+    terms: list[Labels | str]
+
+    def names(self, operator: str) -> list[str] | None:
+        """The labels, if this is nothing but labels that are joined by ``operator``."""
+        names = [term for term in self.terms if isinstance(term, str)]
+        joined = self.operator == operator or (len(names) == 1 and self.operator != "none")
+        return names if names and joined and len(names) == len(self.terms) else None
+
+
+@dataclass(slots=True)
+class HasLabels(Expression):
+    PARTS = ("subject",)
+    subject: Expression
+    labels: Labels
+
+
+@dataclass(slots=True)
+class Unary(Expression):
+    PARTS = ("operand",)
+    operator: str
+    """``-``, ``+``, ``NOT``, ``IS NULL`` or ``IS NOT NULL``."""
+    operand: Expression
+
+
+@dataclass(slots=True)
+class Binary(Expression):
+    PARTS = ("left", "right")
+    operator: str
+    left: Expression
+    right: Expression
+
+
+@dataclass(slots=True)
+class Connective(Expression):
+    """``AND``, ``OR`` or ``XOR`` of any number of operands: a long chain is no deep tree."""
+
+    PARTS = ("operands",)
+    operator: str
+    operands: list[Expression]
+
+
+@dataclass(slots=True)
+class Call(Expression):
+    """``count(*)`` is the call of ``count`` without arguments."""
+
+    PARTS = ("arguments",)
+    name: str
+    """In lower case."""
+    arguments: list[Expression]
+    distinct: bool = False
+
+
+@dataclass(slots=True)
+class Case(Expression):
+    PARTS = ("subject", "conditions", "results", "otherwise")
+    subject: Expression | None
+    conditions: list[Expression]
+    results: list[Expression]
+    otherwise: Expression | None
+
+
+@dataclass(slots=True)
+class Comprehension(Expression):
+    """``[x IN list WHERE condition | result]``"""
+
+    PARTS = ("variable", "source", "condition", "result")
+    variable: Expression
+    source: Expression
+    condition: Expression | None
+    result: Expression | None
+
+
+@dataclass(slots=True)
+class Quantifier(Expression):
+    PARTS = ("variable", "source", "condition")
+    name: str
+    """``all``, ``any``, ``none`` or ``single``."""
+    variable: Expression
+    source: Expression
+    condition: Expression
+
+
+@dataclass(slots=True)
+class Reduce(Expression):
+    PARTS = ("accumulator", "initial", "variable", "source", "step")
+    accumulator: Expression
+    initial: Expression
+    variable: Expression
+    source: Expression
+    step: Expression
+
+
+@dataclass(slots=True)
+class ElementPattern(Placed):
+    variable: Variable | None
+    labels: Labels | None
+    properties: Expression | None
+    """A map, or a parameter."""
+    where: Expression | None
+
+
+@dataclass(slots=True)
+class NodePattern(ElementPattern):
+    pass
+
+
+@dataclass(slots=True)
+class RelationshipPattern(ElementPattern):
+    direction: Direction
+    length: tuple[int, int | None] | None
+    """Least and most, of a pattern of variable length."""
+
+
+@dataclass(slots=True)
+class PathPattern(Placed):
+    variable: Variable | None
+    nodes: list[NodePattern]
+    relationships: list[RelationshipPattern]
+    shortest: Literal["one", "all"] | None = None
+    selector: bool = False
+    """``shortest`` was written as a path selector (``ANY SHORTEST``), not as a function."""
+
+
+@dataclass(slots=True)
+class PatternPredicate(Expression):
+    pattern: PathPattern
+
+
+@dataclass(slots=True)
+class ShortestPath(Expression):
+    """``shortestPath(…)`` or ``allShortestPaths(…)`` outside of ``MATCH``."""
+
+    pattern: PathPattern
+
+
+@dataclass(slots=True)
+class PatternComprehension(Expression):
+    pattern: PathPattern
+    condition: Expression | None
+    result: Expression
+
+
+@dataclass(slots=True)
+class Subquery(Expression):
+    kind: str
+    """``EXISTS``, ``COUNT`` or ``COLLECT``."""
+    query: Query

@@ -1,0 +1,282 @@
+"""A statement is read: clauses, and commands about the schema.
+
+The grammar is openCypher's, with what users of Neo4j type beside it: ``FOREACH``, subqueries, label
+expressions, indexes and constraints.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, Literal
+
+from cluster_core.cypher.errors import syntax_error
+from cluster_core.cypher.parser import clauses as tree
+from cluster_core.cypher.parser.clauses import Change, Clause, Query, Statement
+from cluster_core.cypher.parser.expression_parser import ExpressionParser
+from cluster_core.cypher.parser.expressions import (
+    Constant,
+    Expression,
+    HasLabels,
+    Property,
+    Subscript,
+    Variable,
+)
+from cluster_core.cypher.parser.lexer import END, NUMBER
+from cluster_core.cypher.parser.schema_parser import schema_command, shown
+from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
+
+__all__ = ["ROWS_PER_TRANSACTION", "parse"]
+
+ROWS_PER_TRANSACTION: Final = 1000
+"""Where ``IN TRANSACTIONS`` does not say."""
+
+_UNSUPPORTED: Final = {
+    "LOAD": "LOAD CSV is not supported: use `kotoba import`, or UNWIND a parameter",
+    "USE": "USE is not supported: a cluster has one graph",
+}
+
+
+def parse(text: str) -> Statement:
+    """Raises a SyntaxError that has its offset, and TooLarge."""
+    return _Parser(text).statement()
+
+
+class _Parser(ExpressionParser):
+    def statement(self) -> Statement:
+        self._version()
+        mode: Literal["run", "explain", "profile"]
+        mode = (
+            "explain" if self.accept("EXPLAIN") else "profile" if self.accept("PROFILE") else "run"
+        )
+        body = schema_command(self) or self.query()
+        if self.accept(";") and self.key != END:
+            raise self.refusal("send one statement at a time")
+        if self.key != END:
+            raise self.unexpected("a clause or the end")
+        return Statement(body, mode)
+
+    def _version(self) -> None:
+        """``CYPHER 5``, which some libraries put first, changes nothing."""
+        self.accept("CYPHER", NUMBER)
+
+    def query(self) -> Query:
+        start = self.token.start
+        query = Query([self._clauses()])
+        while self.accept("UNION"):
+            distinct = self.accept("DISTINCT") or not self.accept("ALL")
+            if len(query.branches) > 1 and distinct != query.distinct:
+                sentence = "UNION and UNION ALL do not mix: put one of them into CALL { … }"
+                raise self.refusal(sentence, "InvalidClauseComposition")
+            query.distinct = distinct
+            query.branches.append(self._clauses())
+        return self.placed(query, start)
+
+    def _clauses(self) -> list[Clause]:
+        clauses: list[Clause] = []
+        while read := _CLAUSES.get(self.key):
+            start = self.token.start
+            clauses.append(self.placed(read(self), start))
+            if isinstance(clauses[-1], tree.Show):
+                clauses += self._behind_show()
+        if self.key in _UNSUPPORTED:
+            raise self.unsupported(_UNSUPPORTED[self.key])
+        if not clauses:
+            raise self.unexpected("a clause, such as MATCH, CREATE or RETURN")
+        return clauses
+
+    def _optional(self) -> Clause:
+        self.take()
+        if self.key not in ("MATCH", "CALL"):
+            raise self.unexpected("`MATCH` or `CALL`")
+        clause = self._match() if self.key == "MATCH" else self._call_clause()
+        clause.optional = True
+        return clause
+
+    def _match(self) -> tree.Match:
+        self.take()
+        patterns = self.separated(self.path)
+        if self.key == "USING":
+            raise self.unsupported("hints are not supported: EXPLAIN shows which index is used")
+        return tree.Match(patterns, self.where())
+
+    def _unwind(self) -> Clause:
+        self.take()
+        source = self.expression()
+        self.expect("AS")
+        return tree.Unwind(source, self.variable())
+
+    def _projection_clause(self) -> tree.Projection:
+        final = self.take().key == "RETURN"
+        distinct = self.accept("DISTINCT")
+        everything = self.accept("*")
+        items = self.separated(self._item) if not everything or self.accept(",") else []
+        order = self.separated(self._sort_key) if self.accept("ORDER", "BY") else []
+        skip = self.expression() if self.accept("SKIP") or self.accept("OFFSET") else None
+        limit = self.expression() if self.accept("LIMIT") else None
+        where = None if final else self.where()
+        return tree.Projection(final, distinct, everything, items, order, skip, limit, where)
+
+    def _item(self) -> tree.Item:
+        expression = self.expression()
+        if self.accept("AS"):
+            item = tree.Item(expression, self.name(), True)
+        elif isinstance(expression, Variable):
+            item = tree.Item(expression, expression.name, True)
+        else:
+            item = tree.Item(expression, self.text[expression.start : expression.end], False)
+        return self.placed(item, expression.start)
+
+    def _sort_key(self) -> tree.SortKey:
+        expression = self.expression()
+        descending = self.key in ("DESC", "DESCENDING")
+        if descending or self.key in ("ASC", "ASCENDING"):
+            self.take()
+        return tree.SortKey(expression, descending)
+
+    def _finish(self) -> Clause:
+        self.take()
+        return tree.Finish()
+
+    def _create(self) -> Clause:
+        self.take()
+        return tree.Create(self.separated(self.path))
+
+    def _merge(self) -> Clause:
+        self.take()
+        merge = tree.Merge(self.path(), [], [])
+        while self.accept("ON"):
+            if self.key not in ("CREATE", "MATCH"):
+                raise self.unexpected("`CREATE` or `MATCH`")
+            changes = merge.on_create if self.take().key == "CREATE" else merge.on_match
+            self.expect("SET")
+            changes += self.separated(self._setting)
+        return merge
+
+    def _update(self) -> Clause:
+        read = self._setting if self.take().key == "SET" else self._removal
+        return tree.Update(self.separated(read))
+
+    def _setting(self) -> Change:
+        target = self.postfixed()
+        if isinstance(target, HasLabels):
+            return _labelling(target, present=True)
+        if isinstance(target, Variable) and self.key in ("=", "+="):
+            replace = self.take().key == "="
+            return tree.SetProperties(target, self.expression(), replace)
+        self.expect("=")
+        return _assignment(target, self.expression())
+
+    def _removal(self) -> Change:
+        target = self.postfixed()
+        if isinstance(target, HasLabels):
+            return _labelling(target, present=False)
+        return _assignment(target, Constant(None))
+
+    def _delete(self) -> Clause:
+        detach = self.accept("DETACH")
+        if not detach:
+            self.accept("NODETACH")
+        self.expect("DELETE")
+        return tree.Delete(self.separated(self.expression), detach)
+
+    def _foreach(self) -> Clause:
+        self.take()
+        self.expect("(")
+        self.descend(SUBQUERY_NESTING)
+        variable, source = self.iteration()
+        self.expect("|")
+        clauses = self._clauses()
+        self.depth -= SUBQUERY_NESTING
+        self.expect(")")
+        return tree.Foreach(variable, source, clauses)
+
+    def _call_clause(self) -> tree.CallSubquery | tree.CallProcedure:
+        self.take()
+        return self._call_subquery() if self.key in ("(", "{") else self._call_procedure()
+
+    def _call_subquery(self) -> tree.CallSubquery:
+        imports: list[Variable] | Literal["*"] | None = None
+        if self.accept("("):
+            imports = "*" if self.accept("*", ")") else self.until(")", self.variable)
+        self.expect("{")
+        self.descend(SUBQUERY_NESTING)
+        query = self.query()
+        self.depth -= SUBQUERY_NESTING
+        self.expect("}")
+        return tree.CallSubquery(query, imports, False, self._rows_per_transaction())
+
+    def _rows_per_transaction(self) -> Expression | None:
+        if not self.accept("IN"):
+            return None
+        self.expect("TRANSACTIONS")
+        rows: Expression = Constant(ROWS_PER_TRANSACTION)
+        if self.accept("OF"):
+            rows = self.expression()
+            if not self.accept("ROW"):
+                self.expect("ROWS")
+        if not self.accept("ON", "ERROR", "FAIL") and self.key in ("ON", "REPORT"):
+            raise self.unsupported("only ON ERROR FAIL is supported: the first error ends it all")
+        return rows
+
+    def _call_procedure(self) -> tree.CallProcedure:
+        name = ".".join(self.separated(lambda: self.name("the name of a procedure"), "."))
+        arguments = self.until(")", self.expression) if self.accept("(") else None
+        if not self.accept("YIELD"):
+            return tree.CallProcedure(name, arguments, None, None)
+        if self.accept("*"):
+            return tree.CallProcedure(name, arguments, "*", None)
+        return tree.CallProcedure(name, arguments, self.separated(self._yielded), self.where())
+
+    def _yielded(self) -> tuple[str, Variable]:
+        field = self.variable()
+        return field.name, self.variable() if self.accept("AS") else field
+
+    def _show(self) -> Clause:
+        self.take()
+        return tree.Show(shown(self))
+
+    def _behind_show(self) -> list[Clause]:
+        """``YIELD`` is a ``WITH`` here, and ``RETURN *`` goes without saying."""
+        start = self.token.start
+        if self.key == "YIELD":
+            chosen = self._projection_clause()
+        else:
+            chosen = tree.Projection(False, False, True, [], [], None, None, self.where())
+        return [self.placed(chosen, start)]
+
+
+def _labelling(target: HasLabels, *, present: bool) -> Change:
+    names = target.labels.names("all")
+    if names is None:
+        raise syntax_error("UnexpectedSyntax", "name the labels, as in n:A:B", target.start)
+    return tree.SetLabels(target.subject, names, present)
+
+
+def _assignment(target: Expression, value: Expression) -> Change:
+    if isinstance(target, Property):
+        return tree.SetProperty(target.subject, Constant(target.key), value)
+    if isinstance(target, Subscript):
+        return tree.SetProperty(target.subject, target.index, value)
+    sentence = "expected a property, as n.name, or labels, as n:Person"
+    raise syntax_error("UnexpectedSyntax", sentence, target.start)
+
+
+_CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {
+    "MATCH": _Parser._match,
+    "OPTIONAL": _Parser._optional,
+    "UNWIND": _Parser._unwind,
+    "WITH": _Parser._projection_clause,
+    "RETURN": _Parser._projection_clause,
+    "FINISH": _Parser._finish,
+    "CREATE": _Parser._create,
+    "INSERT": _Parser._create,
+    "MERGE": _Parser._merge,
+    "SET": _Parser._update,
+    "REMOVE": _Parser._update,
+    "DELETE": _Parser._delete,
+    "DETACH": _Parser._delete,
+    "NODETACH": _Parser._delete,
+    "FOREACH": _Parser._foreach,
+    "CALL": _Parser._call_clause,
+    "SHOW": _Parser._show,
+}

@@ -1,0 +1,133 @@
+"""A place in the tokens, and the small steps of which all parsing consists.
+
+The parser never goes back, so no text takes more than linear time. Where a bracket may begin two
+things, it looks at what follows the bracket that closes it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final, TypeVar
+
+from cluster_core.cypher.errors import CypherError, syntax_error
+from cluster_core.cypher.parser.expressions import Placed, Variable
+from cluster_core.cypher.parser.lexer import END, Token, tokens_of
+from cluster_core.cypher.parser.unsupported import advice_at
+
+__all__ = ["NESTING_MAX", "Reader", "too_deep"]
+
+NESTING_MAX: Final = 100
+"""Expressions in each other; a level takes up to six of Python's thousand frames."""
+SUBQUERY_NESTING: Final = 5
+"""As how many levels a subquery counts."""
+_LOOKAHEAD: Final = 4
+
+T = TypeVar("T")
+P = TypeVar("P", bound=Placed)
+
+
+def too_deep(offset: int) -> CypherError:
+    sentence = f"this is nested too deeply: at most {NESTING_MAX} levels; name a part with WITH"
+    return syntax_error("NestedTooDeeply", sentence, offset)
+
+
+class Reader:
+    def __init__(self, text: str) -> None:
+        self.text = text
+        self.tokens = tokens_of(text)
+        self.tokens += self.tokens[-1:] * _LOOKAHEAD
+        self.keys = [token.key for token in self.tokens]
+        self.position = 0
+        self.depth = 0
+        self.closing = _closing(self.keys)
+        """For the position of each opening bracket, that of its partner."""
+
+    @property
+    def key(self) -> str:
+        return self.keys[self.position]
+
+    @property
+    def token(self) -> Token:
+        return self.tokens[self.position]
+
+    def take(self) -> Token:
+        self.position += 1
+        return self.tokens[self.position - 1]
+
+    def sees(self, *keys: str) -> bool:
+        return tuple(self.keys[self.position : self.position + len(keys)]) == keys
+
+    def accept(self, key: str, *more: str) -> bool:
+        """Pass these tokens, if all of them come next."""
+        if self.keys[self.position] != key or (more and not self.sees(key, *more)):
+            return False
+        self.position += 1 + len(more)
+        return True
+
+    def expect(self, *keys: str) -> None:
+        for key in keys:
+            if not self.accept(key):
+                raise self.unexpected(f"`{key}`")
+
+    def name(self, what: str = "a name") -> str:
+        if not self.token.is_name or not self.token.text:
+            raise self.unexpected(what)
+        return self.take().text
+
+    def variable(self) -> Variable:
+        token = self.token
+        return Variable(self.name("a variable"), start=token.start, end=token.end)
+
+    def separated(self, read: Callable[[], T], by: str = ",") -> list[T]:
+        """One or more."""
+        found = [read()]
+        while self.accept(by):
+            found.append(read())
+        return found
+
+    def until(self, closing: str, read: Callable[[], T]) -> list[T]:
+        """None or more with commas between them, and the bracket behind them."""
+        found = [] if self.key == closing else self.separated(read)
+        if not self.accept(closing):
+            raise self.unexpected(f"`,` or `{closing}`")
+        return found
+
+    def placed(self, tree: P, start: int) -> P:
+        """``tree``, which was read from ``start`` to here."""
+        tree.start, tree.end = start, self.tokens[self.position - 1].end
+        return tree
+
+    def descend(self, levels: int = 1) -> None:
+        self.depth += levels
+        if self.depth > NESTING_MAX:
+            raise too_deep(self.token.start)
+
+    def directly_inside(self, opening: int) -> Iterator[int]:
+        """The positions between a bracket and its partner that are in no other brackets."""
+        position, end = opening + 1, self.closing.get(opening, opening)
+        while position < end:
+            yield position
+            position = self.closing.get(position, position) + 1
+
+    def unexpected(self, wanted: str) -> CypherError:
+        token = self.token
+        found = "the end" if token.key == END else f"`{self.text[token.start : token.end][:40]}`"
+        advice = advice_at(self.keys, self.position)
+        return self.refusal(f"expected {wanted}, but found {found}{advice}")
+
+    def refusal(self, sentence: str, reason: str = "UnexpectedSyntax") -> CypherError:
+        return syntax_error(reason, sentence, self.token.start)
+
+    def unsupported(self, sentence: str) -> CypherError:
+        return self.refusal(sentence, "UnsupportedFeature")
+
+
+def _closing(keys: list[str]) -> dict[int, int]:
+    partners: dict[int, int] = {}
+    unclosed: list[int] = []
+    for position, key in enumerate(keys):
+        if key in {"(", "[", "{"}:
+            unclosed.append(position)
+        elif key in {")", "]", "}"} and unclosed:
+            partners[unclosed.pop()] = position
+    return partners

@@ -1,0 +1,82 @@
+"""What people bring along from Neo4j and SQL and is not here, and what they can do instead.
+
+It is asked only where a statement is refused anyway, and gives the end of that sentence.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import product
+from typing import Final
+
+from cluster_core.cypher.parser.lexer import NUMBER, PARAMETER
+
+__all__ = ["advice_at", "advice_on"]
+
+_BEGINNING: Final = ""
+_VERBS: Final = ("CREATE", "DROP", "SHOW", "ALTER")
+
+_PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
+    "write CREATE INDEX FOR (n:Label) ON (n.key), or CREATE CONSTRAINT FOR (n:Label) REQUIRE n.key"
+    " IS UNIQUE, and DROP them by their names": (("ON", "("), ("ON", ":")),
+    "an index or a constraint has no options": (("OPTIONS", "{"),),
+    "a cluster has one graph, and no commands for databases": (
+        *product(_VERBS, ("DATABASE", "DATABASES")),
+        ("OR", "REPLACE"),
+    ),
+    "in the place of users there are API keys, which have roles": (
+        *product(_VERBS, ("USER", "USERS", "ROLE", "ROLES")),
+        *product((_BEGINNING,), ("GRANT", "DENY", "REVOKE")),
+    ),
+    "commands with a colon are those of Neo4j's shells": ((_BEGINNING, ":"),),
+    "each statement is a transaction; one of several is begun by a driver": (
+        *product((_BEGINNING,), ("BEGIN", "COMMIT", "ROLLBACK")),
+    ),
+    "there are no options for a statement: leave them out": ((_BEGINNING, "CYPHER"),),
+    "write CALL { … } IN TRANSACTIONS; files are loaded by `kotoba import`": (
+        ("USING", "PERIODIC"),
+    ),
+    "its transactions run one after the other: write IN TRANSACTIONS": (
+        ("IN", "CONCURRENT"),
+        (NUMBER, "CONCURRENT"),
+    ),
+    "a label or a type is written out; to test for one, write $label IN labels(n)": (
+        (":", PARAMETER),
+        (":", "$"),
+    ),
+    "there is no test for a type": (("IS", ":"), ("IS", "TYPED"), (":", ":")),
+    "this belongs to a WITH or a RETURN: put WITH * before it": (
+        ("ORDER", "BY"),
+        *product(("SKIP", "LIMIT"), (NUMBER, PARAMETER)),
+    ),
+    "what is returned beside an aggregate is what it groups by": (("GROUP", "BY"),),
+    "write NOT x IN list": (("NOT", "IN"),),
+    "equal is written `=`": (("=", "="),),
+}
+_BY_KEYS: Final = {keys: advice for advice, phrases in _PHRASES.items() for keys in phrases}
+
+_NAMES: Final = {
+    "apoc.periodic.": "there is no APOC; write CALL { … } IN TRANSACTIONS",
+    "apoc.load.": "there is no APOC; files are loaded by `kotoba import`",
+    "apoc.": "there is no APOC; SHOW FUNCTIONS and SHOW PROCEDURES tell what there is",
+    "gds.": "there is no library for data science",
+    "db.schema.": "ask db.labels(), db.relationshipTypes() and db.propertyKeys()",
+    "db.indexes": "write SHOW INDEXES",
+    "db.constraints": "write SHOW CONSTRAINTS",
+    "db.index.": "there are no indexes for text or vectors",
+    "point": "there are no points; keep the coordinates as numbers",
+}
+
+
+def advice_at(keys: Sequence[str], position: int) -> str:
+    """For the token at ``position``, by the one before or behind it."""
+    before = keys[position - 1] if position else _BEGINNING
+    advice = _BY_KEYS.get((before, keys[position])) or _BY_KEYS.get(
+        (keys[position], keys[position + 1])
+    )
+    return f": {advice}" if advice else ""
+
+
+def advice_on(name: str) -> str:
+    """For a function or a procedure, by what its name begins with."""
+    return next((f": {advice}" for begin, advice in _NAMES.items() if name.startswith(begin)), "")

@@ -1,0 +1,105 @@
+"""How many there are of something, as far as the census tells. A wrong guess costs time only."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import Link
+from cluster_core.cypher.parser.expressions import Constant, ListOf
+from cluster_core.cypher.planner.conditions import Compared
+from cluster_core.cypher.store import Census, Index, Of, Population
+from cluster_core.scan.plan import Comparison
+
+__all__ = ["LIST_ITEMS", "ROWS_MAX", "SHARE_UNKNOWN", "Estimates"]
+
+SHARE_UNKNOWN: Final = 0.5
+"""Of the rows, that pass a condition of which nothing is known."""
+LIST_ITEMS: Final = 10
+ROWS_MAX: Final = 1e18
+_SHARES: Final = {"starts_with": 0.05, "contains": 0.1, "exists": 0.9}
+_SHARE_OF_RANGE: Final = 0.3
+_HOPS_MAX: Final = 6
+"""A longer trail is taken to be so long."""
+_WITHOUT_CENSUS: Final = 1_000.0
+
+
+class Estimates:
+    def __init__(self, census: Census | None) -> None:
+        self._census = census or Census({}, {}, ())
+
+    def _population(self, of: Of, labels: Iterable[str]) -> Population | None:
+        """Of the rarest of the labels."""
+        known = self._census.nodes if of == "nodes" else self._census.edges
+        found = [known[label] for label in labels if label in known]
+        return min(found, key=lambda it: it.count) if found else known.get(None)
+
+    def count(self, of: Of, labels: Iterable[str] = ()) -> float:
+        population = self._population(of, labels)
+        return _WITHOUT_CENSUS if population is None else max(population.count, 1.0)
+
+    def share(self, of: Of, labels: Iterable[str], compared: Compared) -> float:
+        """Of those with the labels, that satisfy it."""
+        population, value = self._population(of, labels), compared.value
+        count = self.count(of, labels)
+        if compared.operator in ("eq", "in"):
+            each = 1.0 if population is None else population.per_value(compared.property)
+            if compared.operator == "in":
+                each *= len(value.items) if isinstance(value, ListOf) else LIST_ITEMS
+            guess = each / count
+        else:
+            guess = _SHARES.get(compared.operator, _SHARE_OF_RANGE)
+        literal = value.value if isinstance(value, Constant) else None
+        if population is not None and compared.operator != "in" and _is_plain(literal, compared):
+            seen = population.matching(Comparison(compared.property, compared.operator, literal))
+            guess = seen / count or guess / 100
+        return min(max(guess, 0.5 / count), 1.0)
+
+    def index(self, labels: Iterable[str], compared: list[Compared]) -> Index | None:
+        """The best one that finds by these."""
+        equal = {it.property for it in compared if it.operator == "eq"}
+        ranged = {it.property for it in compared if it.operator not in ("contains", "exists")}
+        fitting = [
+            index
+            for index in self._census.indexes
+            if index.label in labels and (equal if index.unique else ranged) >= {*index.properties}
+        ]
+        return max(fitting, key=lambda it: (it.unique, it.properties[0] in equal), default=None)
+
+    def is_indexed(self, labels: Iterable[str], name: str) -> bool:
+        """Whether there is an index that has the property in order."""
+        ordered = (index for index in self._census.indexes if not index.unique)
+        return any(index.label in labels and index.properties == (name,) for index in ordered)
+
+    def share_with(self, labels: Iterable[str]) -> float:
+        """Of the nodes at the end of a relationship, those that have the labels. It may be all, or
+        as few as among all nodes: this is the mean of the two, by orders of magnitude."""
+        return min(math.sqrt(self.count("nodes", labels) / self.count("nodes")), 1.0)
+
+    def ends(self, labels: Iterable[str]) -> float:
+        """Among how many nodes relationships are spread, of which one end has these labels."""
+        return self.count("nodes", labels) / self.share_with(labels)
+
+    def relationships(self, link: Link) -> float:
+        kinds = [(name,) for name in link.types] if link.types else [()]
+        count = sum(self.count("edges", kind) for kind in kinds)
+        return 2 * count if link.direction == "both" else count
+
+    def fan_out(self, link: Link, labels: Iterable[str]) -> float:
+        """Relationships, or trails, from one node with the labels."""
+        first = self.relationships(link) / self.ends(labels)
+        if link.length is None:
+            return first
+        least, most = link.length
+        further = self.relationships(link) / self.count("nodes")
+        lengths = range(
+            min(least, _HOPS_MAX), min(_HOPS_MAX if most is None else most, _HOPS_MAX) + 1
+        )
+        return sum(first * further ** (length - 1) if length else 1.0 for length in lengths)
+
+
+def _is_plain(literal: object, compared: Compared) -> bool:
+    if compared.operator in ("starts_with", "contains"):
+        return isinstance(literal, str)
+    return literal is not None and literal == literal  # noqa: PLR0124

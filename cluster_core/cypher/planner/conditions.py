@@ -1,0 +1,197 @@
+"""What the conditions of a pattern say of single elements: labels, values, CIDs."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
+
+from cluster_core.cypher.binder.bound_tree import Graph, IdComparison, Link
+from cluster_core.cypher.binder.expressions import is_random, slots_of
+from cluster_core.cypher.parser import expressions
+from cluster_core.cypher.parser.expressions import Call, Expression, Property, Slot
+from cluster_core.cypher.planner.ids import id_comparison, is_id
+from cluster_core.scan.plan import Operator
+
+__all__ = ["Compared", "Condition", "Facts", "Identified", "Pattern"]
+
+_OPERATORS: Final[dict[str, Operator]] = {
+    "=": "eq",
+    "<": "lt",
+    "<=": "le",
+    ">": "gt",
+    ">=": "ge",
+    "IN": "in",
+    "STARTS WITH": "starts_with",
+    "CONTAINS": "contains",
+}
+_MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+_INFALLIBLE: Final = (
+    Slot,
+    Property,
+    expressions.Constant,
+    expressions.Parameter,
+    expressions.ListOf,
+    expressions.HasLabels,
+    expressions.Unary,
+    expressions.Connective,
+)
+
+
+@dataclass(eq=False, slots=True)
+class Condition:
+    expression: Expression
+    needs: set[int]
+    """Of the slots that the pattern binds."""
+    random: bool = False
+
+    @property
+    def may_fail(self) -> bool:
+        """True if it computes something, and so may raise an error for some values."""
+        return not all(map(_is_infallible, self.expression.walk()))
+
+
+def _is_infallible(part: Expression) -> bool:
+    if isinstance(part, expressions.Binary):
+        return part.operator in _OPERATORS or part.operator in ("<>", "ENDS WITH")
+    return isinstance(part, _INFALLIBLE)
+
+
+class Compared(NamedTuple):
+    """A property against a value that does not depend on its element."""
+
+    property: str
+    operator: Operator
+    value: Expression | None
+    needs: set[int]
+    """All slots of the value."""
+    condition: Condition
+
+
+class Identified(NamedTuple):
+    """``elementId(n) = …``, or ``IN`` several."""
+
+    value: Expression
+    several: bool
+    needs: set[int]
+    condition: Condition
+    by_id: bool = False
+    """The function is ``id()``, so the values may be integer ids."""
+
+
+@dataclass(slots=True)
+class Facts:
+    labels: dict[str, Condition] = field(default_factory=dict)
+    compared: list[Compared] = field(default_factory=list)
+    identified: list[Identified] = field(default_factory=list)
+
+
+class Pattern:
+    """A graph, made ready to be searched."""
+
+    def __init__(self, graph: Graph) -> None:
+        self.graph = graph
+        self.links = [replace(link, each=list(link.each)) for link in graph.links]
+        self.conditions: list[Condition] = []
+        self.facts: defaultdict[int, Facts] = defaultdict(Facts)
+        self.on_the_way: set[Condition] = set()
+        """Those that a link looks at while it is walked; they stay for a path of no length."""
+        self.post_filters: set[Condition] = set()
+        post_filters = set(map(id, graph.post_filters))
+        for expression in graph.conditions:
+            if id(expression) in post_filters:
+                self.post_filters.add(self.add(expression))
+            elif not self._moved_into_link(expression):
+                self.add(expression)
+        linked = {end for link in self.links for end in (link.left, link.right)}
+        for node in graph.nodes:
+            if node not in graph.declares and node not in linked:  # it may be null
+                self.add(expressions.HasLabels(Slot(node), expressions.Labels("all", [])))
+
+    def add(self, expression: Expression) -> Condition:
+        needs = slots_of(expression) & self.graph.declares
+        condition = Condition(expression, needs, is_random(expression))
+        self.conditions.append(condition)
+        if not condition.random:
+            self._learn(condition)
+        return condition
+
+    def _learn(self, condition: Condition) -> None:
+        match condition.expression:
+            case expressions.HasLabels(Slot(slot), labels):
+                for label in labels.names("all") or ():
+                    self.facts[slot].labels.setdefault(label, condition)
+            case expressions.Unary("IS NOT NULL", Property(Slot(slot), key)):
+                self.facts[slot].compared.append(Compared(key, "exists", None, set(), condition))
+            case expressions.Binary() as comparison if of_id := id_comparison(comparison):
+                self._learn_id_comparison(of_id, condition)
+            case expressions.Binary() as comparison:
+                for operator, subject, value in _readings(comparison):
+                    self._learn_comparison(operator, subject, value, condition)
+
+    def _learn_id_comparison(self, comparison: IdComparison, condition: Condition) -> None:
+        subject, value, several = comparison.subject, comparison.value, comparison.operator == "IN"
+        if not several and comparison.operator != "=":
+            return
+        needs = slots_of(value)
+        if isinstance(subject, Slot) and subject.index not in needs:
+            identified = Identified(value, several, needs, condition, by_id=True)
+            self.facts[subject.index].identified.append(identified)
+        if not several and isinstance(value, Property):  # it may hold the integer id or the CID
+            forms = expressions.ListOf([Call(name, [subject]) for name in ("id", "elementid")])
+            self._learn_comparison("IN", value, forms, condition)
+
+    def _learn_comparison(
+        self, operator: str, subject: Expression, value: Expression, condition: Condition
+    ) -> None:
+        needs = slots_of(value)
+        match subject:
+            case Property(Slot(slot), key) if slot not in needs and operator in _OPERATORS:
+                compared = Compared(key, _OPERATORS[operator], value, needs, condition)
+                self.facts[slot].compared.append(compared)
+            case Call("elementid" | "id" as name, [Slot(slot)]) if slot not in needs:
+                # id() equals another id() exactly; a property map is left to the filter.
+                if operator in ("=", "IN") and (name == "elementid" or is_id(value)):
+                    identified = Identified(value, operator == "IN", needs, condition, name == "id")
+                    self.facts[slot].identified.append(identified)
+
+    def _moved_into_link(self, expression: Expression) -> bool:
+        """``all(r IN relationships(p) WHERE …)`` is looked at on the way, not afterwards."""
+        if not isinstance(expression, expressions.Quantifier) or expression.name not in (
+            "all",
+            "none",
+        ):
+            return False
+        link, of_nodes = self._link_of(expression.source)
+        assert isinstance(expression.variable, Slot)
+        own = expression.variable.index
+        if link is None or (slots_of(expression.condition) - {own}) & self.graph.declares:
+            return False
+        if of_nodes:  # for a moment the slot has the relationship, then each of its ends
+            ends: list[Expression] = [Call(name, [Slot(own)]) for name in ("startnode", "endnode")]
+            link.each.append((own, replace(expression, source=expressions.ListOf(ends))))
+            self.on_the_way.add(self.add(expression))
+            return True
+        holds = expression.condition
+        link.each.append(
+            (own, holds if expression.name == "all" else expressions.Unary("NOT", holds))
+        )
+        return True
+
+    def _link_of(self, source: Expression) -> tuple[Link | None, bool]:
+        """The link of variable length of which this is the relationships, or else the nodes."""
+        slots: list[int] = []
+        match source:
+            case Slot(slot):
+                slots = [slot]
+            case Call("relationships" | "nodes", [Slot(slot)]):
+                slots = next((path.links for path in self.graph.paths if path.slot == slot), [])
+        links = (it for it in self.links if [it.slot] == slots and it.length is not None)
+        return next(links, None), isinstance(source, Call) and source.name == "nodes"
+
+
+def _readings(comparison: expressions.Binary) -> Iterator[tuple[str, Expression, Expression]]:
+    yield comparison.operator, comparison.left, comparison.right
+    if comparison.operator in _MIRRORED:
+        yield _MIRRORED[comparison.operator], comparison.right, comparison.left

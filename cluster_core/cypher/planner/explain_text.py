@@ -1,0 +1,75 @@
+"""Expressions and patterns as ``EXPLAIN`` shows them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import Link, Nested
+from cluster_core.cypher.parser import expressions as tree
+from cluster_core.cypher.parser.expressions import Expression, Labels
+
+__all__ = ["Wording"]
+
+_CHARACTERS_MAX: Final = 200
+_BAR: Final = {"all": "&", "any": "|"}
+
+
+class Wording:
+    def __init__(self, text: str, names: Sequence[str]) -> None:
+        self._text = text
+        self._names = names
+
+    def name(self, slot: int) -> str:
+        return (self._names[slot] if slot < len(self._names) else "") or f"_{slot}"
+
+    def named(self, slots: Iterable[int]) -> list[str]:
+        return [
+            self._names[slot] for slot in slots if slot < len(self._names) and self._names[slot]
+        ]
+
+    def of(self, expression: Expression) -> str:
+        """As it was typed, unless it was made of a pattern."""
+        if expression.end and not isinstance(expression, tree.Slot):
+            typed = self._text[expression.start : expression.end][:_CHARACTERS_MAX]
+            return " ".join(typed.split())
+        match expression:
+            case tree.Slot(index):
+                return self.name(index)
+            case tree.Constant(value):
+                return "null" if value is None else repr(value)
+            case tree.Property(subject, key):
+                return f"{self.of(subject)}.{key}"
+            case tree.HasLabels(subject, labels):
+                return f"{self.of(subject)}:{_labels(labels) or 'any node'}"
+            case tree.Binary(operator, left, right):
+                return f"{self.of(left)} {operator} {self.of(right)}"
+            case tree.Unary(operator, operand):
+                return f"{operator} ({self.of(operand)})"
+            case Nested(kind):
+                return f"{kind} {{ … }}"
+        return "…"
+
+    def all_of(self, expressions: Iterable[Expression], between: str = ", ") -> str:
+        return between.join(map(self.of, expressions))
+
+    def link(self, link: Link, *, backwards: bool = False) -> str:
+        """From the end at which it is begun."""
+        near, far = (link.right, link.left) if backwards else (link.left, link.right)
+        inside = "".join(self.named([link.slot]))
+        inside += f":{'|'.join(link.types)}" if link.types else ""
+        if link.length is not None:
+            inside += f"*{link.length[0]}..{'' if link.length[1] is None else link.length[1]}"
+        arrow = f"-[{inside}]-"
+        if link.direction != "both":
+            arrow = f"{arrow}>" if (link.direction == "out") != backwards else f"<{arrow}"
+        return f"({self.name(near)}){arrow}({self.name(far)})"
+
+
+def _labels(labels: Labels | str) -> str:
+    if isinstance(labels, str):
+        return labels
+    terms = [term if isinstance(term, str) else f"({_labels(term)})" for term in labels.terms]
+    if labels.operator == "none":
+        return f"!{terms[0]}"
+    return _BAR[labels.operator].join(terms) if terms or labels.operator == "all" else "%"

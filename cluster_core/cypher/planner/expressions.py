@@ -1,0 +1,106 @@
+"""An expression becomes a formula."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import Nested
+from cluster_core.cypher.parser import expressions
+from cluster_core.cypher.parser.expressions import Expression, Slot
+from cluster_core.cypher.planner.ids import id_comparison, is_id
+from cluster_core.cypher.planner.plan_builder import Draft
+from cluster_core.cypher.runtime import evaluators
+from cluster_core.cypher.runtime.closures import Closure, closure_of, reader_of
+from cluster_core.cypher.runtime.evaluators import Formula, Plain
+
+__all__ = ["conjunction", "formula_of", "optional_formula"]
+
+_MAKING_NOTHING: Final = (Slot, expressions.Constant, expressions.Parameter)
+_PICKING: Final = (expressions.Property, expressions.Subscript, expressions.Case)
+
+
+def formula_of(expression: Expression, draft: Draft) -> Formula:
+    match expression:
+        case Nested():
+            return draft.statement.nested(expression, draft)
+        case expressions.Comprehension() | expressions.Quantifier() | expressions.Reduce():
+            return _loop(expression, draft)
+        case expressions.Case(subject) if subject is not None:
+            return _case_of(subject, expression, draft)
+        case expressions.Binary():
+            expression = id_comparison(expression, draft.statement.id_aliases) or expression
+    parts = {id(part): formula_of(part, draft) for part in expression.parts()}
+    if not all(isinstance(part, Plain) for part in parts.values()):
+        if isinstance(expression, expressions.Case):
+            return _choice(expression, parts)
+        if isinstance(expression, expressions.Connective) and expression.operator != "XOR":
+            operands = [parts[id(operand)] for operand in expression.operands]
+            return evaluators.ShortCircuit(operands, expression.operator == "OR")
+    return _composed(expression, parts, draft)
+
+
+def optional_formula(expression: Expression | None, draft: Draft) -> Formula | None:
+    return None if expression is None else formula_of(expression, draft)
+
+
+def conjunction(conditions: list[Expression], draft: Draft) -> Formula:
+    whole = conditions[0] if len(conditions) == 1 else expressions.Connective("AND", conditions)
+    return formula_of(replace(whole, start=conditions[0].start), draft)
+
+
+def _composed(expression: Expression, parts: dict[int, Formula], draft: Draft) -> Formula:
+    ahead: list[tuple[int, Formula]] = []
+
+    def closure(part: Expression) -> Closure:
+        if isinstance(formula := parts[id(part)], Plain):
+            return formula.closure
+        ahead.append((draft.statement.slot(), formula))
+        return reader_of(ahead[-1][0])
+
+    plain = [part for part in parts.values() if isinstance(part, Plain)]
+    makes = not isinstance(expression, _MAKING_NOTHING + _PICKING) or any(it.makes for it in plain)
+    size = _terms(expression.labels) if isinstance(expression, expressions.HasLabels) else 1
+    whole = Plain(closure_of(expression, closure), size + sum(part.size for part in plain), makes)
+    return evaluators.Prepared(ahead, whole) if ahead else whole
+
+
+def _terms(labels: expressions.Labels | str) -> int:
+    return 1 if isinstance(labels, str) else 1 + sum(map(_terms, labels.terms))
+
+
+def _case_of(subject: Expression, case: expressions.Case, draft: Draft) -> Formula:
+    slot = Slot(draft.statement.slot())
+    conditions: list[Expression] = [
+        expressions.Binary("=", slot, value, start=value.start, end=value.end)
+        for value in case.conditions
+    ]
+    if is_id(subject, draft.statement.id_aliases):
+        draft.statement.id_aliases.add(slot.index)
+    rest = formula_of(replace(case, subject=None, conditions=conditions), draft)
+    return evaluators.Prepared([(slot.index, formula_of(subject, draft))], rest)
+
+
+def _choice(case: expressions.Case, parts: dict[int, Formula]) -> Formula:
+    pairs = zip(case.conditions, case.results, strict=True)
+    branches = [(parts[id(condition)], parts[id(result)]) for condition, result in pairs]
+    if case.otherwise is not None:
+        branches.append((Plain(lambda row, run: True), parts[id(case.otherwise)]))
+    return evaluators.Choice(branches)
+
+
+def _loop(
+    loop: expressions.Comprehension | expressions.Quantifier | expressions.Reduce, draft: Draft
+) -> Formula:
+    assert isinstance(loop.variable, Slot)
+    source, slot = formula_of(loop.source, draft), loop.variable.index
+    if isinstance(loop, expressions.Quantifier):
+        return evaluators.Quantifier(source, slot, loop.name, formula_of(loop.condition, draft))
+    if isinstance(loop, expressions.Comprehension):
+        result = formula_of(loop.result or loop.variable, draft)
+        return evaluators.Comprehension(
+            source, slot, optional_formula(loop.condition, draft), result
+        )
+    assert isinstance(loop.accumulator, Slot)
+    initial, step = formula_of(loop.initial, draft), formula_of(loop.step, draft)
+    return evaluators.Reduce(source, slot, loop.accumulator.index, initial, step)

@@ -1,0 +1,48 @@
+"""One ``MATCH`` after another is one pattern for the optimizer, which may then begin in either."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.cypher.binder.bound_tree import Clause, Graph, Match
+from cluster_core.cypher.binder.expressions import is_random
+
+__all__ = ["joined"]
+
+_NODES_MAX: Final = 6
+_CONDITIONS_MAX: Final = 30
+"""With these, a long row of clauses takes no longer to plan than a few times their number."""
+
+
+def joined(clauses: list[Clause]) -> list[Clause]:
+    result: list[Clause] = []
+    for clause in clauses:
+        match result[-1:], clause:
+            case [Match(first, optional=False)], Match(second, optional=False) if _fit(
+                first, second
+            ):
+                result[-1] = Match(_union(first, second))
+            case _:
+                result.append(clause)
+    return result
+
+
+def _fit(first: Graph, second: Graph) -> bool:
+    return (
+        len({*first.nodes, *second.nodes}) <= _NODES_MAX
+        and len(first.links) + len(second.links) <= _NODES_MAX
+        and not any(link.shortest or link.slot in first.declares for link in second.links)
+        and not any(link.shortest for link in first.links)
+        and len(first.conditions) + len(first.paths) < _CONDITIONS_MAX
+        and not any(map(is_random, second.conditions + first.conditions))
+    )
+
+
+def _union(first: Graph, second: Graph) -> Graph:
+    return Graph(
+        list(dict.fromkeys(first.nodes + second.nodes)),
+        first.links + second.links,
+        first.paths + second.paths,
+        first.conditions + second.conditions,
+        first.declares | second.declares,
+    )

@@ -1,0 +1,213 @@
+"""In which order the parts of a pattern are found.
+
+An order is a list of *moves*. From each of the most promising first moves the optimizer goes on
+greedily, by what a move costs and how many rows it leaves, and takes the order that costs least in
+all. Costs are about microseconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final, Literal, NamedTuple
+
+from cluster_core.cypher.binder.bound_tree import Link
+from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, SHARE_UNKNOWN, Estimates
+from cluster_core.cypher.planner.conditions import Compared, Condition, Identified, Pattern
+from cluster_core.cypher.runtime.context import BATCH
+from cluster_core.cypher.store import Index, Of
+
+__all__ = ["Find", "Follow", "Move", "best_order"]
+
+_SCAN: Final = 500.0
+"""To ask every partition."""
+_LOOK_UP: Final = 20.0
+_RECORD: Final = 8.0
+_NODE: Final = 4.0
+"""To read which relationships it has."""
+_ROW: Final = 2.0
+_ROW_LATER: Final = 10.0
+"""What a row will probably cost the moves to come."""
+_BEGINNINGS_MAX: Final = 4
+
+
+class Find(NamedTuple):
+    """A node, or the relationship of ``link``, is found without the help of a neighbour."""
+
+    slot: int
+    link: Link | None
+    how: Literal["scan", "seek", "cid"]
+    labels: tuple[str, ...]
+    compared: list[Compared]
+    identified: Identified | None
+    by_index: Index | None
+
+
+class Follow(NamedTuple):
+    link: Link
+    backwards: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    what: Find | Follow
+    binds: set[int]
+    cost: float
+    found: float
+    """Rows that come of it."""
+    rows: float
+    """Those of them that pass the conditions that can be looked at then."""
+
+
+def best_order(pattern: Pattern, estimates: Estimates, rows: float, *, seeks: bool) -> list[Move]:
+    """``seeks``: look values up even where they are the same for all rows."""
+    return _Optimizer(pattern, estimates, seeks).best(rows)
+
+
+class _Optimizer:
+    def __init__(self, pattern: Pattern, estimates: Estimates, seeks: bool) -> None:
+        self.pattern = pattern
+        self.estimates = estimates
+        self.seeks = seeks
+        self.declares = pattern.graph.declares
+        self.links = {link.slot: link for link in pattern.links}
+        self.shares = self._shares()
+        self.conditions_on: dict[int, list[Condition]] = {}
+        for condition in pattern.conditions:
+            for slot in sorted(condition.needs):
+                self.conditions_on.setdefault(slot, []).append(condition)
+
+    def _labels(self, slot: int) -> tuple[str, ...]:
+        if slot in self.links:
+            types = self.links[slot].types or ()
+            return types if len(types) == 1 else ()
+        return tuple(self.pattern.facts[slot].labels)
+
+    def _of(self, slot: int) -> Of:
+        return "edges" if slot in self.links else "nodes"
+
+    def _shares(self) -> dict[Condition, float]:
+        """Of the rows, that pass each condition; labels are counted where a node is come to."""
+        shares: dict[Condition, float] = {}
+        for slot, facts in list(self.pattern.facts.items()):
+            of, labels = self._of(slot), self._labels(slot)
+            shares |= dict.fromkeys(facts.labels.values(), 1.0)
+            for it in facts.compared:
+                share = self.estimates.share(of, labels, it)
+                shares[it.condition] = min(share, shares.get(it.condition, 1.0))
+            for each in facts.identified:
+                count = LIST_ITEMS if each.several else 1
+                shares[each.condition] = min(count / self.estimates.count(of, labels), 1.0)
+        return shares
+
+    def best(self, rows: float) -> list[Move]:
+        unbound = self.declares - {path.slot for path in self.pattern.graph.paths}
+        first = sorted(self._moves(unbound, self.pattern.links, rows), key=_promise)
+        orders = [self._from(move, set(unbound)) for move in first[:_BEGINNINGS_MAX]]
+        return min(orders, key=lambda order: sum(move.cost for move in order), default=[])
+
+    def _from(self, first: Move, unbound: set[int]) -> list[Move]:
+        order: list[Move] = []
+        links = self.pattern.links
+        move: Move | None = first
+        while move is not None:
+            order.append(move)
+            unbound -= move.binds
+            links = [link for link in links if link is not move.what.link]
+            move = min(self._moves(unbound, links, move.rows), key=_promise, default=None)
+        return order
+
+    def _moves(self, unbound: set[int], links: list[Link], rows: float) -> list[Move]:
+        nodes = [node for node in self.pattern.graph.nodes if node in unbound]
+        moves = [
+            move for link in links if not link.shortest for move in self._along(link, unbound, rows)
+        ]
+        # All trails are walked whether or not their end is known: for each end again.
+        ahead = {
+            node
+            for move in moves
+            if (link := move.what.link) and link.length is not None
+            for node in move.binds
+        }
+        finds = (self._find(node, None, unbound, rows) for node in nodes)
+        moves += [it for it in finds if it.binds.isdisjoint(ahead) or it.rows < 1.5 * rows]
+        if moves or not links:
+            return moves
+        return [Move(Follow(links[0], False), {links[0].slot}, rows * _SCAN, rows, rows)]
+
+    def _along(self, link: Link, unbound: set[int], rows: float) -> Iterator[Move]:
+        left, right = link.left not in unbound, link.right not in unbound
+        if link.slot not in self.declares:
+            binds = {link.left, link.right} & unbound
+            if left or right or link.length is None or link.length[0] > 0:
+                yield self._move(Follow(link, right and not left), binds, unbound, rows, rows)
+        elif left or right:
+            for backwards in [False] * left + [True] * right:
+                yield self._follow(link, backwards, unbound, rows)
+        elif link.length is None and len(link.types or ()) < 2:
+            yield self._find(link.slot, link, unbound, rows)
+
+    def _follow(self, link: Link, backwards: bool, unbound: set[int], rows: float) -> Move:
+        near, far = (link.right, link.left) if backwards else (link.left, link.right)
+        walked = rows * self.estimates.fan_out(link, self._labels(near))
+        cost, found = rows * _NODE + walked * _ROW, walked
+        if link.length is not None:
+            cost += walked * _NODE
+        if far not in unbound:
+            found /= self.estimates.ends(self._labels(far))
+            cost = cost if link.length else rows * _LOOK_UP
+        return self._move(Follow(link, backwards), {link.slot, far} & unbound, unbound, cost, found)
+
+    def _find(self, slot: int, link: Link | None, unbound: set[int], rows: float) -> Move:
+        facts, labels = self.pattern.facts[slot], self._labels(slot)
+        count = self.estimates.count(self._of(slot), labels)
+        binds = {slot} if link is None else {slot, link.left, link.right}
+        twice = 2 if link is not None and link.direction == "both" else 1
+        for it in facts.identified:
+            if self._is_known(it.needs, unbound):
+                found = rows * (LIST_ITEMS if it.several else 1)
+                what = Find(slot, link, "cid", labels, [], it, None)
+                return self._move(what, binds, unbound, found * _LOOK_UP, found * twice)
+        compared = [it for it in facts.compared if self._is_known(it.needs, unbound)]
+        equal = list({it.property: it for it in compared if it.operator == "eq"}.values())
+        seeks = link is None and any(it.needs or self.seeks for it in equal)
+        compared = equal if seeks else compared
+        index = self.estimates.index(labels, compared)
+        each = count
+        for condition in dict.fromkeys(it.condition for it in compared):
+            each *= self.shares[condition]
+        if index is not None and index.unique:
+            each, cost = min(each, 1.0), (rows if seeks else 1) * _LOOK_UP
+        else:
+            read = count if index is None else min(count, each * (rows if seeks else 1))
+            cost = (1 + rows // BATCH) * (_SCAN + read * _RECORD)
+        what = Find(slot, link, "seek" if seeks else "scan", labels, compared, None, index)
+        return self._move(what, binds, unbound, cost + rows * each * _ROW, rows * each * twice)
+
+    def _is_known(self, needs: set[int], unbound: set[int]) -> bool:
+        return needs.isdisjoint(unbound) and all(
+            path.slot not in needs for path in self.pattern.graph.paths
+        )
+
+    def _move(
+        self, what: Find | Follow, binds: set[int], unbound: set[int], cost: float, found: float
+    ) -> Move:
+        counted: set[Condition] = set()
+        arrived = binds
+        if isinstance(what, Find):
+            counted = {it.condition for it in (*what.compared, what.identified) if it is not None}
+            arrived = binds - {what.slot}
+        rows = found = min(found, ROWS_MAX)
+        for slot in sorted(binds):
+            if slot in arrived and slot in self.conditions_on:
+                cost += found * _RECORD
+                rows *= 1.0 if slot in self.links else self.estimates.share_with(self._labels(slot))
+            for condition in self.conditions_on.get(slot, ()):
+                if condition not in counted and condition.needs & unbound <= binds:
+                    counted.add(condition)
+                    rows *= self.shares.get(condition, SHARE_UNKNOWN)
+        return Move(what, binds, cost, found, rows)
+
+
+def _promise(move: Move) -> float:
+    return move.cost + move.rows * _ROW_LATER

@@ -1,0 +1,389 @@
+"""A pattern becomes operators, in the order that the optimizer has chosen."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from cluster_core.cypher.binder.bound_tree import Graph, Link, NamedPath
+from cluster_core.cypher.binder.expressions import slots_of
+from cluster_core.cypher.parser import expressions as tree
+from cluster_core.cypher.parser.expressions import Slot
+from cluster_core.cypher.planner.conditions import Condition, Pattern
+from cluster_core.cypher.planner.expressions import conjunction, formula_of, optional_formula
+from cluster_core.cypher.planner.optimizer import Find, Follow, best_order
+from cluster_core.cypher.planner.plan_builder import Demand, Draft
+from cluster_core.cypher.runtime import expand, scans
+from cluster_core.cypher.runtime.context import BATCH
+from cluster_core.cypher.runtime.hops import OPPOSITE, Way
+from cluster_core.cypher.runtime.rows import Filter, PatternFilter
+from cluster_core.cypher.runtime.shortest_path import Shortest
+from cluster_core.cypher.runtime.var_length import Reach, Trails
+from cluster_core.cypher.store import Of
+from cluster_core.scan.plan import OrderBy
+
+__all__ = ["Supply", "plan_graph"]
+
+_PUSHED_MAX: Final = 16
+_FIRST_PAGE_MIN: Final = 16
+
+
+class Supply(NamedTuple):
+    """What use was made of a :class:`Demand`."""
+
+    counted: bool = False
+    """The rows have nothing but the keys of their groups."""
+    times: int | None = None
+    """The slot that says for how many rows one stands."""
+    as_set: bool = False
+    """The slot of the counted node has a set of ids."""
+    presorted: int | None = None
+    """The slot that says whether the rows come in the order that is demanded."""
+
+
+def plan_graph(graph: Graph, draft: Draft, demand: Demand, *, merging: bool = False) -> Supply:
+    return _GraphPlanner(graph, draft, demand).plan(merging)
+
+
+class _GraphPlanner:
+    def __init__(self, graph: Graph, draft: Draft, demand: Demand) -> None:
+        self.draft = draft
+        self.demand = demand
+        self.wording = draft.statement.wording
+        self.pattern = Pattern(graph)
+        self.unbound = set(graph.declares)
+        self.pending = self.pattern.conditions
+        each = (condition for link in self.pattern.links for _, condition in link.each)
+        self.needed_by_links = set().union(*map(slots_of, each))
+        self.paths = [path for path in graph.paths if self._is_wanted(path.slot)]
+        self.walked: list[Link] = []
+        self.supply = Supply(demand.counted)
+        self.error_slot: int | None = None
+        """Set while rows may carry a deferred error (:class:`PatternFilter`)."""
+
+    def plan(self, merging: bool) -> Supply:
+        draft = self.draft
+        if self._count_in_store():
+            return self.supply
+        moves = best_order(self.pattern, draft.statement.estimates, draft.rows, seeks=merging)
+        self._settle(draft.rows)
+        for move in moves:
+            draft.rows = move.found
+            if isinstance(move.what, Find):
+                self._find(move.what)
+            else:
+                self._follow(move.what, last=move is moves[-1])
+            self.unbound -= move.binds
+            self._settle(move.rows)
+        self._filter(self.pending, draft)
+        if self.error_slot is not None:
+            draft.add(
+                "Filter", "deferred errors", partial(PatternFilter, [], self.error_slot, True)
+            )
+        return self.supply
+
+    # What is wanted
+
+    def _is_demanded(self, slot: int) -> bool:
+        slots = self.demand.slots
+        return self.draft.statement.uses[slot] > 0 if slots is None else slot in slots
+
+    def _is_wanted(self, slot: int) -> bool:
+        return (
+            self._is_demanded(slot)
+            or slot in self.needed_by_links
+            or any(slot in it.needs for it in self.pending)
+        )
+
+    def _is_looked_at(self, link: Link) -> bool:
+        """Whether its relationships are wanted, if only to keep a later link from them."""
+        later = (it for it in self.pattern.links if it is not link and it not in self.walked)
+        return (
+            self._is_wanted(link.slot)
+            or any(link.slot in path.links for path in self.paths)
+            or any(_overlap(link, other) for other in later)
+        )
+
+    # Conditions and paths
+
+    def _settle(self, rows: float) -> None:
+        """All that has become possible."""
+        self._filter_ready(rows)
+        if self._make_paths(self.draft):
+            self._filter_ready()
+
+    def _filter_ready(self, rows: float | None = None) -> None:
+        draft, ready = self.draft, self._take_ready()
+        fallible = [it for it in ready if it.may_fail]
+        last = (
+            not self.pending
+            and len(self.walked) == len(self.pattern.links)
+            and self.unbound.isdisjoint(self.pattern.graph.nodes)
+        )
+        if not fallible or (last and len(ready) == 1):
+            self._filter(ready, draft, rows)
+            return
+        safe = [it.expression for it in ready if not it.may_fail]
+        formulas = [conjunction(safe, draft)] if safe else []
+        formulas += [conjunction([it.expression], draft) for it in fallible]
+        slot = draft.statement.slot() if self.error_slot is None else self.error_slot
+        self.error_slot = None if last else slot
+        draft.rows = draft.rows / 2 if rows is None else rows
+        details = self.wording.all_of((it.expression for it in ready), " AND ")
+        draft.add("Filter", details, partial(PatternFilter, formulas, slot, last))
+
+    def _take_ready(self) -> list[Condition]:
+        ready = [it for it in self.pending if not it.random and it.needs.isdisjoint(self.unbound)]
+        self._drop(ready)
+        return ready
+
+    def _drop(self, conditions: list[Condition]) -> None:
+        dropped = set(conditions)
+        self.pending = [it for it in self.pending if it not in dropped]
+
+    def _filter(self, conditions: list[Condition], draft: Draft, rows: float | None = None) -> None:
+        if conditions:
+            draft.rows = draft.rows / 2 if rows is None else rows
+            expressions = [condition.expression for condition in conditions]
+            stage = partial(Filter, conjunction(expressions, draft))
+            draft.add("Filter", self.wording.all_of(expressions, " AND "), stage)
+
+    def _make_paths(self, draft: Draft) -> list[NamedPath]:
+        ready = [path for path in self.paths if self.unbound.isdisjoint((path.first, *path.links))]
+        if ready:
+            slots = [path.slot for path in ready]
+            details = ", ".join(self.wording.named(slots))
+            draft.add("Path", details, partial(expand.MakePaths, ready), binds=slots)
+            self.paths = [path for path in self.paths if path not in ready]
+            self.unbound.difference_update(slots)
+        return ready
+
+    # Beginnings
+
+    def _count_in_store(self) -> bool:
+        """One node or one relationship, of which only the number is wanted."""
+        graph, links = self.pattern.graph, self.pattern.links
+        if not self.demand.counted or any(map(self._is_demanded, graph.declares)) or self.paths:
+            return False
+        labels: tuple[str, ...]
+        if len(graph.nodes) == len(graph.declares) == 1 and not links:
+            slot = graph.nodes[0]
+            labels = tuple(self.pattern.facts[slot].labels)
+        elif len(links) == 1 and _is_any_of_its_type(links[0], graph):
+            slot, labels = links[0].slot, links[0].types or ()
+        else:
+            return False
+        facts = self.pattern.facts[slot]
+        compared = [it for it in facts.compared if not it.needs]
+        understood = {it.condition for it in compared} | {*(() if links else facts.labels.values())}
+        if (
+            slot not in graph.declares
+            or len(compared) > _PUSHED_MAX
+            or {*self.pending} - understood
+        ):
+            return False
+        find = Find(slot, links[0] if links else None, "scan", labels, compared, None, None)
+        expressions = [it.condition.expression for it in compared]
+        condition = conjunction(expressions, self.draft) if expressions else None
+        self.supply = Supply(True, times := self.draft.statement.slot())
+        stage = partial(scans.CountScan, slot, self._sought(find), condition, times)
+        self.draft.add("CountInStore", self._details(find), stage)
+        return True
+
+    def _find(self, find: Find) -> None:
+        draft, slot, facts = self.draft, find.slot, self.pattern.facts[find.slot]
+        noun = "Relationship" if find.link else "Node"
+        if find.identified is not None:
+            it = find.identified
+            cids = formula_of(it.value, draft)
+            stage = partial(scans.ByCid, slot, _of(find), cids, it.several, it.by_id)
+            draft.add(f"{noun}ByCid", self.wording.of(it.condition.expression), stage, binds=[slot])
+            self._drop([it.condition])
+        elif (order := self._order_of(find)) is not None:
+            self.supply = Supply(presorted=(flag := draft.statement.slot()))
+            scan = partial(
+                scans.OrderedScan, slot, self._sought(find), self._first, False, order, flag
+            )
+            details = f"{self._details(find)} BY {order.property}{' DESC' * order.descending}"
+            draft.add("NodeIndexScanInOrder", details, scan, binds=[slot])
+            self._drop(list(facts.labels.values()))
+        else:
+            name = "Join" if find.how == "seek" else "Scan"
+            if find.by_index is not None:
+                name = "UniqueIndexSeek" if find.by_index.unique else "IndexSeek"
+            draft.add(noun + name, self._details(find), self._search(find), binds=[slot])
+            self._drop([] if find.link else list(facts.labels.values()))
+        if find.link is not None:
+            self.unbound.discard(slot)
+            self._ends(Follow(find.link, False))
+
+    def _search(self, find: Find) -> partial[Any]:
+        if find.how == "seek":
+            names = tuple(it.property for it in find.compared)
+            values = [formula_of(it.value, self.draft) for it in find.compared if it.value]
+            return partial(scans.Seek, find.slot, find.labels, names, values)
+        first = BATCH if self.demand.order else self._first
+        row_by_row = find.by_index is not None and any(
+            it.needs and it.property in find.by_index.properties for it in find.compared
+        )
+        return partial(scans.Scan, find.slot, self._sought(find), first, row_by_row)
+
+    @property
+    def _first(self) -> int:
+        return min(max(self.demand.first or BATCH, _FIRST_PAGE_MIN), BATCH)
+
+    def _order_of(self, find: Find) -> OrderBy | None:
+        """Where it is all of the first pattern, and an index has it in the order demanded."""
+        graph, estimates = self.pattern.graph, self.draft.statement.estimates
+        if self.demand.order is None or self.draft.operators or graph.nodes != [find.slot]:
+            return None
+        slot, order = self.demand.order
+        better = find.by_index is not None and find.by_index.properties != (order.property,)
+        fits = slot == find.slot and find.how == "scan" and not graph.links and not better
+        return order if fits and estimates.is_indexed(find.labels, order.property) else None
+
+    def _sought(self, find: Find) -> scans.Sought:
+        pushed = [
+            scans.Pushed(
+                it.property, it.operator, optional_formula(it.value, self.draft), bool(it.needs)
+            )
+            for it in find.compared[:_PUSHED_MAX]
+        ]
+        return scans.Sought(_of(find), find.labels, pushed)
+
+    def _details(self, find: Find) -> str:
+        details = ":".join((self.wording.name(find.slot), *find.labels))
+        conditions = self.wording.all_of((it.condition.expression for it in find.compared), " AND ")
+        return f"{details} WHERE {conditions}" if conditions else details
+
+    # Links
+
+    def _way(self, follow: Follow, *, each: bool = True) -> Way:
+        link, backwards = follow
+        near, far = (link.right, link.left) if backwards else (link.left, link.right)
+        conditions = []
+        for slot, condition in link.each:
+            if each and self.unbound.isdisjoint(slots_of(condition)):
+                conditions.append((slot, formula_of(condition, self.draft)))
+            else:
+                whole = tree.Quantifier("all", Slot(slot), Slot(link.slot), condition)
+                self.pending.append(Condition(whole, slots_of(whole) & self.pattern.graph.declares))
+        way = Way(
+            near,
+            far,
+            OPPOSITE[link.direction] if backwards else link.direction,
+            link.types,
+            link.slot if self._is_looked_at(link) else None,
+            tuple(other.slot for other in self.walked if _overlap(link, other)),
+            far not in self.unbound,
+            backwards,
+            *(link.length or (1, 1)),
+            tuple(conditions),
+        )
+        self.walked.append(link)
+        return way
+
+    def _add(self, name: str, follow: Follow, stage: partial[Any]) -> None:
+        link = follow.link
+        binds = [slot for slot in (link.left, link.slot, link.right) if slot in self.unbound]
+        details = self.wording.link(link, backwards=follow.backwards)
+        self.draft.add(name, details, stage, binds=dict.fromkeys(binds))
+
+    def _ends(self, follow: Follow) -> None:
+        way = replace(self._way(follow, each=False), slot=follow.link.slot)
+        is_list = follow.link.length is not None
+        self._add("Ends", follow, partial(expand.Ends, way, way.near not in self.unbound, is_list))
+
+    def _follow(self, follow: Follow, *, last: bool) -> None:
+        link = follow.link
+        if link.slot not in self.unbound:
+            self._ends(follow)
+        elif link.shortest:
+            self._shortest(follow)
+        elif link.length is not None:
+            self._trails(follow, last)
+        elif (way := self._way(follow)).closes:
+            self._add(
+                "ExpandInto",
+                follow,
+                partial(expand.Connect, replace(way, slot=link.slot), self.draft.statement.writes),
+            )
+        elif self.demand.counted and last and self._nobody_looks(way):
+            self.supply = Supply(True, times := self.draft.statement.slot())
+            self._add("CountRelationships", follow, partial(expand.Degree, way, times))
+        elif self.demand.counted_node == way.far and last and self._nobody_looks(way):
+            self.supply = Supply(as_set=True)
+            stage = partial(expand.FarEnds, way, not self.demand.slots, self.error_slot)
+            self._add("CountEnds", follow, stage)
+        else:
+            self._add("Expand", follow, partial(expand.Expand, way))
+
+    def _nobody_looks(self, way: Way) -> bool:
+        return way.slot is None and not (self.pending or self.paths or self._is_demanded(way.far))
+
+    def _trails(self, follow: Follow, last: bool) -> None:
+        way = self._way(follow)
+        by_ends = self.demand.distinct and way.slot is None and not (way.others or way.each)
+        if not by_ends or way.least > 1 or way.most == 0 or any(it.random for it in self.pending):
+            self._add("Trails", follow, partial(Trails, way))
+            return
+        unequal = [it for it in self.pending if _says_unequal(it, way.near, way.far)]
+        self._drop(unequal)
+        as_set = self.demand.counted_node == way.far and last and self._nobody_looks(way)
+        self.supply = self.supply._replace(as_set=as_set and not way.closes)
+        name = "CountReach" if self.supply.as_set else "Reach"
+        self._add(name, follow, partial(Reach, way, bool(unequal), self.supply.as_set))
+
+    def _shortest(self, follow: Follow) -> None:
+        """Conditions on the path are part of the search, except the post-filters of a selector."""
+        link = follow.link
+        way = replace(self._way(follow), slot=link.slot)
+        paths = [path for path in self.paths if path.links == [link.slot]]
+        unknown = self.unbound - {link.slot, *(path.slot for path in paths)}
+        conditions = [it for it in self.pending if it.needs.isdisjoint(unknown) and not it.random]
+        test = Draft(self.draft.statement, self.draft.rows)
+        outside = self.pattern.on_the_way | self.pattern.post_filters
+        if conditions := [it for it in conditions if it not in outside]:
+            test = self.draft.branch()
+            self._drop(conditions)
+            test.add("Path", "", partial(expand.MakePaths, paths))
+            self._filter(conditions, test)
+        name = "ShortestPath" if link.shortest == "one" else "AllShortestPaths"
+        stage = partial(
+            Shortest,
+            way,
+            only_one=link.shortest == "one",
+            test=test.operators,
+            cycles=link.selector or way.least > 1,
+            is_list=link.length is not None,
+        )
+        self._add(name, follow, stage)
+
+
+def _of(find: Find) -> Of:
+    return "edges" if find.link else "nodes"
+
+
+def _overlap(one: Link, other: Link) -> bool:
+    if one.clause != other.clause:
+        return False
+    return one.types is None or other.types is None or not {*one.types}.isdisjoint(other.types)
+
+
+def _is_any_of_its_type(link: Link, graph: Graph) -> bool:
+    return (
+        len(graph.nodes) == 2
+        and link.left != link.right
+        and graph.declares >= {link.left, link.right}
+        and (link.length, link.shortest) == (None, None)
+        and link.direction != "both"
+        and len(link.types or ()) < 2
+    )
+
+
+def _says_unequal(condition: Condition, one: int, other: int) -> bool:
+    match condition.expression:
+        case tree.Binary("<>", Slot(left), Slot(right)):
+            return one != other and {left, right} == {one, other}
+    return False

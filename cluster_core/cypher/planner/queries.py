@@ -1,0 +1,244 @@
+"""A query becomes a pipeline, clause by clause."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from functools import partial
+from itertools import takewhile
+from typing import Final
+
+from cluster_core.cypher.binder import bound_tree
+from cluster_core.cypher.binder.expressions import slots_of
+from cluster_core.cypher.binder.scopes import Findings
+from cluster_core.cypher.parser.clauses import Change
+from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf
+from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
+from cluster_core.cypher.planner.explain_text import Wording
+from cluster_core.cypher.planner.expressions import formula_of, optional_formula
+from cluster_core.cypher.planner.match_fusion import joined
+from cluster_core.cypher.planner.patterns import Supply, plan_graph
+from cluster_core.cypher.planner.plan_builder import Demand, Draft, Statement
+from cluster_core.cypher.planner.projections import (
+    amount_of,
+    demand_of,
+    plan_filter,
+    plan_projection,
+)
+from cluster_core.cypher.runtime import calls, evaluators, expand, rows, scans, updates, var_length
+from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.runtime.pipeline import Pipeline
+from cluster_core.cypher.store import Census
+
+__all__ = ["Plan", "plan_statement"]
+
+_ASKING: Final = (scans.Seek, expand.Connect)
+_REMEMBERED: Final = (*_ASKING, rows.Filter, rows.PatternFilter, rows.Project)
+_WITHOUT_END: Final = (scans.Scan, var_length.Trails, var_length.Reach)
+"""Stages that may find far more than the one row that ``EXISTS`` asks for."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    pipeline: Pipeline
+    width: int
+    """Of its rows."""
+
+
+def plan_statement(
+    query: bound_tree.Query, findings: Findings, text: str, census: Census | None
+) -> Plan:
+    wording, uses = Wording(text, findings.names), Counter(findings.uses)
+    width = len(findings.names)
+    draft = Draft(Statement(wording, Estimates(census), uses, query.writes, width, _nested))
+    _query(query, draft)
+    return Plan(draft.operators, draft.statement.width)
+
+
+def _query(query: bound_tree.Query, draft: Draft, demand: Demand | None = None) -> Supply:
+    """``demand``: what is wanted of a last clause that is a pattern."""
+    if len(query.branches) == 1:
+        return _clauses(query.branches[0], draft, demand)
+    branches = [draft.branch() for _ in query.branches]
+    for clauses, branch in zip(query.branches, branches, strict=True):
+        _clauses(clauses, branch)
+    draft.rows = sum(branch.rows for branch in branches)
+    stage = partial(calls.Union, [branch.operators for branch in branches])
+    draft.add("Union", "", stage, binds=query.columns.values())
+    if query.distinct and query.columns:
+        distinct = partial(rows.Distinct, list(query.columns.values()))
+        draft.add("Distinct", ", ".join(query.columns), distinct)
+    return Supply()
+
+
+def _clauses(clauses: list[bound_tree.Clause], draft: Draft, last: Demand | None = None) -> Supply:
+    supply, clauses = Supply(), joined(clauses)
+    for clause, following in zip(clauses, [*clauses[1:], None], strict=False):
+        supplied, supply = supply, Supply()
+        if isinstance(clause, bound_tree.Projection):
+            plan_projection(clause, draft, supplied)
+        elif not isinstance(clause, bound_tree.Match):
+            _clause(clause, draft)
+        elif clause.optional:
+            plan_graph(clause.graph, inner := draft.branch(), Demand())
+            _apply("Optional", inner, draft, optional=True)
+        elif isinstance(following, bound_tree.Projection):
+            supply = plan_graph(clause.graph, draft, demand_of(following, clause.graph))
+        else:
+            supply = plan_graph(clause.graph, draft, last if last and not following else Demand())
+        draft.rows = min(draft.rows, ROWS_MAX)
+    return supply
+
+
+def _clause(clause: bound_tree.Clause, draft: Draft) -> None:
+    wording = draft.statement.wording
+    match clause:
+        case bound_tree.Unwind():
+            _unwind(clause.source, clause.slot, draft)
+        case bound_tree.Create():
+            made = [element.slot for element in clause.elements]
+            stage = partial(updates.Write, _creation(clause, draft, merging=False))
+            draft.add("Create", ", ".join(map(wording.name, made)), stage, binds=made)
+        case bound_tree.Update():
+            details = wording.all_of(change.subject for change in clause.changes)
+            draft.add("Set", details, partial(updates.Write, _settings(clause.changes, draft)))
+        case bound_tree.Delete():
+            targets = [formula_of(target, draft) for target in clause.targets]
+            name, details = (
+                "DetachDelete" if clause.detach else "Delete",
+                wording.all_of(clause.targets),
+            )
+            draft.add(name, details, partial(updates.Delete, targets, clause.detach))
+        case bound_tree.Merge():
+            _merge(clause, draft)
+        case bound_tree.Foreach():
+            _foreach(clause, draft)
+        case bound_tree.CallSubquery():
+            _subquery(clause, draft)
+        case bound_tree.CallProcedure():
+            _procedure(clause, draft)
+
+
+def _unwind(source: Expression, slot: int, draft: Draft) -> None:
+    formula: Formula
+    if isinstance(source, Call) and source.name == "range":
+        formula = evaluators.Range(formula_of(ListOf(source.arguments), draft))
+    else:
+        formula = formula_of(source, draft)
+    draft.rows *= len(source.items) if isinstance(source, ListOf) else LIST_ITEMS
+    details = draft.statement.wording.of(source)
+    draft.add("Unwind", details, partial(rows.Unwind, formula, slot), binds=[slot])
+
+
+def _apply(name: str, inner: Draft, draft: Draft, *, optional: bool, returns: bool = True) -> None:
+    application = calls.Application(inner.subplan(), returns, optional)
+    draft.rows = max(inner.rows, draft.rows * optional) if returns else draft.rows
+    draft.add(name, "", partial(calls.Apply, application))
+
+
+def _creation(create: bound_tree.Create, draft: Draft, *, merging: bool) -> updates.Creation:
+    elements = [(it, optional_formula(it.properties, draft)) for it in create.elements]
+    return updates.Creation(elements, create.paths, merging)
+
+
+def _settings(changes: list[Change], draft: Draft) -> updates.Settings:
+    settings, slots = [], set()
+    for change in changes:
+        key, value = getattr(change, "key", None), getattr(change, "value", None)
+        key_formula, value_formula = optional_formula(key, draft), optional_formula(value, draft)
+        subject = formula_of(change.subject, draft)
+        settings.append(updates.Setting(change, subject, key_formula, value_formula))
+        slots |= slots_of(change.subject) | (set() if value is None else slots_of(value))
+    return updates.Settings(updates.grouped(settings), sorted(slots))
+
+
+def _merge(merge: bound_tree.Merge, draft: Draft) -> None:
+    search = draft.branch()
+    search.rows = 1.0
+    plan_graph(merge.graph, search, Demand(), merging=True)
+    stage = partial(
+        updates.Merge,
+        search.operators,
+        _foresight(search.operators),
+        _creation(merge.create, draft, merging=True),
+        _settings(merge.on_create, draft),
+        _settings(merge.on_match, draft),
+    )
+    made = [element.slot for element in merge.create.elements]
+    draft.add("Merge", ", ".join(map(draft.statement.wording.name, made)), stage, binds=made)
+
+
+def _foresight(pipeline: Pipeline) -> Pipeline:
+    """Its beginning, as far as the store remembers the answers: what has to be run row by row can
+    ask that for many rows at once first."""
+    beginning = list(takewhile(lambda operator: operator.stage in _REMEMBERED, pipeline))
+    for operator in pipeline[len(beginning) :][:1]:
+        if operator.stage is updates.Merge:
+            beginning += _foresight(operator.inner[0])
+    return beginning if any(operator.stage in _ASKING for operator in beginning) else []
+
+
+def _foreach(foreach: bound_tree.Foreach, draft: Draft) -> None:
+    """One clause goes row by row anyway; of several, all are done for an item before the next."""
+    outer = draft.branch()
+    _unwind(foreach.source, foreach.slot, outer)
+    if len(foreach.clauses) == 1:
+        _clauses(foreach.clauses, outer)
+    else:
+        _clauses(foreach.clauses, body := outer.branch())
+        outer.add(
+            "Apply",
+            "",
+            partial(
+                calls.ApplyWrites,
+                calls.Application(body.subplan(), False, False, _foresight(body.operators)),
+            ),
+        )
+    draft.add("Foreach", "", partial(calls.ApplyWrites, calls.Application(outer.subplan(), False)))
+
+
+def _subquery(call: bound_tree.CallSubquery, draft: Draft) -> None:
+    _query(call.query, inner := draft.branch())
+    returns = bool(call.query.columns)
+    size = amount_of(call.rows_per_transaction, "IN TRANSACTIONS", draft)
+    if size is None and not call.query.writes:
+        _apply("Apply", inner, draft, optional=call.optional, returns=returns)
+        return
+    application = calls.Application(
+        inner.subplan(), returns, call.optional, _foresight(inner.operators)
+    )
+    if size is None:
+        draft.add("Apply", "", partial(calls.ApplyWrites, application))
+    else:
+        draft.add("InTransactions", "", partial(calls.InTransactions, application, size))
+
+
+def _procedure(call: bound_tree.CallProcedure, draft: Draft) -> None:
+    procedure = call.procedure
+    wrapped = procedure.writes or (call.optional and bool(procedure.gives))
+    inner = draft.branch() if wrapped else draft
+    arguments = [formula_of(argument, inner) for argument in call.arguments]
+    inner.rows *= LIST_ITEMS if procedure.gives else 1
+    stage = partial(calls.Call, procedure, arguments, call.yields)
+    inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
+    plan_filter(call.where, inner)
+    if procedure.writes:
+        application = calls.Application(inner.subplan(), True, call.optional)
+        draft.add("Apply", "", partial(calls.ApplyWrites, application))
+    elif wrapped:
+        _apply("Optional", inner, draft, optional=True)
+
+
+def _nested(nested: bound_tree.Nested, draft: Draft) -> Formula:
+    inner, query = draft.branch(), nested.query
+    if nested.kind == "COUNT":
+        supply = _query(query, inner, Demand(frozenset(), counted=True))
+        return evaluators.Count(inner.subplan(), supply.times)
+    if nested.kind != "EXISTS":
+        _query(query, inner)
+        (slot,) = query.columns.values()
+        return evaluators.Collect(inner.subplan(), slot, nested.kind == "FIRST")
+    _query(query, inner, Demand(frozenset(), distinct=True, first=1))
+    if not all(it.stage.by_row and it.stage not in _WITHOUT_END for it in inner.operators):
+        inner.add("Limit", "LIMIT 1", partial(rows.Window, None, amount_of(Constant(1), "", inner)))
+    return evaluators.Exists(inner.subplan())

@@ -1,0 +1,172 @@
+"""The stages that run something else for each row: subqueries, and procedures."""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+from dataclasses import dataclass, replace
+from functools import partial
+from operator import itemgetter
+from typing import Final
+
+from cluster_core.cypher.errors import argument_error, type_error
+from cluster_core.cypher.procedures import Procedure
+from cluster_core.cypher.runtime.context import BATCH, Row, Rows, Run
+from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.runtime.pipeline import (
+    Batches,
+    Gathering,
+    Pipeline,
+    Stage,
+    Subplan,
+    batched,
+    flow,
+    foresee,
+)
+from cluster_core.cypher.runtime.rows import Amount
+from cluster_core.cypher.store import Store
+from cluster_core.cypher.values import Datum, Kind, kind_of
+
+_ORDERED_MAX: Final = 10 * BATCH
+"""So many rows are held back to give them the order of those that they came from."""
+
+
+@dataclass(frozen=True, slots=True)
+class Application:
+    """``OPTIONAL MATCH``, ``CALL { … }`` or ``FOREACH``."""
+
+    subplan: Subplan
+    returns: bool
+    """Else the rows go on as they came."""
+    optional: bool = False
+    foresight: Pipeline = ()
+
+    async def apply(self, run: Run, rows: Rows) -> Batches:
+        await foresee(self.foresight, run, rows)
+        tag = self.subplan.tag
+        answered: set[int] = set()
+        held: Rows = []
+        async with aclosing(self.subplan.flow(run, rows)) as batches:
+            async for batch in batches:
+                if not self.returns:
+                    continue
+                answered.update(row[tag] for row in batch)
+                held += batch
+                if len(rows) == 1 or len(held) > _ORDERED_MAX or not self.optional:
+                    yield held
+                    held = []
+        if self.optional or not self.returns:
+            for index, row in enumerate(rows):
+                if index not in answered:
+                    row[tag] = index
+                    held.append(row)
+        for batch in batched(sorted(held, key=itemgetter(tag))):
+            yield batch
+
+
+@dataclass
+class Apply(Stage):
+    application: Application
+
+    def feed(self, rows: Rows) -> Batches:
+        return self.application.apply(self.run, rows)
+
+
+@dataclass
+class ApplyWrites(Gathering):
+    application: Application
+
+    async def finish(self) -> Batches:
+        results: Rows = []
+        for rows in batched(self.rows):
+            results += await self.applied(rows)
+        for batch in batched(results):
+            yield batch
+
+    async def applied(self, rows: Rows) -> Rows:
+        results: Rows = []
+        async with aclosing(self.application.apply(self.run, rows)) as batches:
+            async for batch in batches:
+                if self.application.returns:
+                    await self.count(batch)
+                results += batch
+        return results
+
+
+@dataclass
+class InTransactions(ApplyWrites):
+    size: Amount
+
+    async def finish(self) -> Batches:
+        store, results = self.run.store, []
+        if not (size := await self.size.of(self)):
+            raise argument_error("a transaction is of one row at least").at(self.size.start)
+        for rows in batched(self.rows, size):
+            results += await store.in_transaction(partial(self._in, rows))
+        store.renew()
+        for batch in batched(results):
+            yield await self._adopted(batch)
+
+    async def _in(self, rows: Rows, store: Store) -> Rows:
+        run = self.run
+        outer = run.store, run.world
+        run.store, run.world = store, replace(run.world, digest_of=store.digest_of)
+        try:
+            return await self.applied(await self._adopted(rows))
+        finally:
+            run.store, run.world = outer
+
+    async def _adopted(self, rows: Rows) -> Rows:
+        adopted: dict[int, Datum] = {}  # many rows may share one long list
+        for row in rows:
+            for value in row:
+                if id(value) not in adopted:
+                    adopted[id(value)] = self.run.store.adopt(value)
+                    await self.run.spend(self.run.handle(value) // 64 + 1)
+        return [[adopted[id(value)] for value in row] for row in rows]
+
+
+@dataclass
+class Union(Stage):
+    by_row = False
+
+    branches: list[Pipeline]
+
+    async def feed(self, rows: Rows) -> Batches:
+        for branch in self.branches:
+            async with aclosing(flow(branch, self.run, [row.copy() for row in rows])) as batches:
+                async for batch in batches:
+                    yield batch
+
+
+@dataclass
+class Call(Stage):
+    procedure: Procedure
+    arguments: list[Formula]
+    yields: list[tuple[int, int]]
+
+    async def feed(self, rows: Rows) -> Batches:
+        for row in rows:
+            arguments = [await argument.value(self.run, row) for argument in self.arguments]
+            records = await self.procedure.body(self.run.store, *self._coerced(arguments))
+            await self.run.spend(10)
+            if not self.procedure.gives:
+                yield [row]
+                continue
+            for some in batched(list(records)):
+                yield [self._with(row, record) for record in some]
+
+    def _coerced(self, arguments: list[Datum]) -> list[Datum]:
+        procedure = self.procedure
+        for value, kind in zip(arguments, procedure.accepted, strict=False):
+            if not kind_of(value) & kind:
+                raise type_error(f"{procedure.name}() takes {kind}, not {kind_of(value)}")
+        return [
+            float(value) if kind is Kind.FLOAT and value is not None else value
+            for value, kind in zip(arguments, procedure.takes.values(), strict=False)
+        ]
+
+    def _with(self, row: Row, record: Datum) -> Row:
+        copy = row.copy()
+        for slot, index in self.yields:
+            copy[slot] = record[index]
+        return copy

@@ -1,0 +1,353 @@
+"""Expressions as they run: for many rows at a time.
+
+That is what lets them wait. Records are read when they turn out to be needed, for all rows of a
+batch together; subqueries share their reads; and a loop over a long list can pause.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from dataclasses import dataclass, replace
+from typing import Final
+
+from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.functions import FUNCTIONS
+from cluster_core.cypher.functions.lists import integers
+from cluster_core.cypher.operators import truth
+from cluster_core.cypher.runtime.closures import Closure
+from cluster_core.cypher.runtime.context import (
+    BATCH,
+    BULKY,
+    PAUSE_AFTER,
+    READ_WORK,
+    Row,
+    Rows,
+    Run,
+    row_bytes,
+)
+from cluster_core.cypher.runtime.pipeline import Subplan
+from cluster_core.cypher.sizes import require_room, weight
+from cluster_core.cypher.values import Datum, Element, Unread, kind_of
+
+_ERROR_WORK: Final = 20
+_LAZY_RANGE: Final = replace(FUNCTIONS["range"], body=integers).call
+
+
+class Formula(ABC):
+    @abstractmethod
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        """Its value for each row."""
+
+    async def value(self, run: Run, row: Row) -> Datum:
+        return (await self.column(run, [row]))[0]
+
+    async def outcomes(self, run: Run, rows: Rows) -> list[Datum]:
+        """Like :meth:`column`, but a row whose evaluation fails gets its CypherError as value."""
+        try:
+            return await self.column(run, rows)
+        except CypherError as error:
+            await run.spend(_ERROR_WORK)
+            if len(rows) == 1:
+                return [error]
+        return [(await self.outcomes(run, [row]))[0] for row in rows]
+
+    async def truths(self, run: Run, rows: Rows) -> list[bool | None]:
+        return list(map(truth, await self.column(run, rows)))
+
+    async def filter(self, run: Run, rows: Rows) -> Rows:
+        truths = await self.column(run, rows)
+        return [row for row, it in zip(rows, truths, strict=True) if it is True or truth(it)]
+
+
+@dataclass(frozen=True, slots=True)
+class Plain(Formula):
+    closure: Closure
+    size: int = 1
+    """How many expressions it consists of."""
+    makes: bool = False
+    """Its values may be new, and take memory."""
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        closure, work, makes = self.closure, 1 + self.size // 4, self.makes
+        values: list[Datum] = []
+        unread: dict[int, Element] = {}
+        if run.turns.is_used_up:
+            await run.pause()
+        for row in rows:
+            try:
+                value = closure(row, run)
+            except Unread as missing:
+                value, unread[len(values)] = None, missing.element
+            values.append(value)
+            if makes and type(value) in BULKY:
+                run.take(passing=run.handle(value))
+            run.work += work
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+        while unread:
+            unread = await self._again(run, rows, values, unread)
+        return values
+
+    async def _again(
+        self, run: Run, rows: Rows, values: list[Datum], unread: dict[int, Element]
+    ) -> dict[int, Element]:
+        """Read what was missed, and try those rows again; they may miss something else."""
+        await run.load(unread.values())
+        await run.spend(READ_WORK)
+        still: dict[int, Element] = {}
+        for index, element in unread.items():
+            try:
+                value = values[index] = self.closure(rows[index], run)
+            except Unread as missing:
+                value, still[index] = None, missing.element
+            assert still.get(index) is not element
+            if self.makes and type(value) in BULKY:
+                run.take(passing=run.handle(value))
+            run.work += 2 + self.size // 4
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+        return still
+
+
+@dataclass(frozen=True, slots=True)
+class Prepared(Formula):
+    """Some of its parts are computed first, into slots of their own."""
+
+    parts: list[tuple[int, Formula]]
+    rest: Formula
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        await assign(self.parts, run, rows)
+        return await self.rest.column(run, rows)
+
+
+async def assign(assignments: list[tuple[int, Formula]], run: Run, rows: Rows) -> None:
+    for slot, formula in assignments:
+        for row, value in zip(rows, await formula.column(run, rows), strict=True):
+            row[slot] = value
+
+
+@dataclass(frozen=True, slots=True)
+class Range(Formula):
+    """``range()`` that is unwound: no list is made, so it may be of any length."""
+
+    arguments: Formula
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        return [_LAZY_RANGE(*arguments) for arguments in await self.arguments.column(run, rows)]
+
+
+@dataclass(frozen=True, slots=True)
+class Choice(Formula):
+    """``CASE``: a result is computed only for the rows that take it."""
+
+    branches: list[tuple[Formula, Formula]]
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        values: list[Datum] = [None] * len(rows)
+        undecided = list(range(len(rows)))
+        for condition, result in self.branches:
+            truths = await condition.truths(run, [rows[index] for index in undecided])
+            taking = [index for index, it in zip(undecided, truths, strict=True) if it]
+            undecided = [index for index, it in zip(undecided, truths, strict=True) if not it]
+            results = await result.column(run, [rows[index] for index in taking])
+            for index, value in zip(taking, results, strict=True):
+                values[index] = value
+        return values
+
+
+@dataclass(frozen=True, slots=True)
+class ShortCircuit(Formula):
+    """``AND`` or ``OR``: an operand is computed only for the rows that are still open."""
+
+    operands: list[Formula]
+    deciding: bool
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        values: list[Datum] = [not self.deciding] * len(rows)
+        undecided = list(range(len(rows)))
+        for operand in self.operands:
+            truths = await operand.truths(run, [rows[index] for index in undecided])
+            for index, value in zip(undecided, truths, strict=True):
+                if value is None or value is self.deciding:
+                    values[index] = value
+            undecided = [index for index in undecided if values[index] is not self.deciding]
+        return values
+
+
+@dataclass(frozen=True, slots=True)
+class Loop(Formula):
+    source: Formula
+    slot: int
+
+    async def lists(self, run: Run, rows: Rows) -> list[list[Datum] | None]:
+        lists = await self.source.column(run, rows)
+        for items in lists:
+            if items is not None and type(items) is not list:
+                raise type_error(f"IN takes a list, not {kind_of(items)}")
+        return lists
+
+    async def turns(
+        self, run: Run, rows: Rows, lists: list[list[Datum] | None]
+    ) -> AsyncGenerator[tuple[list[int], Rows], None]:
+        """A row for each item, in batches, and the index of the row that each is of."""
+        owners: list[int] = []
+        turns: Rows = []
+        for index, items in enumerate(lists):
+            for item in items or ():
+                turns.append(turn := rows[index].copy())
+                turn[self.slot] = item
+                owners.append(index)
+                if len(turns) == BATCH:
+                    passing = run.passing_bytes
+                    run.take(passing=BATCH * row_bytes(turn))
+                    yield owners, turns
+                    owners, turns, run.passing_bytes = [], [], passing
+                    await run.spend(BATCH * row_bytes(turn) // 512)
+        if turns:
+            yield owners, turns
+
+
+class _Lists:
+    """A list for each row, as they grow."""
+
+    def __init__(self, run: Run, count: int) -> None:
+        self.run = run
+        self.lists: list[list[Datum]] = [[] for _ in range(count)]
+        self.sizes = [0] * count
+        self.kept = 0
+
+    async def extend(self, owners: list[int], values: list[Datum]) -> None:
+        run, added = self.run, 0
+        for owner, value in zip(owners, values, strict=True):
+            added += run.held(value)
+            self.sizes[owner] += weight(value)
+            require_room(self.sizes[owner])
+            self.lists[owner].append(value)
+            if run.work > PAUSE_AFTER:
+                await run.pause()
+        run.take(kept=added)
+        self.kept += added
+
+    async def done(self) -> list[list[Datum]]:
+        self.run.take(kept=-self.kept, passing=self.kept)
+        for items in self.lists:
+            self.run.handle(items)  # it is deeper than its items
+            await self.run.spend(0)
+        return self.lists
+
+
+@dataclass(frozen=True, slots=True)
+class Comprehension(Loop):
+    condition: Formula | None
+    result: Formula
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        lists, made = await self.lists(run, rows), _Lists(run, len(rows))
+        async with aclosing(self.turns(run, rows, lists)) as batches:
+            async for all_owners, all_turns in batches:
+                owners, turns = all_owners, all_turns
+                if self.condition is not None:
+                    truths = await self.condition.truths(run, turns)
+                    owners = [owner for owner, it in zip(owners, truths, strict=True) if it]
+                    turns = [turn for turn, it in zip(turns, truths, strict=True) if it]
+                await made.extend(owners, await self.result.column(run, turns))
+        results = zip(lists, await made.done(), strict=True)
+        return [None if source is None else result for source, result in results]
+
+
+@dataclass(frozen=True, slots=True)
+class Quantifier(Loop):
+    name: str
+    condition: Formula
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        lists = await self.lists(run, rows)
+        counts = [{True: 0, False: 0, None: 0} for _ in rows]
+        async with aclosing(self.turns(run, rows, lists)) as batches:
+            async for owners, turns in batches:
+                for owner, it in zip(owners, await self.condition.truths(run, turns), strict=True):
+                    counts[owner][it] += 1
+        outcomes = zip(lists, counts, strict=True)
+        return [None if items is None else self._outcome(count) for items, count in outcomes]
+
+    def _outcome(self, count: dict[bool | None, int]) -> bool | None:
+        if self.name == "single":
+            return False if count[True] > 1 else None if count[None] else count[True] == 1
+        if count[self.name != "all"]:
+            return self.name == "any"
+        return None if count[None] else self.name != "any"
+
+
+@dataclass(frozen=True, slots=True)
+class Reduce(Loop):
+    accumulator: int
+    initial: Formula
+    step: Formula
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        lists = await self.lists(run, rows)
+        await assign([(self.accumulator, self.initial)], run, rows)
+        going = [(row, items) for row, items in zip(rows, lists, strict=True) if items]
+        turn, passing = 0, run.passing_bytes
+        while going:
+            for row, items in going:
+                row[self.slot] = items[turn]
+            run.passing_bytes = passing
+            await assign([(self.accumulator, self.step)], run, [row for row, _ in going])
+            await run.spend(2)
+            turn += 1
+            if any(len(items) == turn for _, items in going):
+                passing += sum(
+                    weight(row[self.accumulator]) for row, it in going if len(it) == turn
+                )
+                going = [(row, items) for row, items in going if len(items) > turn]
+        outcomes = zip(rows, lists, strict=True)
+        return [None if items is None else row[self.accumulator] for row, items in outcomes]
+
+
+@dataclass(frozen=True, slots=True)
+class Exists(Formula):
+    subplan: Subplan
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        found: set[int] = set()
+        async with aclosing(self.subplan.flow(run, rows)) as batches:
+            async for batch in batches:
+                found.update(row[self.subplan.tag] for row in batch)
+                if len(found) == len(rows):
+                    break
+        return [index in found for index in range(len(rows))]
+
+
+@dataclass(frozen=True, slots=True)
+class Count(Formula):
+    subplan: Subplan
+    times: int | None
+    """The slot that says for how many rows one stands."""
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        counts = [0] * len(rows)
+        async with aclosing(self.subplan.flow(run, rows)) as batches:
+            async for batch in batches:
+                for row in batch:
+                    counts[row[self.subplan.tag]] += 1 if self.times is None else row[self.times]
+        return counts
+
+
+@dataclass(frozen=True, slots=True)
+class Collect(Formula):
+    subplan: Subplan
+    slot: int
+    only_first: bool
+
+    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+        made = _Lists(run, len(rows))
+        async with aclosing(self.subplan.flow(run, rows)) as batches:
+            async for batch in batches:
+                owners = [row[self.subplan.tag] for row in batch]
+                await made.extend(owners, [row[self.slot] for row in batch])
+        lists = await made.done()
+        return [items[0] if items else None for items in lists] if self.only_first else lists

@@ -1,0 +1,292 @@
+"""The stages that follow one relationship, and those that make use of what was followed."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Final
+
+from cluster_core.common.types import EntityId
+from cluster_core.cypher.binder.bound_tree import NamedPath
+from cluster_core.cypher.errors import type_error
+from cluster_core.cypher.runtime.context import BATCH, READ_WORK, Row, Rows, Run
+from cluster_core.cypher.runtime.hops import (
+    HOPS_AT_A_TIME,
+    ID_BYTES_IN_SET,
+    OPPOSITE,
+    Hop,
+    Way,
+    hops_of,
+    key_of,
+    relationship_of,
+    with_nodes,
+)
+from cluster_core.cypher.runtime.pipeline import Batches, Stage
+from cluster_core.cypher.runtime.scans import paired
+from cluster_core.cypher.values import Datum, Node, Path, Relationship, kind_of
+from cluster_core.scan.plan import Direction
+
+_Pair = tuple[EntityId, EntityId]
+_HOPS_PER_PAIR: Final = 100
+"""To ask the store for one pair takes as long as to look through so many relationships."""
+
+
+@dataclass
+class Expand(Stage):
+    way: Way
+
+    async def feed(self, rows: Rows) -> Batches:
+        way = self.way
+        rows = with_nodes(rows, way.near)
+        nodes = dict.fromkeys(row[way.near].id for row in rows)
+        parts = hops_of(
+            self.run,
+            nodes,
+            way.direction,
+            way.types,
+            typed=way.slot is not None,
+            at_a_time=HOPS_AT_A_TIME if len(rows) > 1 else 1,  # several keep their order
+        )
+        async with aclosing(parts):
+            async for hops in parts:
+                for batch in self._followed(rows, hops):
+                    yield batch
+
+    def _followed(self, rows: Rows, hops: dict[EntityId, list[Hop]]) -> Iterator[Rows]:
+        run, way, node_of = self.run, self.way, self.run.store.node
+        batch: Rows = []
+        for row in rows:
+            near = row[way.near]
+            walked = way.walked(row) if way.others and near.id in hops else None
+            for hop in hops.get(near.id, ()):
+                if walked and hop[1] + (near.id if hop[3] else hop[0]) in walked:
+                    continue
+                batch.append(copy := row.copy())
+                far = copy[way.far] = node_of(hop[0])
+                if way.slot is not None:
+                    copy[way.slot] = relationship_of(run, near, far, hop)
+                if len(batch) == BATCH:
+                    yield batch
+                    batch = []
+        yield batch
+
+
+@dataclass
+class Connect(Stage):
+    """The relationships between two nodes that are known."""
+
+    way: Way
+    by_pairs: bool
+    """Ask for nothing but the pairs: a statement that writes must hold all that it has read."""
+
+    async def feed(self, rows: Rows) -> Batches:
+        way = self.way
+        assert way.slot is not None
+        rows = way.rows_with_ends(rows)
+        wanted = dict.fromkeys((row[way.near].id, row[way.far].id) for row in rows)
+        found = None if self.by_pairs else await self._by_neighbours(wanted)
+        if found is None:
+            found = await self._by_pairs(wanted)
+
+        def joining(row: Row) -> list[Relationship]:
+            between = found.get((row[way.near].id, row[way.far].id), [])
+            walked = way.walked(row) if between else ()
+            return [it for it in between if key_of(it) not in walked]
+
+        for batch in paired(way.slot, ((row, joining(row)) for row in rows)):
+            yield batch
+
+    async def _by_pairs(self, wanted: Collection[_Pair]) -> dict[_Pair, list[Relationship]]:
+        store, direction = self.run.store, self.way.direction
+        asked = [(pair, pair[::-1] if direction == "in" else pair) for pair in wanted]
+        if direction == "both":
+            asked += [(pair, pair[::-1]) for pair in wanted if pair[0] != pair[1]]
+        ends = [(store.node(source), store.node(target)) for _, (source, target) in asked]
+        found: dict[_Pair, list[Relationship]] = {}
+        for (pair, _), some in zip(asked, await store.between(ends, self.way.types), strict=True):
+            found.setdefault(pair, []).extend(some)
+        return found
+
+    async def _by_neighbours(
+        self, wanted: Collection[_Pair]
+    ) -> dict[_Pair, list[Relationship]] | None:
+        """From the side that has fewer nodes. None where hubs make that more than to ask."""
+        run, way = self.run, self.way
+        nears, fars = (dict.fromkeys(pair[side] for pair in wanted) for side in (0, 1))
+        backwards = len(fars) < len(nears)
+        room = _HOPS_PER_PAIR * len(wanted)
+        nodes, direction = (fars, OPPOSITE[way.direction]) if backwards else (nears, way.direction)
+        found: dict[_Pair, list[Relationship]] = {}
+        parts = hops_of(run, nodes, direction, way.types, typed=True, at_a_time=1, first=room + 1)
+        async with aclosing(parts):
+            async for part in parts:
+                if (room := room - sum(map(len, part.values()))) < 0:
+                    return None
+                for node, hops in part.items():
+                    for hop in hops:
+                        if (pair := (hop[0], node) if backwards else (node, hop[0])) in wanted:
+                            ends = run.store.node(node), run.store.node(hop[0])
+                            found.setdefault(pair, []).append(relationship_of(run, *ends, hop))
+        return found
+
+
+@dataclass
+class Degree(Stage):
+    """The last hop of a count: it says for how many relationships each row stands."""
+
+    way: Way
+    times: int
+
+    async def feed(self, rows: Rows) -> Batches:
+        way = self.way
+        rows = with_nodes(rows, way.near)
+        degrees: Counter[EntityId] = Counter()
+        nodes = dict.fromkeys(row[way.near].id for row in rows)
+        async with aclosing(self.run.store.expand(nodes, way.direction, way.types)) as pieces:
+            async for links in pieces:
+                for node, count in zip(links.nodes, links.counts, strict=False):
+                    degrees[node] += count
+                await self.run.spend(len(links.counts) // 4)
+        for row in rows:
+            row[self.times] = degrees[row[way.near].id] - len(way.walked_at_near(row))
+        yield [row for row in rows if row[self.times]]
+
+
+@dataclass
+class FarEnds(Stage):
+    """The last hop of a count of different nodes: their ids, as a set in the far slot."""
+
+    way: Way
+    all_in_one: bool
+    """There are no groups, so one row can have the ends of all."""
+    error_slot: int | None
+    """Rows with a deferred error in this slot are not merged, which would lose the error."""
+
+    async def feed(self, rows: Rows) -> Batches:
+        way = self.way
+        rows = with_nodes(rows, way.near)
+        slot = self.error_slot
+        merged = self.all_in_one and (slot is None or all(row[slot] is None for row in rows))
+        for some in [rows] if merged else ([row] for row in rows):
+            if ends := await self._ends(some):
+                some[0][way.far] = ends
+                yield some[:1]
+
+    async def _ends(self, rows: Rows) -> set[EntityId]:
+        way, barred = self.way, self._barred(rows)
+        ends: set[EntityId] = set()
+        await self.run.spend(READ_WORK)
+        free = [node for node, keys in barred.items() if not keys]
+        async with aclosing(self.run.store.expand(free, way.direction, way.types)) as pieces:
+            async for links in pieces:
+                before = len(ends)
+                ends.update(links.fars)
+                self.keep(ID_BYTES_IN_SET * (len(ends) - before))
+                await self.run.spend(len(links.fars) // 10)
+        if others := [node for node, keys in barred.items() if keys]:
+            parts = hops_of(self.run, others, way.direction, way.types, typed=False)
+            async with aclosing(parts):
+                async for part in parts:
+                    for near, hops in part.items():
+                        keys = barred[near]
+                        ends.update(
+                            it[0] for it in hops if it[1] + (near if it[3] else it[0]) not in keys
+                        )
+                    self.keep(ID_BYTES_IN_SET * sum(map(len, part.values())))
+        self.release()
+        return ends
+
+    def _barred(self, rows: Rows) -> dict[EntityId, set[bytes]]:
+        """For each node those of its relationships that all rows with it have walked already."""
+        barred: dict[EntityId, set[bytes]] = {}
+        for row in rows:
+            near = row[self.way.near].id
+            if barred.get(near, True):
+                keys = set(map(key_of, self.way.walked_at_near(row)))
+                barred[near] = barred.get(near, keys) & keys
+        return barred
+
+
+@dataclass
+class Ends(Stage):
+    """The relationship is known, or the list of them: its ends are bound, or compared."""
+
+    way: Way
+    near_is_known: bool
+    is_list: bool
+
+    async def feed(self, rows: Rows) -> Batches:
+        way, batch = self.way, []
+        assert way.slot is not None
+        for row in rows:
+            chain = self._chain(row[way.slot])
+            if chain is None or not self._fits(chain, row):
+                continue
+            chain = chain[::-1] if way.backwards else chain
+            for near in self._beginnings(chain, row):
+                far = _end_of(near, chain, way.direction)
+                known = near if way.far == way.near else row[way.far] if way.closes else far
+                if far is not None and far == known:
+                    batch.append(copy := row.copy())
+                    copy[way.near], copy[way.far] = near, far
+            await self.run.spend(2 * len(chain))
+        yield batch
+
+    def _chain(self, value: Datum) -> list[Relationship] | None:
+        if value is None:
+            return None
+        chain = value if self.is_list and type(value) is list else [value]
+        for each in chain:
+            if type(each) is not Relationship and each is not None:
+                raise type_error(f"a pattern needs a relationship here, not {kind_of(each)}")
+        return None if None in chain else chain
+
+    def _fits(self, chain: list[Relationship], row: Row) -> bool:
+        way, keys = self.way, set(map(key_of, chain))
+        return (
+            way.least <= len(chain) == len(keys)
+            and (way.most is None or len(chain) <= way.most)
+            and keys.isdisjoint(way.walked(row))
+            and all(not it.deleted and (way.types is None or it.type in way.types) for it in chain)
+        )
+
+    def _beginnings(self, chain: list[Relationship], row: Row) -> list[Node]:
+        if self.near_is_known:
+            return [row[self.way.near] for row in with_nodes([row], self.way.near)]
+        return list(dict.fromkeys((chain[0].source, chain[0].target)))
+
+
+def _end_of(node: Node, chain: list[Relationship], direction: Direction) -> Node | None:
+    for relationship in chain:
+        if direction != "in" and relationship.source == node:
+            node = relationship.target
+        elif direction != "out" and relationship.target == node:
+            node = relationship.source
+        else:
+            return None
+    return node
+
+
+@dataclass
+class MakePaths(Stage):
+    paths: list[NamedPath]
+
+    async def feed(self, rows: Rows) -> Batches:
+        await make_paths(self.paths, self.run, rows)
+        yield rows
+
+
+async def make_paths(paths: list[NamedPath], run: Run, rows: Rows) -> None:
+    for path in paths:
+        for row in rows:
+            relationships: list[Relationship] = []
+            for slot in path.links:
+                relationships += row[slot] if type(row[slot]) is list else (row[slot],)
+            nodes = [row[path.first]]
+            for it in relationships:
+                nodes.append(it.target if it.source.id == nodes[-1].id else it.source)
+            row[path.slot] = Path(nodes, relationships)
+            run.take(passing=16 * len(nodes))
+            await run.spend(1 + len(nodes) // 4)

@@ -1,0 +1,77 @@
+"""The rows that a statement answers with, as long as they fit."""
+
+from __future__ import annotations
+
+from itertools import chain
+from typing import Final
+
+from cluster_core.cypher.runtime.context import (
+    PAUSE_AFTER,
+    WITH_ELEMENTS,
+    Rows,
+    Run,
+    elements_in,
+    size_of,
+)
+from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.values import Element
+from cluster_core.errors import TooLarge
+
+__all__ = ["Answer"]
+
+_SMALL: Final = frozenset((type(None), bool, int, float))
+
+
+class Answer:
+    def __init__(self, run: Run, slots: list[int], *, may_be_cut: bool) -> None:
+        self._run = run
+        self._slots = slots
+        self._may_be_cut = may_be_cut
+        self._bytes = 0
+        self.rows: Rows = []
+        self.bound: str | None = None
+
+    async def add(self, batch: Rows) -> bool:
+        """False when it is full; TooLarge instead for a statement that writes."""
+        rows = [[row[slot] for slot in self._slots] for row in batch]
+        fitting = await self._weighed(rows)
+        self.rows += rows[:fitting]
+        if fitting == len(rows):
+            return True
+        if not self._may_be_cut:
+            limit = self._run.limits.query_bytes_max
+            raise TooLarge.beyond("query_bytes_max", limit, "the answer is too large: return less")
+        self.bound = "bytes"
+        return False
+
+    async def _weighed(self, rows: Rows) -> int:
+        """How many of them fit, with the records of their elements."""
+        run, room = self._run, self._run.limits.query_bytes_max - self._bytes
+        if _SMALL.issuperset(map(type, chain.from_iterable(rows))):
+            fitting = min(len(rows), room // (each := ITEM_BYTES * len(self._slots)))
+            self._bytes += fitting * each
+            return fitting
+        weighed: list[tuple[int, list[Element]]] = []
+        for row in rows:
+            size = ITEM_BYTES * len(row)
+            elements: list[Element] = []
+            for value in row:
+                if type(value) not in _SMALL:
+                    size += (own := run.handle(value)) - ITEM_BYTES
+                    if type(value) in WITH_ELEMENTS:
+                        elements += elements_in(value)
+                        run.work += own // 256
+                    if run.work > PAUSE_AFTER:
+                        await run.pause()
+            if (room := room - size) < 0:
+                break
+            weighed.append((size, elements))
+        await run.load(element for _, elements in weighed for element in elements)
+        for count, (size, elements) in enumerate(weighed):
+            self._bytes += size
+            for element in elements:
+                self._bytes += size_of(element)
+                await run.spend(2 + len(element.properties or ()) // 4)
+            if self._bytes > run.limits.query_bytes_max:
+                return count
+        return len(weighed)

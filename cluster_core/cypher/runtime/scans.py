@@ -1,0 +1,267 @@
+"""The stages with which a pattern begins: they find elements without following anything."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from cluster_core.common.types import Digest
+from cluster_core.cypher.errors import CypherError, type_error
+from cluster_core.cypher.ids import as_integer_id, refuse_numbers
+from cluster_core.cypher.runtime.context import BATCH, READ_WORK, Row, Rows, Run
+from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.runtime.pipeline import Batches, Stage
+from cluster_core.cypher.sizes import ITEM_BYTES
+from cluster_core.cypher.store import Of, Search
+from cluster_core.cypher.values import Datum, Element, kind_of
+from cluster_core.errors import InvalidRequest
+from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.temporal import Date, DateTime, LocalDateTime
+from cluster_core.graph.values import problem_of
+from cluster_core.scan.plan import LITERALS_MAX, AllOf, Comparison, Operator, OrderBy, Where
+
+_ALIKE: Final = frozenset((bool, int, float, str))
+"""The types that the store compares exactly as Cypher does."""
+_SORTED_ALIKE: Final = ({int, float}, {str}, {Date}, {DateTime}, {LocalDateTime})
+_PUSHED_BYTES_MAX: Final = 2 << 20
+"""Of the values in one search: every node is sent them. What is more is looked at here."""
+_SOUGHT_BYTES: Final = 512 << 10
+"""So much is sought at a time: rows may share one large value, but each makes a key of it."""
+
+
+class Pushed(NamedTuple):
+    """A condition on a property that the store can look at."""
+
+    property: str
+    operator: Operator
+    value: Formula | None
+    per_row: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Sought:
+    of: Of
+    labels: tuple[str, ...]
+    conditions: list[Pushed]
+
+    async def search(self, run: Run, rows: Rows) -> tuple[Search | None, bool]:
+        """What finds at least all that any of ``rows`` wants, None if that is nothing; and whether
+        it finds no more than that."""
+        comparisons: list[Where] = []
+        literals = pushed_bytes = 0
+        await run.spend(10 * READ_WORK)  # every partition is asked
+        for name, operator, formula, per_row in self.conditions:
+            if per_row and len(rows) > 1:
+                continue
+            value = True if formula is None else (await formula.outcomes(run, rows[:1]))[0]
+            if isinstance(value, CypherError):
+                continue  # the filter after the search raises it, if there is a match
+            if value is None:
+                return None, True
+            size = len(value) if type(value) is list else 1
+            if literals + size >= LITERALS_MAX:
+                continue
+            size_bytes = run.handle(value)
+            if pushed_bytes + size_bytes <= _PUSHED_BYTES_MAX and _fits(operator, value):
+                comparisons.append(Comparison(name, operator, value))
+                literals += size
+                pushed_bytes += size_bytes
+        where = comparisons[0] if len(comparisons) == 1 else AllOf(tuple(comparisons))
+        exact = len(comparisons) == len(self.conditions) and all(map(_is_exact, comparisons))
+        return Search(self.of, self.labels, where if comparisons else None), exact
+
+
+def _fits(operator: Operator, value: Datum) -> bool:
+    """Whether the store lets through at least what Cypher does."""
+    if problem_of(value) is not None:
+        return False
+    if operator in ("starts_with", "contains"):
+        return type(value) is str
+    return type(value) is list if operator == "in" else operator == "eq" or type(value) is not list
+
+
+def _is_exact(comparison: Where) -> bool:
+    assert isinstance(comparison, Comparison)
+    value = comparison.value
+    values = value if comparison.op == "in" and isinstance(value, list) else [value]
+    return comparison.op != "contains" and _ALIKE.issuperset(map(type, values))
+
+
+def paired(slot: int, found: Iterable[tuple[Row, Iterable[Datum]]]) -> Iterator[Rows]:
+    """In batches, a copy of each row for each of its values."""
+    batch: Rows = []
+    for row, values in found:
+        for value in values:
+            batch.append(copy := row.copy())
+            copy[slot] = value
+            if len(batch) == BATCH:
+                yield batch
+                batch = []
+    yield batch
+
+
+@dataclass
+class Scan(Stage):
+    slot: int
+    sought: Sought
+    first: int
+    row_by_row: bool
+    """An index finds what each row wants."""
+
+    async def feed(self, rows: Rows) -> Batches:
+        for some in ([row] for row in rows) if self.row_by_row else [rows]:
+            search, _ = await self.sought.search(self.run, some)
+            if search is None:
+                continue
+            order = await self.order(search, some)
+            async with aclosing(
+                self.run.store.scan(search, first=self.first, order=order)
+            ) as pages:
+                async for page in pages:
+                    for batch in paired(self.slot, ((row, page) for row in some)):
+                        yield batch
+
+    async def order(self, search: Search, rows: Rows) -> OrderBy | None:
+        return None
+
+
+@dataclass
+class OrderedScan(Scan):
+    """Along an index, so that who sorts can stop early. The store orders the types otherwise than
+    Cypher: so this is done only where the least and the greatest value are of one."""
+
+    by_row = False
+
+    wanted: OrderBy
+    presorted: int
+    """The slot in which it says so."""
+
+    async def order(self, search: Search, rows: Rows) -> OrderBy | None:
+        name, types = self.wanted.property, set()
+        for descending in (False, True):
+            pages = self.run.store.scan(search, first=1, order=OrderBy(name, descending))
+            async with aclosing(pages):
+                for element in (await anext(pages, None) or ())[:1]:
+                    types.add(type(element.current_properties().get(name)))
+        if len(rows) > 1 or not any(types <= family for family in _SORTED_ALIKE):
+            return None
+        rows[0][self.presorted] = True
+        return self.wanted
+
+
+@dataclass
+class CountScan(Stage):
+    """Says for how many elements each row stands. The store counts, if it means the same."""
+
+    slot: int
+    sought: Sought
+    condition: Formula | None
+    times: int
+
+    async def feed(self, rows: Rows) -> Batches:
+        search, exact = await self.sought.search(self.run, rows)
+        if search is None:
+            return
+        count = await (self.run.store.count(search) if exact else self._count(search, rows[0]))
+        for row in rows:
+            row[self.times] = count
+        yield rows if count else []
+
+    async def _count(self, search: Search, row: Row) -> int:
+        assert self.condition is not None
+        count = 0
+        async with aclosing(self.run.store.scan(search)) as pages:
+            async for page in pages:
+                for batch in paired(self.slot, [(row, page)]):
+                    count += len(await self.condition.filter(self.run, batch))
+        return count
+
+
+@dataclass
+class Seek(Stage):
+    """Nodes by values that differ from row to row: a join, by index or by one scan for a batch."""
+
+    slot: int
+    labels: tuple[str, ...]
+    names: tuple[str, ...]
+    values: list[Formula]
+
+    async def feed(self, rows: Rows) -> Batches:
+        run = self.run
+        columns = [await value.outcomes(run, rows) for value in self.values]
+        limits = run.limits
+        most = limits.entity_bytes_max + ITEM_BYTES * (limits.entity_items_max + len(self.names))
+        asking: list[tuple[Row, tuple[Datum, ...]]] = []
+        asked_bytes = 0
+        for row, values in zip(rows, zip(*columns, strict=True), strict=True):
+            if any(isinstance(it, CypherError) for it in values):
+                # Every node is a candidate; the filter after this stage raises for a match.
+                async with aclosing(run.store.scan(Search("nodes", self.labels, None))) as pages:
+                    async for page in pages:
+                        for batch in paired(self.slot, [(row, page)]):
+                            yield batch
+                continue
+            size = sum(map(run.handle, values))
+            if size <= most and all(it is not None and problem_of(it) is None for it in values):
+                asking.append((row, values))
+                asked_bytes += size
+            await run.spend(1 + min(size, most) // ITEM_BYTES)
+            if asked_bytes >= _SOUGHT_BYTES:
+                for batch in await self._found(asking):
+                    yield batch
+                asking, asked_bytes = [], 0
+        for batch in await self._found(asking):
+            yield batch
+
+    async def _found(self, asking: list[tuple[Row, tuple[Datum, ...]]]) -> Iterator[Rows]:
+        wanted = [values for _, values in asking]
+        found = await self.run.store.seek(self.labels, self.names, wanted) if wanted else []
+        return paired(self.slot, zip((row for row, _ in asking), found, strict=True))
+
+
+@dataclass
+class ByCid(Stage):
+    """Looks elements up by their CIDs; with ``by_id``, also by their integer ids."""
+
+    slot: int
+    of: Of
+    cids: Formula
+    several: bool
+    by_id: bool
+
+    async def feed(self, rows: Rows) -> Batches:
+        store = self.run.store
+        wanted = [await self._keys(it) for it in await self.cids.column(self.run, rows)]
+        keys = dict.fromkeys(key for each in wanted for key in each)
+        found: dict[Digest | int, list[Element]] = {}
+        if digests := [key for key in keys if isinstance(key, bytes)]:
+            elements = zip(digests, await store.by_digest(self.of, digests), strict=True)
+            found.update((digest, [it]) for digest, it in elements if it is not None)
+        if ids := [key for key in keys if isinstance(key, int)]:
+            found.update(zip(ids, await store.by_integer_id(self.of, ids), strict=True))
+        # A list may name one element by both its CID and its integer id.
+        matches = (
+            dict.fromkeys(it for key in each for it in found.get(key, ())) for each in wanted
+        )
+        for batch in paired(self.slot, zip(rows, matches, strict=True)):
+            yield batch
+
+    async def _keys(self, value: Datum) -> dict[Digest | int, None]:
+        if self.several and value is not None and type(value) is not list:
+            raise type_error(f"IN looks into a list, not into {kind_of(value)}")
+        values = (value or ()) if self.several else (value,)
+        takes_integers = self.by_id and self.run.world.integer_ids
+        if self.by_id and not takes_integers:
+            refuse_numbers(values)
+        keys: dict[Digest | int, None] = {}
+        for one in values:
+            if type(one) is str:
+                with suppress(InvalidRequest):
+                    keys[parse_cid(one)] = None
+            elif takes_integers and (number := as_integer_id(one)) is not None:
+                keys[number] = None
+            await self.run.spend(10)
+        self.run.take(passing=100 * len(keys))
+        return keys

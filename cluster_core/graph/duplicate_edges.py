@@ -1,0 +1,59 @@
+"""Whether there is an edge like the one that is to be made: at most one, for who merges.
+
+The question is answered at the source, under a lock that stands for all edges of the label between
+the two vertices (``locks_of`` in ``parts.py``). Where their values matter, the edges are held too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from cluster_core.common.types import ID_BYTES
+from cluster_core.errors import AlreadyExists, TooLarge
+from cluster_core.graph.blocks import decode_block
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.operations import CreateEdge
+from cluster_core.graph.ordering import order_key
+from cluster_core.graph.parts import ALIKE_MAX, PutEdge, View
+from cluster_core.graph.records import record_created_at, record_entity, record_properties
+from cluster_core.graph.values import Value
+from cluster_core.storage import keys
+
+__all__ = ["has_key", "key_values", "require_only"]
+
+
+def require_only(view: View, edge: CreateEdge | PutEdge) -> None:
+    """Raise AlreadyExists with the CID of the oldest edge that is like ``edge``."""
+    prefix = keys.between(view.group, edge.source, edge.label, edge.target)
+    wanted = key_values(_properties(edge), edge.like)
+    alike = []
+    keys_between = view.edges(prefix, ALIKE_MAX + 1)
+    if edge.like and len(keys_between) > ALIKE_MAX:
+        raise TooLarge(f"more than {ALIKE_MAX} edges between two nodes cannot be told apart")
+    for key in keys_between:
+        found = view.newest(keys.entity(view.group, key[-ID_BYTES:]))
+        if found is None or not found[1]:
+            continue
+        timestamp, record = found
+        if key_values(record_properties(record), edge.like) == wanted:
+            entity = record_entity(key[-ID_BYTES:], record)
+            alike.append((record_created_at(record, timestamp), entity))
+    if alike:
+        cid = cid_text(min(alike)[1])
+        raise AlreadyExists(f"edge {cid} is there already", existing=cid)
+
+
+def _properties(edge: CreateEdge | PutEdge) -> Mapping[str, Value]:
+    if isinstance(edge, CreateEdge):
+        return edge.properties
+    properties: Mapping[str, Value] = decode_block(edge.block)["properties"] if edge.like else {}
+    return properties
+
+
+def has_key(properties: Mapping[str, Value], key: Mapping[str, Value]) -> bool:
+    return key_values(properties, key) == key_values(key, key)
+
+
+def key_values(properties: Mapping[str, Value], names: Iterable[str]) -> bytes:
+    """To be compared, as those of a unique key are: 1 is 1.0, and not true."""
+    return b"".join(order_key(properties.get(name)) for name in names)

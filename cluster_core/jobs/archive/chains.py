@@ -1,0 +1,136 @@
+"""Chains: a full backup, and increments of which each begins where the one before it ends.
+
+A chain has the moment of its full backup, and every moment from there to its end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from cluster_core.common.hlc import format_timestamp, last_of_ms, rfc3339, wall_of
+from cluster_core.common.types import Timestamp
+from cluster_core.errors import InvalidRequest, NotFound
+from cluster_core.jobs.archive.manifests import Manifest, Span
+from cluster_core.jobs.archive.rows import added
+
+__all__ = ["Chain", "chain_to", "expired", "links", "of_cluster", "stretches", "sums_of"]
+
+
+class Chain(NamedTuple):
+    """What it takes to have the graph at ``as_of``: all rows of ``backups``, in this order, but for
+    those of the last that were written later."""
+
+    backups: tuple[Manifest, ...]
+    as_of: Timestamp
+
+
+def of_cluster(backups: Iterable[Manifest], cluster: str | None) -> list[Manifest]:
+    """Those of one cluster, which has to be named where there are several: by its id, or how that
+    begins. Raises NotFound and InvalidRequest."""
+    found = [one for one in backups if one.span.cluster.startswith(cluster or "")]
+    if not found:
+        raise NotFound("there is no backup" + (f" of cluster {cluster[:64]}" if cluster else ""))
+    newest = {one.span.cluster: one.span.upto for one in sorted(found, key=_order)}
+    if len(newest) > 1:
+        told = ", ".join(f"{name} (until {rfc3339(upto)})" for name, upto in newest.items())
+        why = f"must say whose backups are meant: {told}"
+        raise InvalidRequest(f"cluster {why}", errors=[{"where": "cluster", "why": why}])
+    return found
+
+
+def links(backups: Iterable[Manifest]) -> dict[Span, Manifest | None]:
+    """Of each backup that can be restored the one before it, which a full one has not. An increment
+    that lacks its base is missing here. Where a full backup ends with an increment, what comes next
+    builds on the full one."""
+    ends: dict[tuple[str, Timestamp], Manifest] = {}
+    found: dict[Span, Manifest | None] = {}
+    for backup in sorted(backups, key=_order):
+        span = backup.span
+        base = None if span.after is None else ends.get((span.cluster, span.after))
+        if span.after is None or (base and base.partition_count == backup.partition_count):
+            found[span] = base
+            ends[span.cluster, span.upto] = backup
+    return found
+
+
+def chain_to(backups: Sequence[Manifest], as_of: Timestamp | None = None) -> Chain:
+    """The shortest chain that has ``as_of``, among the backups of one cluster. Without a time, that
+    of the newest backup: an older moment is never taken in its place. Raises NotFound."""
+    linked = links(backups)
+    moment = max(one.span.upto for one in backups) if as_of is None else _meant(as_of, backups)
+    having = sorted((one for one in backups if _has(one.span, moment)), key=_order, reverse=True)
+    last = next((one for one in _full_first(having) if one.span in linked), None)
+    if last is None:
+        raise NotFound(_why_not(moment, having, list(linked)))
+    chain = [last]
+    while (base := linked[chain[-1].span]) is not None:
+        chain.append(base)
+    return Chain(tuple(reversed(chain)), moment)
+
+
+def stretches(backups: Sequence[Manifest]) -> list[list[Manifest]]:
+    """Each full backup, with the increments that build on it."""
+    linked = links(backups)
+    found: dict[Span, list[Manifest]] = {}
+    for backup in sorted((one for one in backups if one.span in linked), key=_order):
+        base = linked[backup.span]
+        stretch = found[backup.span] = [] if base is None else found[base.span]
+        stretch.append(backup)
+    return [stretch for span, stretch in found.items() if span.after is None]
+
+
+def sums_of(backups: Sequence[Manifest]) -> tuple[int, ...]:
+    """Of each partition at the end of a chain."""
+    return tuple(added(*sums) for sums in zip(*(one.sums for one in backups), strict=True))
+
+
+def expired(backups: Sequence[Manifest], before: Timestamp) -> list[Manifest]:
+    """Those that no moment from ``before`` on needs, newest first: removed in this order, no
+    increment is ever without its base. The newest moment of each cluster always stays."""
+    linked = links(backups)
+    newest = {span.cluster: span for span in linked}
+    needed = {one.span for one in backups if one.span.upto >= before} | set(newest.values())
+    for backup in sorted(backups, key=_order, reverse=True):
+        base = linked.get(backup.span)
+        if backup.span in needed and base is not None:
+            needed.add(base.span)
+    return sorted((one for one in backups if one.span not in needed), key=_order, reverse=True)
+
+
+def _order(backup: Manifest) -> tuple[Timestamp, bool]:
+    return backup.span.upto, backup.span.after is None
+
+
+def _meant(moment: Timestamp, backups: Sequence[Manifest]) -> Timestamp:
+    """People are shown when a backup ends to the millisecond, and a time that they say means the
+    end of its millisecond: where no backup has that, they mean the one that they saw."""
+    if moment != last_of_ms(wall_of(moment)) or any(_has(one.span, moment) for one in backups):
+        return moment
+    ends = (one.span.upto for one in backups)
+    return max((end for end in ends if wall_of(end) == wall_of(moment)), default=moment)
+
+
+def _full_first(backups: list[Manifest]) -> list[Manifest]:
+    return sorted(backups, key=lambda one: one.span.after is not None)
+
+
+def _has(span: Span, moment: Timestamp) -> bool:
+    return moment == span.upto or (span.after is not None and span.after < moment < span.upto)
+
+
+def _why_not(moment: Timestamp, having: list[Manifest], whole: list[Span]) -> str:
+    why = f"no backup has {rfc3339(moment)}"
+    if having:
+        why = f"the increment that has {rfc3339(moment)} lacks a backup that it builds on"
+    earlier = [span.upto for span in whole if span.upto < moment]
+    later = [span.upto for span in whole if span.upto > moment]
+    if earlier:
+        return f"{why}; the last moment before it that can be restored is {_text(max(earlier))}"
+    if later:
+        return f"{why}; the first moment that can be restored is {_text(min(later))}"
+    return why
+
+
+def _text(moment: Timestamp) -> str:
+    return f"{format_timestamp(moment)} ({rfc3339(moment)})"

@@ -1,0 +1,200 @@
+"""What a backup says of itself: ``job.json`` when it begins, ``backup.json`` when it is whole.
+
+A *full* backup has what a read at ``upto`` sees; and of each entity that was deleted in the hour
+before, its last version and its deletion, which a creation that is tried again must find. An
+*increment* has every change above ``after``, up to ``upto``.
+
+Timestamps, CIDs and hashes are text in the files, and numbers or bytes here.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final, Literal, TypeVar
+
+import msgspec
+from msgspec import Meta
+
+from cluster_core.common.hlc import format_timestamp, parse_timestamp
+from cluster_core.common.types import Digest, Timestamp
+from cluster_core.errors import BackupDamaged, InvalidRequest
+from cluster_core.graph.blocks import digest_of
+from cluster_core.graph.cid import cid_text, parse_cid
+from cluster_core.jobs.archive.rows import added
+from cluster_core.jobs.archive.segments import FORMAT
+
+__all__ = [
+    "CLUSTER_PATTERN",
+    "MANIFEST_BYTES_MAX",
+    "ArchivedIndex",
+    "ArchivedKey",
+    "Manifest",
+    "Span",
+    "decode_manifest",
+    "encode_job",
+    "encode_manifest",
+]
+
+MANIFEST_BYTES_MAX: Final = 32 << 20
+"""Half a million pages: more than two billion rows."""
+
+CLUSTER_PATTERN: Final = r"^[A-Za-z0-9_-]{1,64}\Z"
+
+_T = TypeVar("_T")
+_Hex = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
+_Name = Annotated[str, Meta(pattern=r"^[^\x00]+\Z", max_length=4096)]
+_Count = Annotated[int, Meta(ge=0)]
+
+
+class Span(msgspec.Struct, array_like=True, frozen=True):
+    """Which backup: of which cluster, from when to when. A full one has no ``after``."""
+
+    cluster: str
+    after: Timestamp | None
+    upto: Timestamp
+
+    @property
+    def kind(self) -> Literal["full", "increment"]:
+        return "full" if self.after is None else "increment"
+
+    @property
+    def folder(self) -> str:
+        """Below the target. A full backup may be taken at the end of an increment."""
+        return f"{self.cluster}/{format_timestamp(self.upto)}-{self.kind}"
+
+
+class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
+    """An index that was declared. Of a unique one ``unique`` has all properties."""
+
+    label: _Name
+    property: _Name
+    unique: tuple[_Name, ...] = ()
+    name: Annotated[str, Meta(max_length=4096)] = ""
+    for_relationships: bool = False
+
+
+class ArchivedKey(msgspec.Struct, frozen=True):
+    """An API key by its SHA-256, in hex; its times as the API has them."""
+
+    name: Annotated[str, Meta(pattern=r"^[A-Za-z0-9._@-]{1,64}\Z")]
+    role: Literal["reader", "writer", "admin"]
+    sha256: _Hex
+    created_at: str
+    expires_at: str | None = None
+
+
+class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+    """A backup that is whole."""
+
+    span: Span
+    partition_count: int
+    pages: tuple[Digest, ...]
+    """Partition after partition, each in order. No page has rows of two."""
+    sums: tuple[int, ...]
+    """What its rows add to the sum of each partition: to nothing, where it is a full one."""
+    rows: int
+    size: int = 0
+    """Bytes of all pages."""
+    indexes: tuple[ArchivedIndex, ...] = ()
+    api_keys: tuple[ArchivedKey, ...] = ()
+
+    @property
+    def total(self) -> int:
+        """What it adds to the sum of the graph."""
+        return added(*self.sums)
+
+
+class _Format(msgspec.Struct):
+    format: int
+
+
+class _Job(_Format):
+    cluster: Annotated[str, Meta(pattern=CLUSTER_PATTERN)]
+    after: str | None
+    upto: str
+
+
+class _Backup(_Job):
+    partition_count: Annotated[int, Meta(ge=1, le=1024)]
+    rows: _Count
+    bytes: _Count
+    indexes: tuple[ArchivedIndex, ...]
+    api_keys: tuple[ArchivedKey, ...]
+    sums: list[_Hex]
+    pages: list[str]
+    sha256: str = ""
+    """Of the file without this field: no other hash covers the indexes and the keys."""
+
+
+def encode_job(span: Span) -> bytes:
+    """``job.json``."""
+    return _written(_Job(FORMAT, span.cluster, *_times(span)))
+
+
+def encode_manifest(manifest: Manifest) -> bytes:
+    """``backup.json``."""
+    backup = _Backup(
+        FORMAT,
+        manifest.span.cluster,
+        *_times(manifest.span),
+        manifest.partition_count,
+        manifest.rows,
+        manifest.size,
+        manifest.indexes,
+        manifest.api_keys,
+        [f"{one:064x}" for one in manifest.sums],
+        [cid_text(page) for page in manifest.pages],
+    )
+    return _written(msgspec.structs.replace(backup, sha256=_seal(backup)))
+
+
+def decode_manifest(content: bytes) -> Manifest:
+    """Raises BackupDamaged."""
+    format_ = _read(content, _Format).format
+    if format_ != FORMAT:
+        raise BackupDamaged(f"backup.json has format {format_}, and this program reads {FORMAT}")
+    backup = _read(content, _Backup)
+    if backup.sha256 != _seal(backup):
+        raise BackupDamaged("backup.json is damaged: it has another hash")
+    try:
+        after = None if backup.after is None else parse_timestamp(backup.after, where="after")
+        span = Span(backup.cluster, after, parse_timestamp(backup.upto, where="upto"))
+        pages = tuple(parse_cid(page, "pages") for page in backup.pages)
+        for key in backup.api_keys:
+            parse_timestamp(key.created_at, where="created_at")
+            parse_timestamp(key.expires_at or key.created_at, where="expires_at")
+    except InvalidRequest as error:
+        raise BackupDamaged(f"backup.json is damaged: {error.detail}") from None
+    if len(backup.sums) != backup.partition_count or (after or 0) >= span.upto:
+        raise BackupDamaged("backup.json is damaged: it contradicts itself")
+    return Manifest(
+        span=span,
+        partition_count=backup.partition_count,
+        pages=pages,
+        sums=tuple(int(one, 16) for one in backup.sums),
+        rows=backup.rows,
+        size=backup.bytes,
+        indexes=backup.indexes,
+        api_keys=backup.api_keys,
+    )
+
+
+def _times(span: Span) -> tuple[str | None, str]:
+    return None if span.after is None else format_timestamp(span.after), format_timestamp(span.upto)
+
+
+def _seal(backup: _Backup) -> str:
+    """Omits ``for_relationships``: releases without that field must compute the same hash."""
+    replace = msgspec.structs.replace
+    indexes = tuple(replace(one, for_relationships=False) for one in backup.indexes)
+    return digest_of(msgspec.json.encode(replace(backup, indexes=indexes, sha256=""))).hex()
+
+
+def _written(content: msgspec.Struct) -> bytes:
+    return msgspec.json.format(msgspec.json.encode(content), indent=1) + b"\n"
+
+
+def _read(content: bytes, shape: type[_T]) -> _T:
+    try:
+        return msgspec.json.decode(content, type=shape)
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        raise BackupDamaged(f"backup.json is damaged: {str(error)[:200]}") from None

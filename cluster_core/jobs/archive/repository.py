@@ -1,0 +1,205 @@
+"""The shelf: how backups lie in a target.
+
+::
+
+    <cluster>/<time>-full/job.json          first, and only where there is none
+    <cluster>/<time>-full/<root>.car.zst    its pages, which it shares with no other backup
+    <cluster>/<time>-full/backup.json       last, likewise: without it there is no backup
+    <cluster>/<time>-increment/…
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from cluster_core.common.hlc import COUNTER_BITS, COUNTER_MAX, TIMESTAMP_MAX, parse_timestamp
+from cluster_core.common.ports import Target
+from cluster_core.common.types import Digest, Timestamp
+from cluster_core.errors import BackupDamaged, NotFound, TargetFailed
+from cluster_core.graph.cid import cid_text
+from cluster_core.jobs.archive.chains import Chain, chain_to, expired, of_cluster
+from cluster_core.jobs.archive.manifests import (
+    CLUSTER_PATTERN,
+    MANIFEST_BYTES_MAX,
+    Manifest,
+    Span,
+    decode_manifest,
+    encode_job,
+    encode_manifest,
+)
+from cluster_core.jobs.archive.segments import PACKED_BYTES_MAX, Page, decode_page
+
+__all__ = ["Catalogue", "Shelf", "time_of"]
+
+JOB: Final = "job.json"
+MANIFEST: Final = "backup.json"
+
+AT_ONCE: Final = 16
+"""Manifests that are asked for together."""
+
+UNFINISHED_KEPT: Final = 7 * 86_400_000 << COUNTER_BITS
+"""A week: until then a backup may be under way, and must not lose its pages."""
+
+_FOLDER: Final = re.compile(r"[0-9]{13}\.([0-9]{5})-(full|increment)")
+
+
+class Catalogue(NamedTuple):
+    """All that a target has, the oldest of each cluster first."""
+
+    backups: list[Manifest]
+    unfinished: list[str]
+    """Folders without ``backup.json``: under way, or given up."""
+    damaged: dict[str, str]
+    """Folders whose ``backup.json`` cannot be read, and why."""
+
+    def chain(self, as_of: Timestamp | None = None) -> Chain:
+        """See :func:`~cluster_core.jobs.archive.chains.chain_to`; where the newest backup is damaged, an
+        older one is not taken for it. Raises BackupDamaged, NotFound, InvalidRequest."""
+        newest = max((one.span.upto for one in self.backups), default=0)
+        for folder, why in self.damaged.items():
+            if not self.backups or (as_of is None and time_of(folder) > newest):
+                raise BackupDamaged(f"the newest backup, {folder}, cannot be used: {why}")
+        return chain_to(of_cluster(self.backups, None), as_of)
+
+    def expired(self, before: Timestamp, now: Timestamp) -> list[str]:
+        """The folders that no moment from ``before`` on needs, in the order in which they may go.
+        Raises BackupDamaged: nobody knows what a backup needs that cannot be read."""
+        for folder, why in self.damaged.items():
+            raise BackupDamaged(f"nothing expires while {folder} is there: {why}")
+        given_up = [one for one in self.unfinished if time_of(one) < now - UNFINISHED_KEPT]
+        return [one.span.folder for one in expired(self.backups, before)] + given_up
+
+
+class Shelf:
+    """See the module. All methods raise TargetFailed."""
+
+    def __init__(self, target: Target) -> None:
+        self.target = target
+
+    # Reading.
+
+    async def catalogue(self, cluster: str | None = None) -> Catalogue:
+        """Of the clusters whose ids begin so, or of all. Other files are passed over."""
+        return await self._read(await self._folders(cluster))
+
+    async def chain(
+        self, cluster: str | None = None, as_of: Timestamp | None = None, base: Timestamp = 0
+    ) -> Chain:
+        """As :meth:`Catalogue.chain`. A month of increments may be a hundred thousand backups: so
+        at first only those are read that lie between the two full ones around the moment.
+        With a ``base`` it begins with no later full backup than that of this time."""
+        moment = TIMESTAMP_MAX if as_of is None else as_of
+        folders = [
+            folder
+            for folder in await self._folders(cluster)
+            if not (base and folder.endswith("-full") and base < time_of(folder) <= moment)
+        ]
+        if len({folder.partition("/")[0] for folder in folders}) == 1:
+            fulls = [time_of(folder) for folder in folders if folder.endswith("-full")]
+            begin = max((time for time in fulls if time <= moment), default=0)
+            end = min((time for time in fulls if time > moment), default=TIMESTAMP_MAX)
+            near = [folder for folder in folders if begin <= time_of(folder) <= end]
+            with suppress(NotFound, BackupDamaged):
+                return (await self._read(near)).chain(as_of)
+        return (await self._read(folders)).chain(as_of)
+
+    async def _folders(self, cluster: str | None) -> list[str]:
+        return [
+            f"{name}/{folder}"
+            for name in await self.target.folders("")
+            if name.startswith(cluster or "") and re.match(CLUSTER_PATTERN, name)
+            for folder in await self.target.folders(name)
+            if (match := _FOLDER.fullmatch(folder)) and int(match[1]) <= COUNTER_MAX
+        ]
+
+    async def _read(self, folders: list[str]) -> Catalogue:
+        found = Catalogue([], [], {})
+        for at in range(0, len(folders), AT_ONCE):
+            some = folders[at : at + AT_ONCE]
+            answers = await asyncio.gather(*map(self.manifest, some), return_exceptions=True)
+            for folder, answer in zip(some, answers, strict=True):
+                if isinstance(answer, BackupDamaged):
+                    found.damaged[folder] = answer.detail
+                elif isinstance(answer, BaseException):
+                    raise answer
+                elif answer is None:
+                    found.unfinished.append(folder)
+                else:
+                    found.backups.append(answer)
+        return found
+
+    async def manifest(self, folder: str) -> Manifest | None:
+        """None where the folder has no backup. Raises BackupDamaged."""
+        content = await self.target.get(f"{folder}/{MANIFEST}", MANIFEST_BYTES_MAX)
+        if content is None:
+            return None
+        manifest = decode_manifest(content)
+        if manifest.span.folder != folder:
+            raise BackupDamaged(f"{MANIFEST} is that of {manifest.span.folder}")
+        return manifest
+
+    async def page(self, span: Span, name: Digest) -> Page:
+        """Raises BackupDamaged, also for one that has times outside of ``span``."""
+        packed = await self.target.get(f"{span.folder}/{_file(name)}", PACKED_BYTES_MAX)
+        if packed is None:
+            raise BackupDamaged(f"page {cid_text(name)} is missing")
+        page = decode_page(packed, name)
+        times = [row.written for row in page.rows] + [key.written for key in page.keys]
+        if times and not (span.after or 0) < min(times) <= max(times) <= span.upto:
+            raise BackupDamaged(f"page {cid_text(name)} has times that are not of its backup")
+        return page
+
+    # Writing.
+
+    async def begin(self, span: Span) -> None:
+        """May be repeated."""
+        await self._create(span, JOB, encode_job(span))
+
+    async def require_shared(self, span: Span) -> None:
+        """That this is the place where the backup was begun, and that it keeps what it has."""
+        name, job = f"{span.folder}/{JOB}", encode_job(span)
+        if await self.target.get(name, MANIFEST_BYTES_MAX) != job:
+            raise TargetFailed(
+                f"{JOB} of this backup is not in {self.target.url}: all nodes must see the same "
+                "folder or bucket there"
+            )
+        if await self.target.create(name, job):
+            raise TargetFailed(f"{self.target.url} overwrites files that are only to be created")
+
+    async def put_page(self, span: Span, name: Digest, packed: bytes) -> None:
+        await self.target.put(f"{span.folder}/{_file(name)}", packed)
+
+    async def finish(self, manifest: Manifest) -> None:
+        """From now on it is a backup. May be repeated. Raises BackupDamaged where files have gone
+        since they were written."""
+        there = set(await self.target.files(manifest.span.folder))
+        missing = {JOB, *map(_file, manifest.pages)} - there
+        if missing:
+            raise BackupDamaged(
+                f"{len(missing)} of the files that were written to {self.target.url} are gone"
+            )
+        await self._create(manifest.span, MANIFEST, encode_manifest(manifest))
+
+    async def _create(self, span: Span, file: str, content: bytes) -> None:
+        name = f"{span.folder}/{file}"
+        if await self.target.create(name, content):
+            return
+        if await self.target.get(name, MANIFEST_BYTES_MAX) != content:
+            raise BackupDamaged(f"{self.target.url} has another {name} already")
+
+    async def remove(self, folder: str) -> None:
+        """First of all it ceases to be a backup. No node does this."""
+        for file in sorted(await self.target.files(folder), key=lambda file: file != MANIFEST):
+            await self.target.delete(f"{folder}/{file}")
+
+
+def time_of(folder: str) -> Timestamp:
+    """The ``upto`` of the backup in a folder of the catalogue."""
+    return parse_timestamp(folder.rpartition("/")[2].partition("-")[0])
+
+
+def _file(name: Digest) -> str:
+    return f"{cid_text(name)}.car.zst"

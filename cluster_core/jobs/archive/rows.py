@@ -1,0 +1,301 @@
+"""Rows: one version of an entity, or its deletion. And their sums.
+
+The *sum* of a graph adds the hash of each row that lives, modulo 2^256. It does not depend on order
+or on partitions, so what was lost or doubled shows in any layout; what was forged does not. A row
+names the hash of the one that it replaces, so a sum is carried forward by the new rows alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from hashlib import sha256
+from struct import Struct
+from typing import Any, Final, NamedTuple, NoReturn
+
+import msgspec
+from cbor2 import loads
+from libipld import decode_dag_cbor
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest, EntityId, Timestamp, partition_of
+from cluster_core.errors import BackupDamaged, InvalidRequest, TooLarge
+from cluster_core.graph.blocks import (
+    NONCE_BYTES,
+    decode_block,
+    decode_properties,
+    first_edge_block,
+    first_node_block,
+    link_of,
+    linked_digest,
+)
+from cluster_core.graph.cid import PREFIX, cid_text, is_cid
+from cluster_core.graph.operations import CreateNode, check_operation, check_size
+from cluster_core.graph.records import (
+    EDGE,
+    VERTEX,
+    edge_ends,
+    first_record,
+    next_record,
+    record_block,
+    record_created_at,
+    record_entity,
+    record_labels,
+    record_version,
+)
+from cluster_core.graph.values import Link, Value, are_simple, problem_of
+
+__all__ = [
+    "Content",
+    "Ends",
+    "Row",
+    "added",
+    "are_properties",
+    "bounded_content_of",
+    "content_of",
+    "hash_of",
+    "home_of",
+    "is_label",
+    "record_of",
+    "require_dag_cbor",
+    "require_tame",
+    "row_of",
+    "sum_of",
+    "sum_of_digests",
+]
+
+_MODULUS: Final = 1 << 256
+_times: Final = Struct(">QQ").pack
+
+
+class Ends(NamedTuple):
+    """What an edge connects."""
+
+    label: str
+    source: Digest
+    target: Digest
+
+
+class Row(msgspec.Struct, frozen=True, gc=False):
+    """From ``written`` on, ``entity`` has ``version``; with None it is deleted."""
+
+    entity: Digest
+    version: Digest | None
+    written: Timestamp
+    created: Timestamp
+    block: bytes = b""
+    """Of the version."""
+    ends: Ends | None = None
+    """Of an edge that is deleted: it has no block that would tell."""
+    replaced: bytes | None = None
+    """The hash of the row that lived until this one."""
+
+
+class Content(NamedTuple):
+    """What the block of a row says. ``kind`` is ``VERTEX`` or ``EDGE``; only an edge has ends."""
+
+    kind: int
+    labels: tuple[str, ...]
+    properties: dict[str, Value]
+    ends: Ends | None
+
+
+# From the store.
+
+
+def row_of(
+    entity: EntityId,
+    written: Timestamp,
+    record: bytes,
+    before: tuple[Timestamp, bytes] | None = None,
+) -> Row:
+    """The row of a stored version. ``before`` is the one that it replaces, which a tombstone
+    needs."""
+    old = row_of(entity, *before) if before is not None and before[1] else None
+    replaced = None if old is None else hash_of(old)
+    if record:
+        name, version = record_entity(entity, record), record_version(entity, record)
+        created = record_created_at(record, written)
+        return Row(name, version, written, created, record_block(record), None, replaced)
+    assert before is not None
+    assert old is not None
+    vertices = edge_ends(before[1])
+    ends = Ends(record_labels(before[1])[0], *vertices) if vertices else None
+    return Row(old.entity, None, written, old.created, b"", ends, replaced)
+
+
+# To the store.
+
+
+def record_of(row: Row, kind: int) -> bytes:
+    """The value of the row's ENTITY key; of a deletion the tombstone."""
+    if row.version is None:
+        return b""
+    if row.version == row.entity:
+        return first_record(kind, row.entity, row.block)
+    return next_record(kind, row.entity, row.version, row.created, row.block)
+
+
+def home_of(entity: Digest, ends: Ends | None, partition_count: int) -> int:
+    """The partition that has the records of an entity: an edge lives with its source."""
+    return partition_of(entity if ends is None else ends.source, partition_count)
+
+
+def content_of(row: Row) -> Content:
+    """Of a row that is no deletion. Raises BackupDamaged unless this database could have written
+    its block, for this entity: whatever passes can be stored and read."""
+    try:
+        content = _plain(row.block) if row.version == row.entity else None
+        if content is None:
+            require_tame(row.block)
+            content = _checked(row, decode_block(row.block))
+    except Exception:  # whatever a decoder makes of bytes that were made to harm it
+        content = None
+    if content is None or not all(map(is_label, content.properties)):  # names have the same rules
+        raise BackupDamaged(f"the block of {cid_text(row.entity)} is none of a node or an edge")
+    return content
+
+
+def bounded_content_of(row: Row, limits: LimitConfig) -> Content:
+    """As :func:`content_of`, and a write within ``limits`` could have made it. Its size is looked
+    at first: to decode the largest block of a page would hold up the event loop for a second."""
+    try:
+        check_size(row.block, limits)
+        content = content_of(row)
+        if len(row.block) > limits.label_bytes_max:  # most have no room for what would harm
+            check_operation(CreateNode(content.labels, content.properties), limits)
+    except (TooLarge, InvalidRequest) as error:
+        why = f"no write could have made {cid_text(row.entity)}: {error.detail[:200]}"
+        raise BackupDamaged(why) from None
+    return content
+
+
+def require_dag_cbor(row: Row) -> None:
+    """Of one that has passed :func:`content_of`: other tools of IPLD would refuse its block."""
+    try:
+        decode_dag_cbor(row.block)
+    except ValueError as error:
+        why = f"the block of {cid_text(row.entity)} is no DAG-CBOR: {str(error)[:200]}"
+        raise BackupDamaged(why) from None
+
+
+_PLAIN_BYTES_MAX: Final = 1 << 10
+
+
+def _plain(block: bytes) -> Content | None:
+    """Of a small first block with nothing but texts, numbers and booleans: most are, and to write
+    one again takes less than half as long as to look at each part. None says nothing."""
+    try:
+        found = decode_dag_cbor(block) if len(block) <= _PLAIN_BYTES_MAX else {}
+        properties, nonce = found["properties"], found["nonce"]
+        if not are_simple(properties):
+            return None
+        if "labels" in found:
+            content = Content(VERTEX, tuple(found["labels"]), properties, None)
+            written = first_node_block(content.labels, properties, nonce)
+        else:
+            ends = Ends(found["label"], found["source"][-32:], found["target"][-32:])
+            content = Content(EDGE, (ends.label,), properties, ends)
+            written = first_edge_block(*ends, properties, nonce)
+    except Exception:  # as in content_of
+        return None
+    return content if written == block and all(map(is_label, content.labels)) else None
+
+
+def require_tame(encoded: bytes) -> None:
+    """Raises CBORDecodeError for what other decoders may take long for, or much memory."""
+    loads(encoded, semantic_decoders=_REFUSED_TAGS, max_depth=8, allow_indefinite=False)
+
+
+def _refuse(*_: object) -> NoReturn:
+    raise ValueError("no tag of ours")
+
+
+_REFUSED_TAGS: Final = dict.fromkeys(
+    (*range(6), 25, 28, 29, 30, *range(35, 38), 52, 54, 100, 256, 258, 260, 261, 1004, 43000),
+    _refuse,
+)
+"""Of which cbor2 makes patterns, fractions, cycles and the like, at any cost."""
+
+_NAMES: Final = {
+    "node": {"kind", "labels", "properties"},
+    "edge": {"kind", "label", "source", "target", "properties"},
+}
+
+
+def _checked(row: Row, block: dict[str, Any]) -> Content | None:
+    own = block.keys() ^ _NAMES[block["kind"]]
+    if row.version == row.entity:
+        nonce = block["nonce"]
+        fits = own == {"nonce"} and type(nonce) is bytes and len(nonce) == NONCE_BYTES
+    else:
+        fits = own == {"entity", "prev"} and block["entity"] == link_of(row.entity)
+        fits = fits and _is_ours(block["prev"])
+    properties = block["properties"]
+    if not (fits and all(map(_is_property, properties.items()))):
+        return None
+    if block["kind"] == "node":
+        labels = block["labels"]
+        if not (all(map(is_label, labels)) and labels == sorted(set(labels))):
+            return None
+        return Content(VERTEX, tuple(labels), properties, None)
+    label, source, target = block["label"], block["source"], block["target"]
+    if not (is_label(label) and _is_ours(source) and _is_ours(target)):
+        return None
+    ends = Ends(label, linked_digest(source), linked_digest(target))
+    return Content(EDGE, (label,), properties, ends)
+
+
+def is_label(label: object) -> bool:
+    """Whether it can stand in a key (``storage/mvcc.py``)."""
+    return type(label) is str and bool(label) and "\0" not in label
+
+
+def are_properties(encoded: bytes) -> bool:
+    """Whether all in this map, which is DAG-CBOR, are values that a block may have."""
+    try:
+        return all(map(_is_property, decode_properties(encoded).items()))
+    except Exception:  # as in content_of
+        return False
+
+
+def _is_property(item: tuple[object, object]) -> bool:
+    name, value = item
+    if type(name) is not str or value is None or problem_of(value) is not None:
+        return False
+    return type(value) is not Link or is_cid(value.cid)
+
+
+def _is_ours(link: object) -> bool:
+    return type(link) is Link and len(link.cid) == 36 and link.cid.startswith(PREFIX)
+
+
+# Sums.
+
+
+def hash_of(row: Row) -> bytes:
+    """Of a row that lives; what it replaced does not count."""
+    assert row.version is not None
+    return sha256(row.entity + row.version + _times(row.written, row.created)).digest()
+
+
+def sum_of(rows: Iterable[Row]) -> int:
+    """What ``rows`` add to a sum: those that live, less those that they replace."""
+    total = 0
+    for row in rows:
+        if row.version is not None:  # as hash_of, whose call would add a fifth
+            named = row.entity + row.version + _times(row.written, row.created)
+            total += int.from_bytes(sha256(named).digest())
+        if row.replaced is not None:
+            total -= int.from_bytes(row.replaced, "big")
+    return total % _MODULUS
+
+
+def sum_of_digests(digests: Iterable[bytes]) -> int:
+    """Also the sum of a first load. All its rows are first versions of one time, so their digests
+    say what their hashes would."""
+    return sum(map(int.from_bytes, digests)) % _MODULUS
+
+
+def added(*sums: int) -> int:
+    """The sum of sums."""
+    return sum(sums) % _MODULUS

@@ -1,0 +1,193 @@
+"""Real targets, by obstore: buckets of S3 and its likes, of Google and of Azure; and folders.
+
+Credentials, regions and endpoints are those of the environment (``AWS_*``, ``GOOGLE_*``,
+``AZURE_*``). The work is done by threads, beside the event loop: ours, which call the library's
+blocking functions. Its coroutines are woken by threads of its own, and one of them that still wants
+the interpreter when that ends aborts the process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import timedelta
+from functools import cached_property, partial
+from pathlib import Path
+from typing import Any, Final, TypeVar
+from uuid import uuid4
+
+from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
+from obstore.store import LocalStore, ObjectStore, from_url
+
+from cluster_core.common.supervision import is_crash
+from cluster_core.errors import BackupDamaged, TargetFailed
+from cluster_core.jobs.archive.store_settings import (
+    PREFIXES,
+    client_options,
+    malformed_setting,
+    unparsable_setting,
+)
+
+__all__ = ["Bucket", "Folder"]
+
+RETRY_S: Final = 10
+"""The library tries again for so long; then whoever asked hears of it, and tells the operator."""
+
+REQUEST_S: Final = 120
+"""The time limit of one request, unless ``AWS_TIMEOUT`` or its like sets one: as long as a backup
+waits for a page. The library's default of 30 s is too short for a page on a slow link."""
+
+_THREADS: Final = ThreadPoolExecutor(8, "target")
+
+_T = TypeVar("_T")
+
+_REASONS: Final = re.compile(
+    r"<Code>(\w+)</Code>|status code: (\d+ [A-Za-z ]+)|message: \"([^\"\n]+)\""
+)
+
+_NO_CREDENTIALS: Final = "the environment has no credentials, and the machine gives none"
+_HINTS: Final = {
+    "169.254.169.254": _NO_CREDENTIALS,
+    "metadata.google.internal": _NO_CREDENTIALS,
+    "TimedOut": "the request timed out",
+    "BadScheme": "an endpoint without TLS needs AWS_ALLOW_HTTP=true",
+}
+"""By what the library's story has, where its own words would mislead."""
+
+
+class Bucket:
+    """A :class:`~cluster_core.common.ports.Target`."""
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+
+    @cached_property
+    def _store(self) -> ObjectStore:
+        return self._open()
+
+    def _open(self) -> ObjectStore:
+        prefix = PREFIXES[self.url.partition(":")[0]]
+        if (problem := malformed_setting(prefix, os.environ)) is not None:
+            raise ValueError(problem)
+        options: Any = client_options(prefix, os.environ, REQUEST_S)
+        retries: Any = {"max_retries": 3, "retry_timeout": timedelta(seconds=RETRY_S)}
+        return from_url(self.url, client_options=options, retry_config=retries)
+
+    async def _do(self, verb: str, work: Callable[[], _T]) -> _T:
+        """What the library says may name paths and hosts: all of it is for the log only."""
+        try:
+            return await asyncio.get_running_loop().run_in_executor(_THREADS, work)
+        except BaseException as error:
+            is_panic = is_crash(error) and not isinstance(error, Exception)
+            if not is_panic and not isinstance(error, BaseError | OSError | ValueError):
+                raise
+            detail = f"{self.url} cannot be {verb}: {self._explain(error)}"
+            raise TargetFailed(detail, private=str(error).partition("\n")[0]) from None
+
+    def _explain(self, error: BaseException) -> str:
+        prefix = PREFIXES.get(self.url.partition(":")[0])
+        if not isinstance(error, Exception):  # PyO3's PanicException
+            advice = f"; check the {prefix}* variables" if prefix else ""
+            return f"the storage library panicked{advice}"
+        return (prefix and unparsable_setting(prefix, os.environ, str(error))) or _reason(error)
+
+    async def get(self, name: str, bytes_max: int) -> bytes | None:
+        return await self._do("read", partial(self._get, name, bytes_max))
+
+    async def put(self, name: str, content: bytes) -> None:
+        await self._do("written", partial(self._place, name, content, overwrite=True))
+
+    async def create(self, name: str, content: bytes) -> bool:
+        return await self._do("written", partial(self._place, name, content, overwrite=False))
+
+    async def folders(self, folder: str) -> list[str]:
+        found = await self._do("listed", lambda: self._store.list_with_delimiter(folder or None))
+        return sorted(path.rpartition("/")[2] for path in found["common_prefixes"])
+
+    async def files(self, folder: str) -> list[str]:
+        found = await self._do("listed", lambda: self._store.list_with_delimiter(folder))
+        return sorted(one["path"].rpartition("/")[2] for one in found["objects"])
+
+    async def delete(self, name: str) -> None:
+        await self._do("written", partial(self._delete, name))
+
+    # In a thread.
+
+    def _get(self, name: str, bytes_max: int) -> bytes | None:
+        store = self._store
+        try:
+            found = store.get(name)
+        except FileNotFoundError:
+            return None
+        if found.meta["size"] > bytes_max:
+            raise BackupDamaged(f"{name} has more than {bytes_max} bytes")
+        return bytes(found.bytes())
+
+    def _place(self, name: str, content: bytes, *, overwrite: bool) -> bool:
+        try:
+            mode: Final = "overwrite" if overwrite else "create"
+            self._store.put(name, content, mode=mode, use_multipart=False)
+        except (AlreadyExistsError, PreconditionError):
+            if overwrite:
+                raise
+            return False
+        return True
+
+    def _delete(self, name: str) -> None:
+        with suppress(FileNotFoundError):
+            self._store.delete(name)
+
+
+class Folder(Bucket):
+    """The library syncs nothing: so a file is written under another name, synced, and then gets its
+    own. The folder must exist, for one that is missing may be a disk that is not mounted."""
+
+    def _open(self) -> ObjectStore:
+        if not os.path.isdir(self.url):
+            raise FileNotFoundError("there is no such folder")
+        return LocalStore(self.url, automatic_cleanup=True)
+
+    def _place(self, name: str, content: bytes, *, overwrite: bool) -> bool:
+        store, draft = self._open(), f"{name}.{uuid4().hex}.part"
+        try:
+            store.put(draft, content, use_multipart=False)
+            _seal(Path(self.url, draft))
+            store.rename(draft, name, overwrite=overwrite)
+        except (BaseError, OSError) as error:
+            self._delete(draft)
+            if isinstance(error, AlreadyExistsError):
+                return False
+            raise
+        _sync(*(self.url / above for above in Path(name).parents))
+        return True
+
+
+def _seal(file: Path) -> None:
+    """It has the graph: not every user of the machine may read it, where a disk knows of users."""
+    with suppress(PermissionError):
+        file.chmod(0o640)
+    _sync(file)
+
+
+def _sync(*paths: Path) -> None:
+    for path in paths:
+        descriptor = os.open(path, os.O_RDONLY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+
+
+def _reason(error: Exception) -> str:
+    """The few words of a long story that tell an operator what to do."""
+    if isinstance(error, OSError) and error.strerror:
+        return error.strerror
+    for sign, reason in _HINTS.items():
+        if sign in str(error):
+            return reason
+    told = [word for found in _REASONS.findall(str(error)) for word in found if word]
+    return ", ".join(dict.fromkeys(told))[:200] or str(error).partition("\n")[0][:200]

@@ -1,0 +1,70 @@
+"""Which targets there are, and which of them a node may use.
+
+A target is a folder (``/var/backups/kotoba``) or a place in an object store (``s3://bucket/graph``,
+``gs://…``, ``az://…``). A node uses only those that lie below one that its settings name: else an
+administrator's key would write files wherever the process may, and lend its credentials to any
+host.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from cluster_core.common.ports import Target
+from cluster_core.errors import InvalidRequest
+
+__all__ = ["TARGET_BYTES_MAX", "Targets", "canonical", "open_store"]
+
+TARGET_BYTES_MAX: Final = 512
+
+_URL: Final = re.compile(r"((?:s3|gs|az)://[a-z0-9][a-z0-9._-]*|file://(?=/)|(?=/))(/.*)?")
+_SEGMENT: Final = re.compile(r"(?!\.\.?\Z)[\w.@+=, -]+")
+
+
+def canonical(url: str) -> str:
+    """The one spelling of a target. Raises InvalidRequest for what is none."""
+    match = _URL.fullmatch(url) if len(url) <= TARGET_BYTES_MAX else None
+    if match is None:
+        raise _invalid("must be the whole path of a folder, or begin with s3://, gs:// or az://")
+    segments = [segment for segment in (match[2] or "").split("/") if segment]
+    if not all(map(_SEGMENT.fullmatch, segments)):
+        raise _invalid("must have a path of letters, digits and . _ - @ + = , but no . or ..")
+    return "/".join([match[1].removeprefix("file://"), *segments]) or "/"
+
+
+def open_store(url: str) -> Target:
+    """The real one, with the credentials of the environment. Nothing is asked of it yet."""
+    from cluster_core.jobs.archive.stores import Bucket, Folder
+
+    return Folder(url) if url.startswith("/") else Bucket(url)
+
+
+class Targets:
+    """Those below ``allowed``, as ``opener`` opens them."""
+
+    def __init__(
+        self, allowed: Sequence[str], opener: Callable[[str], Target] = open_store
+    ) -> None:
+        self.allowed = [canonical(url) for url in allowed]
+        self._opener = opener
+
+    def open(self, url: str) -> Target:
+        """Raises InvalidRequest."""
+        return self._opener(self.permit(url))
+
+    def permit(self, url: str) -> str:
+        """Its one spelling. Raises InvalidRequest where it may not be used."""
+        url = canonical(url)
+        if not any(f"{url}/".startswith(f"{root.rstrip('/')}/") for root in self.allowed):
+            raise _invalid(
+                f"must lie below {' or '.join(self.allowed)} (--backup-targets of the nodes)"
+                if self.allowed
+                else "is not allowed: start the nodes with --backup-targets, which says what is"
+            )
+        return url
+
+
+def _invalid(why: str) -> InvalidRequest:
+    return InvalidRequest(f"target {why}", errors=[{"where": "target", "why": why}])

@@ -1,0 +1,121 @@
+"""Whether a chain of backups is whole, by nothing but its files.
+
+- *Hashes*: every page is the one that its manifest names, every block the one that its page names,
+  and a node or an edge.
+- *Sums*: the rows of each partition add up to what the manifest says.
+- *Links*: every row replaces the very row that lived before it; and at the moment asked for, each
+  edge has both its ends.
+
+It keeps what lives in memory, some 200 bytes for each entity.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Final, NamedTuple
+
+from cluster_core.common.types import Digest, Timestamp
+from cluster_core.errors import BackupDamaged
+from cluster_core.graph.cid import cid_text
+from cluster_core.jobs.archive.chains import Chain
+from cluster_core.jobs.archive.manifests import Manifest
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.rows import Row, added, content_of, hash_of, home_of, sum_of
+from cluster_core.jobs.archive.segments import Page
+
+__all__ = ["Verified", "verify"]
+
+AHEAD: Final = 4
+"""Pages that are asked for while one is looked at."""
+
+_HASH_BYTES: Final = 32
+
+
+class Verified(NamedTuple):
+    """The graph at the chain's moment."""
+
+    vertices: int
+    edges: int
+    total: int
+    """Its sum."""
+
+
+class _Graph:
+    """Of each entity that lives: the hash of its row, and behind it the two ends of an edge."""
+
+    def __init__(self) -> None:
+        self.lives: dict[Digest, bytes] = {}
+
+    def take(self, row: Row, ends: tuple[Digest, ...]) -> None:
+        before = self.lives.pop(row.entity, None)
+        if row.replaced != (before and before[:_HASH_BYTES]):
+            raise BackupDamaged(f"a version of {cid_text(row.entity)} is missing, or there twice")
+        if row.version is not None:
+            self.lives[row.entity] = b"".join((hash_of(row), *ends))
+
+    def verified(self) -> Verified:
+        edges = total = 0
+        for entity, kept in self.lives.items():
+            total += int.from_bytes(kept[:_HASH_BYTES], "big")
+            if len(kept) > _HASH_BYTES:
+                edges += 1
+                for end in (kept[_HASH_BYTES:-_HASH_BYTES], kept[-_HASH_BYTES:]):
+                    if len(self.lives.get(end, b"")) != _HASH_BYTES:
+                        edge, vertex = cid_text(entity), cid_text(end)
+                        raise BackupDamaged(f"the edge {edge} lacks its node {vertex}")
+        return Verified(len(self.lives) - edges, edges, added(total))
+
+
+async def verify(
+    shelf: Shelf, chain: Chain, on_rows: Callable[[int], None] = lambda rows: None
+) -> Verified:
+    """``on_rows`` hears how many more were looked at. Raises BackupDamaged, TargetFailed."""
+    graph = _Graph()
+    for manifest in chain.backups:
+        try:
+            await _take(shelf, manifest, chain.as_of, graph, on_rows)
+        except BackupDamaged as error:
+            raise BackupDamaged(f"in {manifest.span.folder}, {error.detail}") from None
+    return graph.verified()
+
+
+async def _take(
+    shelf: Shelf,
+    manifest: Manifest,
+    as_of: Timestamp,
+    graph: _Graph,
+    on_rows: Callable[[int], None],
+) -> None:
+    count, rows = manifest.partition_count, 0
+    sums = [0] * count
+    async with aclosing(_pages(shelf, manifest)) as pages:
+        async for page in pages:
+            for row in page.rows:
+                ends = row.ends if row.version is None else content_of(row).ends
+                sums[home_of(row.entity, ends, count)] += sum_of((row,))
+                if row.written <= as_of:
+                    graph.take(row, ends[1:] if ends else ())
+            rows += len(page.rows)
+            on_rows(len(page.rows))
+    for partition, (found, told) in enumerate(zip(sums, manifest.sums, strict=True)):
+        if added(found) != told:
+            raise BackupDamaged(f"the rows of partition {partition} do not add up to its sum")
+    if rows != manifest.rows:
+        raise BackupDamaged(f"there are {rows} rows instead of {manifest.rows}")
+
+
+async def _pages(shelf: Shelf, manifest: Manifest) -> AsyncGenerator[Page, None]:
+    asked: deque[asyncio.Future[Page]] = deque()
+    try:
+        for name in manifest.pages:
+            asked.append(asyncio.ensure_future(shelf.page(manifest.span, name)))
+            if len(asked) > AHEAD:
+                yield await asked.popleft()
+        while asked:
+            yield await asked.popleft()
+    finally:
+        # Not cancelled: their threads would go on all the same.
+        await asyncio.gather(*asked, return_exceptions=True)

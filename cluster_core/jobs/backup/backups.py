@@ -1,0 +1,222 @@
+"""The backups of a node, composed: what administrators ask, and what it looks after by itself."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Final, NamedTuple
+
+import msgspec
+
+from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import Looks
+from cluster_core.common.hlc import HybridClock, format_timestamp
+from cluster_core.common.ports import Engine
+from cluster_core.common.status import BackupJobStatus
+from cluster_core.common.supervision import report_failure
+from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.errors import (
+    HistoryCollected,
+    KotobaError,
+    NotFound,
+    Unavailable,
+)
+from cluster_core.graph.events import EventType
+from cluster_core.graph.values import invalid
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.backup.job_status import job_status, news_of
+from cluster_core.jobs.backup.job_table import JobTable
+from cluster_core.jobs.backup.jobs import Job, Wish
+from cluster_core.jobs.backup.pins import Pins
+from cluster_core.jobs.backup.runner import Means, Running
+from cluster_core.jobs.backup.segment_reader import POSITION_BYTES_MAX, PageReading, Step
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.router import Router
+from cluster_core.topology.membership.bootstrap import Founding
+
+__all__ = ["ArchivePage", "Backups"]
+
+log = logging.getLogger("kotoba.backup")
+
+LOOK_EVERY_S: Final = 0.5
+
+ARCHIVE_SHARE: Final = 0.5
+"""Of a core, for all who ask a node for pages."""
+
+
+class ArchivePage(NamedTuple):
+    """A page as a backup would have it (``jobs/archive/segments.py``)."""
+
+    packed: bytes
+    cluster_id: str
+    upto: Timestamp
+    closed: Timestamp
+    """In every partition: the latest ``upto`` that could have been asked for."""
+    cursor: bytes | None
+    """Of the next page; None: this is the last one."""
+    is_empty: bool = False
+
+
+class Backups:
+    """See the module. ``publish(type, node, detail)`` reports an event."""
+
+    def __init__(
+        self,
+        *,
+        founding: Founding,
+        meta: MetaGroup,
+        router: Router,
+        closed: ClosedTimestamps,
+        engine: Engine,
+        targets: Targets,
+        clock: HybridClock,
+        config: ClusterConfig,
+        steady_s: Callable[[], float],
+        api_keys: Callable[[float], Awaitable[tuple[ApiKey, ...]]],
+        is_full: Callable[[], bool],
+        publish: Callable[[EventType, NodeId, str], None],
+    ) -> None:
+        self._count = founding.partition_count
+        self.pins = Pins(meta, router, clock, config, founding, is_full)
+        self._table = JobTable(meta, self.pins, clock, config.backup, founding, self._look_at_jobs)
+        self._means = Means(
+            cluster_id=founding.cluster_id,
+            table=self._table,
+            pins=self.pins,
+            reading=PageReading(router, closed, engine, targets, config, steady_s),
+            router=router,
+            targets=targets,
+            clock=clock,
+            config=config,
+            api_keys=api_keys,
+        )
+        self._meta = meta
+        self._closed = closed
+        self._publish = publish
+        self._told = clock.latest
+        """What ended by then is no news."""
+        self._running: dict[str, tuple[Evaluation, asyncio.Task[None]]] = {}
+        self._tasks: asyncio.TaskGroup | None = None
+
+    # What administrators ask.
+
+    async def ask(self, wish: Wish, deadline: Callable[[], float]) -> BackupJobStatus:
+        """See :meth:`~cluster_core.cluster.KotobaCluster.back_up`. A new target is looked at first,
+        so that a misspelt one gets no job; ``deadline`` is asked when it has answered."""
+        wish.check()
+        target = self._means.targets.permit(wish.target)
+        if all(job.target != target for job in self._table.known()):
+            await self._means.targets.open(target).folders("")
+        job = await self._table.ask(msgspec.structs.replace(wish, target=target), deadline())
+        return self._status(job)
+
+    async def stop(self, job_id: str, deadline: float) -> BackupJobStatus:
+        return self._status(await self._table.stop(job_id, deadline))
+
+    async def all(self, deadline: float) -> list[BackupJobStatus]:
+        return list(map(self._status, await self._table.all(deadline)))
+
+    def known(self) -> list[BackupJobStatus]:
+        """As this node's replica of the meta group has them."""
+        return list(map(self._status, self._table.known()))
+
+    def _status(self, job: Job) -> BackupJobStatus:
+        return job_status(job, self._count, self._means.clock.latest)
+
+    async def page(
+        self,
+        partition: int,
+        after: Timestamp | None,
+        upto: Timestamp | None,
+        cursor: bytes,
+        deadline: float,
+        *,
+        by_time: bool = False,
+    ) -> ArchivePage:
+        """See :meth:`~cluster_core.cluster.KotobaCluster.archive_page`."""
+        if not 0 <= partition < self._count:
+            raise NotFound(f"there is no partition {partition}")
+        if len(cursor) > POSITION_BYTES_MAX or (cursor and upto is None):
+            why = "must be that of the page before, and go with its upto"
+            raise invalid([{"where": "cursor", "why": why}])
+        closed = self._closed.among(range(1, self._count + 1))
+        span = Span(self._means.cluster_id, after, closed if upto is None else upto)
+        if not closed or max(span.upto, after or 0) > closed:
+            raise Unavailable(f"all is settled up to {format_timestamp(closed)}, and no further")
+        if (after or 0) > span.upto:
+            raise invalid([{"where": "after", "why": "must not be above upto"}])
+        step = Step("send", span, "", ARCHIVE_SHARE, partition, cursor, by_time=by_time)
+        reading, own = self._means.reading, self._means.router.node_id
+        trouble: KotobaError = Unavailable(f"no node with partition {partition} is in reach")
+        for node in sorted(reading.readers(partition), key=lambda node: node != own):
+            try:
+                piece = await reading.ask(node, step, deadline)
+            except HistoryCollected:
+                raise
+            except KotobaError as error:
+                trouble = Unavailable(error.detail)
+            else:
+                return ArchivePage(
+                    piece.packed,
+                    span.cluster,
+                    span.upto,
+                    closed,
+                    piece.position,
+                    piece.name is None,
+                )
+        raise trouble
+
+    # What it looks after.
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        looks = Looks(LOOK_EVERY_S)
+        try:
+            async with asyncio.TaskGroup() as self._tasks:
+                while True:
+                    await looks.next()
+                    self._look()
+        finally:
+            self._tasks = None
+
+    def _look(self) -> None:
+        for look in (self._look_at_jobs, self._tell_news, self.pins.look):
+            try:
+                look()
+            except KotobaError as error:
+                log.debug("backups, next time: %s", error.detail)
+            except Exception:
+                report_failure(log, "looking after backups failed")
+
+    def _look_at_jobs(self) -> None:
+        replica = self._meta.replica
+        led = None if replica is None else replica.evaluation
+        jobs = {} if led is None else self._table.newest(led)
+        for job_id, (began_under, task) in list(self._running.items()):
+            if task.done() or began_under is not led or job_id not in jobs:
+                task.cancel()
+                del self._running[job_id]
+        if led is None or self._tasks is None:
+            return
+        now = self._means.clock.latest
+        for job_id, job in jobs.items():
+            if job_id not in self._running and (job.current or (job.due and job.due <= now)):
+                self._running[job_id] = led, self._tasks.create_task(self._run_job(led, job_id))
+
+    async def _run_job(self, led: Evaluation, job_id: str) -> None:
+        try:
+            await Running(self._means, led, job_id).run()
+        except KotobaError as error:
+            log.debug("the job %s, next time: %s", job_id, error.detail)
+        except Exception:
+            report_failure(log, "the job %s failed", job_id)
+
+    def _tell_news(self) -> None:
+        for ended, type_, node, detail in news_of(self._table.known(), self._told):
+            self._told = ended
+            self._publish(type_, node, detail)

@@ -1,0 +1,174 @@
+"""All partitions of one backup, page by page, led by the leader of the meta group.
+
+One replica reads a page and writes it to the target; another reads the same range for its sum. The
+page counts when the two agree. Where they do not, or one is gone, the next two are asked: so the
+work of a dead node is taken over from its last page on, and a replica that has rotted is outvoted.
+Followers come first, and among them who has done least.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from cluster_core.common.deadlines import within
+from cluster_core.common.types import NodeId, group_of, name_of
+from cluster_core.errors import (
+    BackupDamaged,
+    HistoryCollected,
+    KotobaError,
+    OutcomeUnknown,
+    RetryError,
+    TargetFailed,
+    Unavailable,
+)
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.rows import added
+from cluster_core.jobs.backup.job_table import Copied
+from cluster_core.jobs.backup.jobs import Job
+from cluster_core.jobs.backup.segment_reader import PageReading, Piece, Step
+from cluster_core.replication.router import Router
+
+__all__ = ["AGAIN_S", "STEP_S", "STEP_S_MAX", "Copying", "Patience"]
+
+STEP_S: Final = 15.0
+"""For a step, at first: so long a lost frame holds up its partition. That a node is gone is known
+much sooner."""
+STEP_S_MAX: Final = 120.0
+"""A page at the smallest share, to a slow target. The time doubles whenever it did not suffice."""
+
+AGAIN_S: Final = 0.5
+
+SHUNNED_S: Final = 10.0
+"""A node that could not do a step is the last to be asked for so long."""
+
+PER_NODE: Final = 2
+"""Partitions at a time: while one waits for the target, the other is read."""
+
+
+class Patience:
+    """With a cluster that lacks something it never ends; with all else after ``seconds``."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._deadline: float | None = None
+
+    def bear(self, error: KotobaError) -> None:
+        """Raise ``error``, unless it is worth another try."""
+        if isinstance(error, RetryError | OutcomeUnknown):
+            return
+        self._deadline = self._deadline or within(self._seconds)
+        if isinstance(error, HistoryCollected) or within(0) >= self._deadline:
+            raise error
+
+
+class Copying:
+    """See the module. It goes on from ``copied``, and keeps that up to date."""
+
+    def __init__(
+        self,
+        reading: PageReading,
+        router: Router,
+        job: Job,
+        span: Span,
+        copied: list[Copied],
+        patience_s: float,
+    ) -> None:
+        self.copied = copied
+        self.troubles: dict[int, str] = {}
+        """Of the partitions that do not get on."""
+        self._reading = reading
+        self._router = router
+        self._step = Step("write", span, job.target, job.share)
+        self._patience_s = patience_s
+        self._step_s = STEP_S
+        self._asked: Counter[NodeId] = Counter()
+        self._shunned: dict[NodeId, float] = {}
+
+    async def run(self) -> None:
+        """Until all is copied. Raises what does not pass."""
+        partitions = iter(range(len(self.copied)))
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for _ in range(PER_NODE * len(self._reading.nodes())):
+                    tasks.create_task(self._copy(partitions))
+        except* KotobaError as errors:
+            raise errors.exceptions[0] from None
+
+    async def _copy(self, partitions: Iterator[int]) -> None:
+        for partition in partitions:
+            while (position := self.copied[partition].position) is not None:
+                step = replace(self._step, partition=partition, position=position)
+                self.copied[partition] = _with(self.copied[partition], await self._insist(step))
+                self.troubles.pop(partition, None)
+
+    async def _insist(self, step: Step) -> Piece:
+        patience = Patience(self._patience_s)
+        while True:
+            try:
+                return await self._by_any(step)
+            except KotobaError as error:
+                self.troubles[step.partition] = error.detail
+                patience.bear(error)
+            await asyncio.sleep(AGAIN_S)
+
+    async def _by_any(self, step: Step) -> Piece:
+        """Raises the trouble that is least likely to pass."""
+        group = group_of(step.partition)
+        leader, now = self._router.leader(group), within(0)
+        nodes = sorted(
+            self._reading.readers(step.partition),
+            key=lambda node: (self._shunned.get(node, 0) > now, node == leader, self._asked[node]),
+        )
+        if len(nodes) < min(2, len(self._router.tables[group].nodes)):
+            raise Unavailable(f"too few of the nodes with partition {step.partition} are in reach")
+        errors: list[KotobaError] = []
+        for reader, checker in zip(nodes, [*nodes[1:], nodes[0]], strict=True):
+            try:
+                return await self._by(reader, checker, step)
+            except KotobaError as error:
+                errors.append(error)
+        raise min(errors, key=lambda error: isinstance(error, RetryError | OutcomeUnknown))
+
+    async def _by(self, reader: NodeId, checker: NodeId, step: Step) -> Piece:
+        piece = await self._ask(reader, step)
+        if checker != reader:
+            check = await self._ask(checker, replace(step, wanted="sum", until=piece.position))
+            if check.sum != piece.sum:
+                raise BackupDamaged(
+                    f"the copies of partition {step.partition} at {name_of(reader)} and "
+                    f"{name_of(checker)} differ"
+                )
+        return piece
+
+    async def _ask(self, node: NodeId, step: Step) -> Piece:
+        self._asked[node] += 2 if step.wanted == "write" else 1
+        step_s = self._step_s
+        deadline = within(step_s)
+        try:
+            return await self._reading.ask(node, step, deadline)
+        except KotobaError:
+            self._shunned[node] = within(SHUNNED_S)
+            if within(0) >= deadline:
+                self._step_s = max(self._step_s, min(2 * step_s, STEP_S_MAX))
+                if step_s == STEP_S_MAX and step.wanted == "write":
+                    # Other timeouts are retried without end, which would hide a target that hangs.
+                    why = f"{name_of(node)} could not write a page within {step_s:g} s"
+                    raise TargetFailed(why) from None
+            raise
+
+
+def _with(copied: Copied, piece: Piece) -> Copied:
+    total = added(int.from_bytes(copied.sum, "big"), int.from_bytes(piece.sum, "big"))
+    return Copied(
+        copied.span,
+        piece.position,
+        copied.pages if piece.name is None else (*copied.pages, piece.name),
+        copied.rows + piece.rows,
+        copied.size + piece.size,
+        total.to_bytes(32, "big"),
+    )

@@ -1,0 +1,246 @@
+"""The jobs of backups, as the meta group keeps them.
+
+A job and its pin change in one command, so the pin is always where the job needs it. How far each
+partition is stands beside the job: whoever leads next goes on from there, and only the pages that
+are named there count, whatever a node that was given up may still write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from hashlib import sha256
+from typing import Final
+
+import msgspec
+
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.config import BackupConfig
+from cluster_core.common.hlc import COUNTER_BITS, HybridClock
+from cluster_core.common.types import META_GROUP, Digest, NodeId, Timestamp
+from cluster_core.errors import KotobaError, NoLeader, NotFound, TooLarge
+from cluster_core.graph.values import invalid
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.backup.jobs import Job, Wish
+from cluster_core.jobs.backup.pins import OF_BACKUPS, Pin, Pins
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.router import confirm
+from cluster_core.storage import keys
+from cluster_core.topology.membership.bootstrap import Founding
+
+__all__ = ["JOBS_MAX", "Copied", "JobTable"]
+
+JOBS_MAX: Final = 16
+"""Each has its own share of a core."""
+
+LEASE_INTERVALS: Final = 3
+
+_JOBS: Final = b"backups"
+
+
+class Copied(msgspec.Struct, array_like=True, frozen=True):
+    """Of one partition. ``position`` is that of its next page; None: there is none."""
+
+    span: Span
+    position: bytes | None = b""
+    pages: tuple[Digest, ...] = ()
+    rows: int = 0
+    size: int = 0
+    sum: bytes = b""
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_job: Final = msgspec.msgpack.Decoder(Job).decode
+_decode_jobs: Final = msgspec.msgpack.Decoder(dict[str, Job]).decode
+_decode_wish: Final = msgspec.msgpack.Decoder(Wish).decode
+_decode_copied: Final = msgspec.msgpack.Decoder(Copied).decode
+
+
+class JobTable:
+    """See the module. ``on_change`` is called at the leader when an administrator has decided."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        pins: Pins,
+        clock: HybridClock,
+        config: BackupConfig,
+        founding: Founding,
+        on_change: Callable[[], None],
+    ) -> None:
+        self._meta = meta
+        self._pins = pins
+        self._clock = clock
+        self._config = config
+        self._cluster = founding.cluster_id
+        self._partitions = range(founding.partition_count)
+        self._on_change = on_change
+        meta.serve("backup.ask", self._serve_ask)
+        meta.serve("backup.stop", self._serve_stop)
+        meta.serve("backup.jobs", self._serve_jobs)
+
+    # At any node.
+
+    async def ask(self, wish: Wish, deadline: float) -> Job:
+        return _decode_job(await self._meta.ask("backup.ask", _encode(wish), deadline))
+
+    async def stop(self, job_id: str, deadline: float) -> Job:
+        return _decode_job(await self._meta.ask("backup.stop", _encode(job_id), deadline))
+
+    async def all(self, deadline: float) -> list[Job]:
+        return list(_decode_jobs(await self._meta.ask("backup.jobs", b"", deadline)).values())
+
+    def known(self) -> list[Job]:
+        """As this node's replica of the meta group has them."""
+        replica = self._meta.replica
+        return list(_jobs_in(None if replica is None else replica.state(_JOBS)).values())
+
+    # At the meta leader.
+
+    def newest(self, evaluation: Evaluation) -> dict[str, Job]:
+        """A job has no chain any more, and its next backup is a full one, when its pin has ended;
+        or when the cluster was recovered since, and may lack what the chain has."""
+        jobs = _jobs_in(evaluation.plain(keys.state(META_GROUP, _JOBS)))
+        pins = self._pins.newest(evaluation).pins if jobs else {}
+        for job in list(jobs.values()):
+            is_ours = job.chain is not None and job.chain.last.cluster == self._cluster
+            if not (is_ours and OF_BACKUPS + job.id in pins):
+                jobs[job.id] = msgspec.structs.replace(job, chain=None)
+        return jobs
+
+    def copied(self, evaluation: Evaluation, job_id: str, span: Span) -> list[Copied]:
+        """Of each partition."""
+        values = (
+            evaluation.plain(_copied_key(job_id, partition)) for partition in self._partitions
+        )
+        found = (value and _decode_copied(value) for value in values)
+        return [one if one and one.span == span else Copied(span) for one in found]
+
+    async def change(
+        self,
+        led: Evaluation,
+        job_id: str,
+        change: Callable[[Job, Timestamp], Job],
+        copied: Mapping[int, Copied] = {},
+    ) -> Job:
+        """Decide what ``change`` makes of a job now, unless the leadership that began with ``led``
+        is over. Raises NoLeader, and NotFound for a job that was stopped."""
+        replica, evaluation = self._meta.leading()
+        if evaluation is not led:
+            raise NoLeader("another has led the cluster meanwhile")
+        before = self.newest(evaluation).get(job_id)
+        if before is None:
+            raise NotFound(f"the job {job_id} was stopped")
+        job = change(before, self._clock.now())
+        draft = self._meta.draft(replica)
+        for partition, one in copied.items():
+            draft.put(_copied_key(job_id, partition), _encode(one))
+        self._write(draft, evaluation, job_id, job, has_progressed=bool(copied))
+        await self._meta.propose(replica, draft)
+        return job
+
+    async def _serve_ask(self, peer: NodeId, body: bytes) -> bytes:
+        wish = _decode_wish(body)
+        replica, evaluation = self._meta.leading()
+        try:
+            if evaluation.mode.name == "restoring":
+                raise evaluation.mode.refusal()
+            job = _granted(wish, self.newest(evaluation), self._clock.now())
+        except KotobaError:
+            await confirm(replica)
+            raise
+        draft = self._meta.draft(replica)
+        self._write(draft, evaluation, job.id, job)
+        await self._meta.propose(replica, draft)
+        self._on_change()
+        return _encode(job)
+
+    async def _serve_stop(self, peer: NodeId, body: bytes) -> bytes:
+        job_id = msgspec.msgpack.decode(body, type=str)
+        replica, evaluation = self._meta.leading()
+        job = self.newest(evaluation).get(job_id)
+        if job is None:
+            await confirm(replica)
+            raise NotFound(f"there is no job {job_id[:64]}; kotoba backups lists them")
+        draft = self._meta.draft(replica)
+        self._write(draft, evaluation, job_id, None)
+        await self._meta.propose(replica, draft)
+        self._on_change()
+        return _encode(job)
+
+    async def _serve_jobs(self, peer: NodeId, body: bytes) -> bytes:
+        replica, evaluation = self._meta.leading()
+        jobs = self.newest(evaluation)
+        await confirm(replica)
+        return _encode(jobs)
+
+    def _write(
+        self,
+        draft: Draft,
+        evaluation: Evaluation,
+        job_id: str,
+        job: Job | None,
+        *,
+        has_progressed: bool = False,
+    ) -> None:
+        jobs = self.newest(evaluation)
+        before = jobs.pop(job_id, None)
+        if job is not None:
+            jobs[job_id] = job
+        draft.put(keys.state(META_GROUP, _JOBS), _encode(dict(sorted(jobs.items()))))
+        if before is not None and (job is None or job.last_ended != before.last_ended):
+            for key in (_copied_key(job_id, partition) for partition in self._partitions):
+                if evaluation.plain(key) is not None:
+                    draft.delete(key)
+        name = OF_BACKUPS + job_id
+        old = self._pins.newest(evaluation).pins.get(name)
+        new = self._pin(job, before, old, draft.timestamp, has_progressed=has_progressed)
+        self._pins.write(draft, evaluation, name, new)
+
+    def _pin(
+        self,
+        job: Job | None,
+        before: Job | None,
+        old: Pin | None,
+        now: Timestamp,
+        *,
+        has_progressed: bool,
+    ) -> Pin | None:
+        """Only progress renews it, and not that of a try after a failure: each may come as far, for
+        ever. One that has ended under a backup comes back when that is whole, and no sooner: a disk
+        may be full."""
+        if job is None or job.needs is None:
+            return None
+        if before is None or before.needs is None or job.chain != before.chain:
+            return Pin(job.needs, self._lease(job, now))
+        is_stuck = job.chain and job.last_ended and job.last_ended.state == "failed"
+        renews = has_progressed and not is_stuck
+        return old and Pin(job.needs, self._lease(job, now) if renews else old.ends)
+
+    def _lease(self, job: Job, now: Timestamp) -> Timestamp:
+        """Without a schedule somebody may have one of his own: it shows in the last increment."""
+        interval = (job.every_s or 0) * 1000 << COUNTER_BITS
+        if not interval and job.chain and job.chain.last.after:
+            interval = job.chain.last.upto - job.chain.last.after
+        return now + max(LEASE_INTERVALS * interval, self._config.lease_ms << COUNTER_BITS)
+
+
+def _granted(wish: Wish, jobs: dict[str, Job], now: Timestamp) -> Job:
+    if wish.after is not None and wish.after >= now:
+        raise invalid([{"where": "after", "why": "is in the future"}])
+    job = next((one for one in jobs.values() if one.target == wish.target), None)
+    if job is None and len(jobs) >= JOBS_MAX:
+        raise TooLarge(
+            f"the cluster remembers backups to {JOBS_MAX} targets: let it forget one with kotoba "
+            "backups --stop",
+            limit=JOBS_MAX,
+        )
+    job_id = sha256(_encode((wish.target, now))).hexdigest()[:8]
+    return (job or Job(job_id, wish.target)).asked(wish, now)
+
+
+def _jobs_in(value: bytes | None) -> dict[str, Job]:
+    return {} if value is None else _decode_jobs(value)
+
+
+def _copied_key(job_id: str, partition: int) -> bytes:
+    return keys.state(META_GROUP, f"backup/{job_id}/{partition}".encode())

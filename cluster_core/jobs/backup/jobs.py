@@ -1,0 +1,232 @@
+"""Jobs: what the cluster remembers of its backups to one target. Values, and how they change.
+
+A backup is *queued*, then *starting* (history is pinned, nothing else is known), then *copying*
+(its span is decided), and in the end *done* or *failed*. A job works on one at a time.
+
+A job's *chain* is where its next increment would begin. A full backup is taken at the end of an
+increment where there can be one, so that no moment is missing, and so that two ways to the same sum
+can be compared: a hole in the chain shows then, and not at a restore.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final, Literal
+
+import msgspec
+from msgspec import Meta
+from msgspec.structs import replace
+
+from cluster_core.common.hlc import COUNTER_BITS, rfc3339
+from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.errors import AlreadyExists
+from cluster_core.graph.values import Problem, invalid
+from cluster_core.jobs.archive.manifests import Manifest, Span
+from cluster_core.jobs.archive.rows import added
+from cluster_core.jobs.backup.throttle import SHARE_MIN, Share
+
+__all__ = ["EVERY_S_MAX", "Backup", "ChainEnd", "Job", "Wish"]
+
+ENDED_KEPT: Final = 10
+"""Of a job, to be looked at."""
+
+AGAIN_AFTER_S: Final = 600
+"""A scheduled backup that failed is tried again after so long at most."""
+
+EVERY_S_MAX: Final = 366 * 86_400
+
+_Every = Annotated[int, Meta(ge=1, le=EVERY_S_MAX)]
+
+
+class Wish(msgspec.Struct, array_like=True, frozen=True):
+    """What an administrator asks for; see :meth:`~cluster_core.cluster.KotobaCluster.back_up`."""
+
+    target: str
+    full: bool = False
+    after: Timestamp | None = None
+    every_s: _Every | None = None
+    full_every_s: _Every | None = None
+    share: Share | None = None
+
+    def check(self) -> None:
+        """Raises InvalidRequest."""
+        within = f"must be 1 to {EVERY_S_MAX}"
+        is_scheduled, is_after = self.every_s is not None, self.after is not None
+        checks = (
+            ("every_s", within, not _is_interval(self.every_s)),
+            ("full_every_s", within, not _is_interval(self.full_every_s)),
+            ("full_every_s", "goes with every_s", bool(self.full_every_s) and not is_scheduled),
+            ("after", "goes without full and every_s", is_after and (self.full or is_scheduled)),
+            (
+                "share",
+                f"must be {SHARE_MIN} to 1",
+                self.share is not None and not SHARE_MIN <= self.share <= 1,
+            ),
+        )
+        problems = [Problem(where=where, why=why) for where, why, is_wrong in checks if is_wrong]
+        if problems:
+            raise invalid(problems)
+
+
+class Backup(msgspec.Struct, array_like=True, frozen=True):
+    """One that is wanted, under way, or over."""
+
+    number: int
+    asked: Timestamp
+    scheduled: bool = False
+    full: bool = False
+    after: Timestamp | None = None
+    """Where it was said: then it is of no chain."""
+    state: Literal["queued", "starting", "copying", "done", "failed"] = "queued"
+    needs: Timestamp | None = None
+    """History from then on."""
+    span: Span | None = None
+    partitions_done: int = 0
+    rows: int = 0
+    size: int = 0
+    detail: str | None = None
+    """What it waits for, or why it failed."""
+    ended: Timestamp | None = None
+    ended_by: NodeId = ""
+
+
+class ChainEnd(msgspec.Struct, array_like=True, frozen=True):
+    full: Span
+    last: Span
+    total: bytes
+    """The sum of the graph there."""
+
+
+class Job(msgspec.Struct, array_like=True, frozen=True):
+    id: str
+    target: str
+    share: float = 0.2
+    every_s: int | None = None
+    full_every_s: int | None = None
+    count: int = 0
+    """Of all its backups."""
+    backups: tuple[Backup, ...] = ()
+    """In the order of their turns."""
+    chain: ChainEnd | None = None
+    doubt: str | None = None
+    """What the last comparison of sums has found, if anything."""
+    saved: Timestamp | None = None
+    """The end of the last backup of a chain, also when that cannot go on."""
+
+    @property
+    def current(self) -> Backup | None:
+        return next((one for one in self.backups if one.ended is None), None)
+
+    @property
+    def last_ended(self) -> Backup | None:
+        return next((one for one in reversed(self.backups) if one.ended is not None), None)
+
+    @property
+    def needs(self) -> Timestamp | None:
+        """Where its pin has to be: it moves only behind what is finished."""
+        needed = [one.needs for one in self.backups if one.needs is not None]
+        return min(needed + ([self.chain.last.upto] if self.chain else []), default=None)
+
+    @property
+    def due(self) -> Timestamp | None:
+        """When its schedule wants the next one."""
+        last = self.last_ended
+        if self.every_s is None or self.current is not None or last is None or last.ended is None:
+            return None
+        if last.state == "failed":
+            return last.ended + _of_s(min(self.every_s, AGAIN_AFTER_S))
+        return last.asked + _of_s(self.every_s)
+
+    def asked(self, wish: Wish, now: Timestamp) -> Job:
+        """With one more backup, which may wait behind a scheduled one, but for no other. A schedule
+        stays unless another is given. Raises AlreadyExists."""
+        waiting = [one for one in self.backups if one.ended is None and not one.scheduled]
+        if waiting:
+            raise AlreadyExists(
+                f"a backup to {self.target} is under way since {rfc3339(waiting[0].asked)}: wait "
+                f"for it, or end it with kotoba backups --stop {self.id}"
+            )
+        job = replace(self, share=wish.share or self.share)
+        if wish.every_s is not None:
+            job = replace(job, every_s=wish.every_s, full_every_s=wish.full_every_s)
+        return job._with_next(Backup(self.count + 1, now, False, wish.full, wish.after))
+
+    def scheduled(self, now: Timestamp) -> Job:
+        return self._with_next(Backup(self.count + 1, now, scheduled=True))
+
+    def _with_next(self, backup: Backup) -> Job:
+        return replace(self, count=backup.number, backups=(*self.backups, backup))
+
+    def started(self, now: Timestamp) -> Job:
+        after = self._current.after
+        return self.noted(state="starting", needs=now if after is None else after)
+
+    def planned(self, cluster: str, upto: Timestamp, *, may_go_on: bool) -> Job:
+        """With the span of the current one. ``may_go_on``: the chain's history is still kept, and
+        its backups are still there."""
+        backup = self._current
+        if backup.after is not None:
+            return self.noted(state="copying", span=Span(cluster, backup.after, upto))
+        whole = replace(backup, state="copying", needs=upto, span=Span(cluster, None, upto))
+        if self.chain is None or not may_go_on:
+            return replace(self, chain=None)._instead(whole)
+        increment = replace(whole, span=Span(cluster, self.chain.last.upto, upto))
+        every_s = self.full_every_s
+        if not (backup.full or (every_s and upto >= self.chain.full.upto + _of_s(every_s))):
+            return self._instead(increment)
+        number = self.count + 1
+        before = replace(increment, number=number, scheduled=True)
+        return replace(self, count=number)._instead(before, whole)
+
+    def noted(self, **changes: object) -> Job:
+        """With these fields of the current one."""
+        return self._instead(replace(self._current, **changes))
+
+    def finished(self, manifest: Manifest, now: Timestamp, node: NodeId) -> Job:
+        job = self
+        if self._current.after is None:
+            job = replace(self._extended(manifest), saved=manifest.span.upto)
+        count = manifest.partition_count
+        job = job.noted(partitions_done=count, rows=manifest.rows, size=manifest.size)
+        return job._ended("done", None, now, node)
+
+    def failed(self, why: str, now: Timestamp, node: NodeId) -> Job:
+        return self._ended("failed", why, now, node)
+
+    def _extended(self, manifest: Manifest) -> Job:
+        span, chain, doubt = manifest.span, self.chain, self.doubt
+        if span.after is not None:
+            if chain is None:
+                return self  # its pin has ended meanwhile
+            total = added(int.from_bytes(chain.total, "big"), manifest.total)
+            return replace(self, chain=ChainEnd(chain.full, span, total.to_bytes(32, "big")))
+        end = ChainEnd(span, span, manifest.total.to_bytes(32, "big"))
+        if chain is not None and chain.last.upto == span.upto:
+            doubt = None
+            if chain.total != end.total:
+                doubt = (
+                    f"the backups from {rfc3339(chain.full.upto)} until {rfc3339(span.upto)} do "
+                    "not add up to the full one that followed them"
+                )
+        return replace(self, chain=end, doubt=doubt)
+
+    def _ended(self, state: str, detail: str | None, now: Timestamp, node: NodeId) -> Job:
+        job = self.noted(state=state, detail=detail, needs=None, ended=now, ended_by=node)
+        ended = sum(one.ended is not None for one in job.backups)
+        return replace(job, backups=job.backups[max(0, ended - ENDED_KEPT) :])
+
+    @property
+    def _current(self) -> Backup:
+        assert self.current is not None
+        return self.current
+
+    def _instead(self, *new: Backup) -> Job:
+        at = self.backups.index(self._current)
+        return replace(self, backups=(*self.backups[:at], *new, *self.backups[at + 1 :]))
+
+
+def _is_interval(seconds: int | None) -> bool:
+    return seconds is None or 1 <= seconds <= EVERY_S_MAX
+
+
+def _of_s(seconds: int) -> int:
+    return seconds * 1000 << COUNTER_BITS

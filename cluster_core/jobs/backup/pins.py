@@ -1,0 +1,334 @@
+"""Pins: names for moments from which on history is kept, beyond the retention.
+
+The meta group has the table of all pins. A partition's leader obeys only what its own log says: the
+lowest of them, with the version of the table (``replication/mvcc_gc.py``). Two rules:
+
+1. A pin counts once each partition's log has it (:meth:`Pins.hold`): from then on no leader can be
+   uninformed. That it has risen, or is gone, leaders learn from their replica of the meta group.
+2. A pin that is not renewed ends with its lease; and so does one that keeps more than the retention
+   would, as soon as a disk is full. Who forgot it must not fill the disks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import Callable
+from typing import Annotated, Final
+
+import msgspec
+from msgspec import Meta
+
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.hlc import COUNTER_BITS, HybridClock, format_timestamp, rfc3339, wall_of
+from cluster_core.common.status import PinStatus
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
+from cluster_core.errors import (
+    HistoryCollected,
+    KotobaError,
+    NotFound,
+    OutcomeUnknown,
+    RetryError,
+    TooLarge,
+)
+from cluster_core.graph.values import invalid
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.mvcc_gc import Pinned, pin, pinned
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.waiters import unheeded
+from cluster_core.storage import keys
+from cluster_core.topology.membership.bootstrap import Founding
+
+__all__ = [
+    "LEASE_S_MAX",
+    "OF_BACKUPS",
+    "PINS_MAX",
+    "PIN_NAME_PATTERN",
+    "Pin",
+    "PinTable",
+    "Pins",
+    "collected",
+]
+
+log = logging.getLogger("kotoba.backup")
+
+PINS_MAX: Final = 64
+"""Beside those of backups. The table is one value, and all are in every status."""
+
+LEASE_S_MAX: Final = 366 * 86_400
+
+PIN_NAME_PATTERN: Final = r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$"
+
+OF_BACKUPS: Final = "backup-"
+"""So begin the names of those that jobs keep."""
+
+_TABLE: Final = b"pins"
+
+
+class Pin(msgspec.Struct, array_like=True, frozen=True):
+    timestamp: Timestamp
+    ends: Timestamp
+    """Unless it is renewed."""
+
+
+class PinTable(msgspec.Struct, array_like=True, frozen=True):
+    version: int = 0
+    """Grows when the lowest pin changes."""
+    pins: dict[str, Pin] = {}
+
+    @property
+    def pinned(self) -> Pinned:
+        """What partitions are to know of it."""
+        floor = min((one.timestamp for one in self.pins.values()), default=None)
+        return Pinned(self.version, floor)
+
+
+class _Wish(msgspec.Struct, array_like=True, frozen=True):
+    name: Annotated[str, Meta(pattern=PIN_NAME_PATTERN)]
+    timestamp: Timestamp | None
+    lease_ms: Annotated[int, Meta(ge=1, le=LEASE_S_MAX * 1000)]
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_table: Final = msgspec.msgpack.Decoder(PinTable).decode
+_decode_wish: Final = msgspec.msgpack.Decoder(_Wish).decode
+_decode_hold: Final = msgspec.msgpack.Decoder(tuple[GroupId, Pinned]).decode
+
+
+class Pins:
+    """See the module. ``is_full`` says whether the disk of any node is."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        router: Router,
+        clock: HybridClock,
+        config: ClusterConfig,
+        founding: Founding,
+        is_full: Callable[[], bool],
+    ) -> None:
+        self._meta = meta
+        self._router = router
+        self._clock = clock
+        self._config = config
+        self._cluster = founding.cluster_id
+        self._groups = range(1, founding.partition_count + 1)
+        self._is_full = is_full
+        meta.serve("pins.put", self._serve_put)
+        meta.serve("pins.remove", self._serve_remove)
+        meta.serve("pins.table", self._serve_table)
+        router.mesh.handle("pins.hold", self._serve_hold)
+
+    # What administrators ask.
+
+    async def put(
+        self, name: str, timestamp: Timestamp | None, lease_s: int | None, deadline: float
+    ) -> PinStatus:
+        """Keep history from ``timestamp`` on, or from now on; or move a pin forward, and renew it.
+        Returns when it counts. Raises InvalidRequest, TooLarge, HistoryCollected."""
+        if not re.fullmatch(PIN_NAME_PATTERN, name) or name.startswith(OF_BACKUPS):
+            why = f"must be 1 to 64 letters, digits, . _ or -, and not begin with {OF_BACKUPS}"
+            raise invalid([{"where": "name", "why": why}])
+        if lease_s is not None and not 1 <= lease_s <= LEASE_S_MAX:
+            raise invalid([{"where": "lease_s", "why": f"must be 1 to {LEASE_S_MAX}"}])
+        lease_ms = self._config.backup.lease_ms if lease_s is None else lease_s * 1000
+        wish = _encode(_Wish(name, timestamp, lease_ms))
+        table = _decode_table(await self._meta.ask("pins.put", wish, deadline))
+        try:
+            kept_since = await self.hold(table, deadline)
+        except RetryError as error:
+            raise OutcomeUnknown(f"not every partition has the pin yet: {error.detail}") from None
+        if table.pins[name].timestamp < kept_since:
+            await self.remove(name, deadline)
+            raise collected(kept_since)
+        return self._status(name, table.pins[name])
+
+    async def keep(self, name: str, timestamp: Timestamp | None, deadline: float) -> None:
+        """As :meth:`put`, but that one which is there stays where it is, unless ``timestamp`` is
+        later."""
+        there = self._applied().pins.get(name)
+        await self.put(
+            name, max(there.timestamp, timestamp or 0) if there else timestamp, None, deadline
+        )
+
+    async def advance(self, name: str, timestamp: Timestamp, deadline: float) -> None:
+        """Only one that is there, and only for progress: without any its lease is to end."""
+        there = self._applied().pins.get(name)
+        if there is not None and there.timestamp < timestamp:
+            await self.put(name, timestamp, None, deadline)
+
+    async def remove(self, name: str, deadline: float) -> PinStatus:
+        """Raises NotFound."""
+        before = _decode_table(await self._meta.ask("pins.remove", _encode(name), deadline))
+        return self._status(name, before.pins[name])
+
+    async def all(self, deadline: float) -> list[PinStatus]:
+        return self._statuses(_decode_table(await self._meta.ask("pins.table", b"", deadline)))
+
+    def known(self) -> list[PinStatus]:
+        """As this node's replica of the meta group has them."""
+        return self._statuses(self._applied())
+
+    def _applied(self) -> PinTable:
+        replica = self._meta.replica
+        return _table_in(None if replica is None else replica.state(_TABLE))
+
+    def _statuses(self, table: PinTable) -> list[PinStatus]:
+        return [self._status(name, one) for name, one in sorted(table.pins.items())]
+
+    def _status(self, name: str, one: Pin) -> PinStatus:
+        return PinStatus(
+            name=name,
+            timestamp=format_timestamp(one.timestamp),
+            age_s=max(0, wall_of(self._clock.latest) - wall_of(one.timestamp)) // 1000,
+            ends_at=rfc3339(one.ends),
+        )
+
+    # At the meta leader.
+
+    def newest(self, evaluation: Evaluation) -> PinTable:
+        return _table_in(evaluation.plain(keys.state(META_GROUP, _TABLE)))
+
+    def write(self, draft: Draft, evaluation: Evaluation, name: str, new: Pin | None) -> PinTable:
+        """Let ``draft`` set a pin, or remove it."""
+        before = self.newest(evaluation)
+        others = {other: one for other, one in before.pins.items() if other != name}
+        table = PinTable(before.version, others if new is None else {**others, name: new})
+        if table.pinned != before.pinned:
+            table = PinTable(before.version + 1, table.pins)
+        if table != before:
+            draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
+        return table
+
+    async def _serve_put(self, peer: NodeId, body: bytes) -> bytes:
+        wish = _decode_wish(body)
+        replica, evaluation = self._meta.leading()
+        try:
+            new = _granted(wish, self.newest(evaluation), self._clock.now())
+        except KotobaError:
+            await confirm(replica)
+            raise
+        draft = self._meta.draft(replica)
+        table = self.write(draft, evaluation, wish.name, new)
+        await self._meta.propose(replica, draft)
+        return _encode(table)
+
+    async def _serve_remove(self, peer: NodeId, body: bytes) -> bytes:
+        name = msgspec.msgpack.decode(body, type=str)
+        replica, evaluation = self._meta.leading()
+        before = self.newest(evaluation)
+        if name not in before.pins:
+            await confirm(replica)
+            raise NotFound(f"there is no pin {name[:64]}")
+        draft = self._meta.draft(replica)
+        self.write(draft, evaluation, name, None)
+        await self._meta.propose(replica, draft)
+        return _encode(before)
+
+    async def _serve_table(self, peer: NodeId, body: bytes) -> bytes:
+        replica, evaluation = self._meta.leading()
+        table = self.newest(evaluation)
+        await confirm(replica)
+        return _encode(table)
+
+    def _end_forgotten(self, replica: Replica, evaluation: Evaluation) -> None:
+        now = self._clock.latest
+        retention = self._config.replication.history_retention_ms << COUNTER_BITS
+        for name, one in self.newest(evaluation).pins.items():
+            is_over = one.ends <= now
+            if is_over or (one.timestamp < now - retention and self._is_full()):
+                why = "it was not renewed" if is_over else "a disk is full"
+                log.warning("the pin %s ends: %s", name, why)
+                draft = self._meta.draft(replica)
+                self.write(draft, evaluation, name, None)
+                unheeded(replica.propose(draft, self._deadline()))
+
+    # In the partitions.
+
+    async def hold(self, table: PinTable, deadline: float) -> Timestamp:
+        """Return when every partition's log has ``table``, with the time since which all of them
+        keep their history. Each leader has answered by then: so this node's clock is above every
+        write that was acknowledged before the call."""
+
+        async def at_leader(group: GroupId) -> bytes:
+            body = _encode((group, table.pinned))
+
+            async def ask(node: NodeId) -> bytes:
+                if node == self._router.node_id:
+                    return await self._serve_hold(node, body)
+                return await self._router.mesh.request(node, "pins.hold", body, deadline=deadline)
+
+            return await self._router.at_leader(group, deadline, ask)
+
+        try:
+            async with asyncio.timeout_at(deadline + 0.1), asyncio.TaskGroup() as tasks:
+                answers = [tasks.create_task(at_leader(group)) for group in self._groups]
+        except* KotobaError as errors:
+            raise errors.exceptions[0] from None
+        except* TimeoutError:
+            raise OutcomeUnknown("not every partition has answered in time") from None
+        return max(int.from_bytes(answer.result(), "big") for answer in answers)
+
+    async def _serve_hold(self, peer: NodeId, body: bytes) -> bytes:
+        group, wanted = _decode_hold(body)
+        replica, evaluation = self._router.leading(group)
+        kept_since = max(evaluation.horizon, evaluation.mode.begins)
+        await (self._adopt(replica, evaluation, wanted) or confirm(replica))
+        return kept_since.to_bytes(8, "big")
+
+    def _adopt(
+        self, replica: Replica, evaluation: Evaluation, wanted: Pinned
+    ) -> asyncio.Future[Timestamp] | None:
+        there = pinned(evaluation)
+        if wanted.version <= there.version and there.cluster in ("", self._cluster):
+            return None
+        draft = replica.draft()
+        draft.advance(self._clock.now())
+        pin(draft, replica.group, msgspec.structs.replace(wanted, cluster=self._cluster))
+        return replica.propose(draft, self._deadline())
+
+    def look(self) -> None:
+        """Bring what is led here up to date. Raises what a draft does."""
+        if self._meta.replica is None:
+            return
+        lowest = self._applied().pinned
+        for group, replica in list(self._router.host.replicas.items()):
+            evaluation = replica.evaluation
+            if evaluation is None or not replica.is_leader:
+                continue
+            if group == META_GROUP:
+                self._end_forgotten(replica, evaluation)
+            elif proposed := self._adopt(replica, evaluation, lowest):
+                unheeded(proposed)
+
+    def _deadline(self) -> float:
+        return in_ms(self._config.limits.timeout_ms)
+
+
+def collected(kept_since: Timestamp) -> HistoryCollected:
+    """For who asks for an earlier time."""
+    since = format_timestamp(kept_since)
+    return HistoryCollected(
+        f"history is kept since {rfc3339(kept_since)}, and no longer", kept_since=since
+    )
+
+
+def _table_in(value: bytes | None) -> PinTable:
+    return PinTable() if value is None else _decode_table(value)
+
+
+def _granted(wish: _Wish, table: PinTable, now: Timestamp) -> Pin:
+    timestamp = now if wish.timestamp is None else wish.timestamp
+    before = table.pins.get(wish.name)
+    if timestamp > now:
+        raise invalid([{"where": "timestamp", "why": "is in the future"}])
+    if before is not None and timestamp < before.timestamp:
+        why = f"must not be below {format_timestamp(before.timestamp)}: a pin only moves forward"
+        raise invalid([{"where": "timestamp", "why": why}])
+    if before is None and sum(not name.startswith(OF_BACKUPS) for name in table.pins) >= PINS_MAX:
+        raise TooLarge(f"there may be {PINS_MAX} pins; remove some", limit=PINS_MAX)
+    return Pin(timestamp, now + (wish.lease_ms << COUNTER_BITS))

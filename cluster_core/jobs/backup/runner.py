@@ -1,0 +1,251 @@
+"""One job, at the leader of the meta group: each of its backups, step by step.
+
+Every step begins with what the job says, and ends with a command that changes it. So it may be cut
+off anywhere, and whoever leads next does it again:
+
+1. *queued*: pin the present.
+2. *starting*: see that every partition has the pin; then take the time, and decide the span.
+3. *copying*: write ``job.json``, let every node find it, copy, write ``backup.json``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import in_ms, within
+from cluster_core.common.hlc import HybridClock, rfc3339
+from cluster_core.common.supervision import is_crash, report_failure
+from cluster_core.common.types import Timestamp, name_of
+from cluster_core.errors import BackupDamaged, HistoryLost, KotobaError, OutcomeUnknown, RetryError
+from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.backup.copier import AGAIN_S, STEP_S, Copying, Patience
+from cluster_core.jobs.backup.job_table import Copied, JobTable
+from cluster_core.jobs.backup.jobs import Backup, Job
+from cluster_core.jobs.backup.pins import Pins, collected
+from cluster_core.jobs.backup.segment_reader import PageReading, Step
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.router import Router
+
+__all__ = ["Means", "Running"]
+
+log = logging.getLogger("kotoba.backup")
+
+_T = TypeVar("_T")
+
+NOTE_EVERY_S: Final = 0.5
+"""Between two commands that say how far it is: so much work is done again after a crash."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Means:
+    """What all jobs of a node work with."""
+
+    cluster_id: str
+    table: JobTable
+    pins: Pins
+    reading: PageReading
+    router: Router
+    targets: Targets
+    clock: HybridClock
+    config: ClusterConfig
+    api_keys: Callable[[float], Awaitable[tuple[ApiKey, ...]]]
+
+
+class Running:
+    """See the module; for the leadership that began with ``led``."""
+
+    def __init__(self, means: Means, led: Evaluation, id: str) -> None:
+        self._means = means
+        self._led = led
+        self._id = id
+
+    async def run(self) -> None:
+        """Until nothing is left to do. Raises NoLeader and the like."""
+        while job := self._means.table.newest(self._led).get(self._id):
+            if job.current is not None:
+                await self._advance(job, job.current)
+            elif job.due is not None and job.due <= self._means.clock.now():
+                await self._change(Job.scheduled)
+            else:
+                return
+
+    async def _advance(self, job: Job, backup: Backup) -> None:
+        node = self._means.router.node_id
+        try:
+            if self._led.mode.name == "restoring":
+                raise HistoryLost("the cluster is being restored")
+            if backup.span is not None and backup.span.cluster != self._means.cluster_id:
+                raise HistoryLost("the cluster was recovered from a loss meanwhile")
+            shelf = Shelf(self._means.targets.open(job.target))
+            if backup.state == "queued":
+                await self._change(Job.started)
+            elif backup.span is None:
+                await self._plan(job, backup, shelf)
+            else:
+                manifest = await self._write(job, backup, backup.span, shelf)
+                await self._change(lambda job, now: job.finished(manifest, now, node))
+                log.info("%s/%s is whole: %d rows", job.target, backup.span.folder, manifest.rows)
+        except (RetryError, OutcomeUnknown) as error:
+            await self._note(error.detail)
+            await asyncio.sleep(AGAIN_S)
+        except KotobaError as error:
+            why = error.detail
+            await self._change(lambda job, now: job.failed(why, now, node))
+            log.warning("a backup to %s failed: %s", job.target, error)
+        except BaseException as error:
+            if not is_crash(error):
+                raise
+            # Retrying the step would most likely crash again, and the backup would never end.
+            report_failure(log, "a backup to %s crashed", job.target)
+            why = f"internal error ({type(error).__name__}); see the log of {name_of(node)}"
+            await self._change(lambda job, now: job.failed(why, now, node))
+
+    async def _change(self, change: Callable[[Job, Timestamp], Job]) -> None:
+        await self._means.table.change(self._led, self._id, change)
+
+    async def _note(self, detail: str) -> None:
+        job = self._means.table.newest(self._led).get(self._id)
+        if job and job.current and job.current.detail != detail:
+            await self._change(lambda job, _: job.noted(detail=detail))
+
+    # Starting.
+
+    async def _plan(self, job: Job, backup: Backup, shelf: Shelf) -> None:
+        means = self._means
+        kept_since = await means.pins.hold(means.pins.newest(self._led), self._deadline())
+        # The meta group opens after a restore before the partitions do.
+        kept_since = max(kept_since, self._led.mode.begins)
+        if backup.after is not None and backup.after < kept_since:
+            raise collected(kept_since)
+        chain = job.chain
+        may_go_on = (
+            chain is not None
+            and chain.last.upto >= kept_since
+            and await _has(shelf, chain.last)
+            and await _has(shelf, chain.full)
+        )
+        await self._change(
+            lambda job, now: job.noted(detail=None).planned(
+                means.cluster_id, now, may_go_on=may_go_on
+            )
+        )
+
+    # Copying.
+
+    async def _write(self, job: Job, backup: Backup, span: Span, shelf: Shelf) -> Manifest:
+        """A target that fails at once was most likely misspelt: who asked hears of it at once."""
+        patience = Patience(self._patience_s if backup.rows or backup.partitions_done else 0)
+        await self._insist(patience, lambda: self._begin(job, span, shelf))
+        copied = await self._copy(job, span)
+        return await self._insist(Patience(self._patience_s), lambda: self._end(copied, shelf))
+
+    async def _insist(self, patience: Patience, act: Callable[[], Awaitable[_T]]) -> _T:
+        while True:
+            try:
+                return await act()
+            except KotobaError as error:
+                patience.bear(error)
+                await self._note(error.detail)
+            await asyncio.sleep(AGAIN_S)
+
+    async def _begin(self, job: Job, span: Span, shelf: Shelf) -> None:
+        """Three folders of one name on three machines would hold a third each."""
+        await shelf.begin(span)
+        reading, look = self._means.reading, Step("look", span, job.target, job.share)
+        for node in reading.nodes():
+            with suppress(RetryError, OutcomeUnknown):  # it looks before its first page
+                await reading.ask(node, look, within(STEP_S))
+
+    async def _copy(self, job: Job, span: Span) -> list[Copied]:
+        means = self._means
+        noted = means.table.copied(self._led, self._id, span)
+        copying = Copying(means.reading, means.router, job, span, [*noted], self._patience_s)
+        work = asyncio.ensure_future(copying.run())
+        try:
+            told = None
+            while not (await asyncio.wait([work], timeout=NOTE_EVERY_S))[0]:
+                copied, trouble = [*copying.copied], next(iter(copying.troubles.values()), None)
+                if (copied, trouble) != (noted, told):
+                    await self._note_progress(noted, copied, trouble)
+                    noted, told = copied, trouble
+            work.result()
+            return copying.copied
+        finally:
+            work.cancel()
+            await asyncio.gather(work, return_exceptions=True)
+
+    async def _note_progress(
+        self, noted: list[Copied], copied: list[Copied], trouble: str | None
+    ) -> None:
+        def change(job: Job, now: Timestamp) -> Job:
+            return job.noted(
+                partitions_done=sum(one.position is None for one in copied),
+                rows=sum(one.rows for one in copied),
+                size=sum(one.size for one in copied),
+                detail=trouble,
+            )
+
+        new = {partition: one for partition, one in enumerate(copied) if one != noted[partition]}
+        await self._means.table.change(self._led, self._id, change, new)
+
+    async def _end(self, copied: list[Copied], shelf: Shelf) -> Manifest:
+        """Who led before may have come as far, with other pages: then his backup is the one."""
+        span = copied[0].span
+        manifest = await shelf.manifest(span.folder)
+        if manifest is None:
+            manifest = Manifest(
+                span=span,
+                partition_count=len(copied),
+                pages=tuple(page for one in copied for page in one.pages),
+                sums=tuple(int.from_bytes(one.sum, "big") for one in copied),
+                rows=sum(one.rows for one in copied),
+                size=sum(one.size for one in copied),
+                indexes=_indexes(self._led, span.upto),
+                api_keys=tuple(map(_archived, await self._means.api_keys(self._deadline()))),
+            )
+            await shelf.finish(manifest)
+        return manifest
+
+    @property
+    def _patience_s(self) -> float:
+        return self._means.config.backup.patience_ms / 1000
+
+    def _deadline(self) -> float:
+        return in_ms(self._means.config.limits.timeout_ms)
+
+
+async def _has(shelf: Shelf, span: Span) -> bool:
+    try:
+        return await shelf.manifest(span.folder) is not None
+    except BackupDamaged:
+        return False
+
+
+def _indexes(meta: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
+    """Those that are declared now; a unique one only if the graph obeyed it at ``upto``."""
+
+    def counts(index: IndexDefinition) -> bool:
+        if index.unique:
+            return index.state is IndexState.READY and index.since <= upto
+        return index.state <= IndexState.READY
+
+    found = filter(counts, meta.definitions.values())
+    return tuple(
+        ArchivedIndex(one.label, one.property, one.unique, one.name, one.for_relationships)
+        for one in found
+    )
+
+
+def _archived(key: ApiKey) -> ArchivedKey:
+    expires_at = None if key.expires_at is None else rfc3339(key.expires_at)
+    return ArchivedKey(key.name, key.role, key.digest.hex(), rfc3339(key.created_at), expires_at)

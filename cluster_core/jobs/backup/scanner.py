@@ -1,0 +1,197 @@
+"""What a replica has of a backup, in the order of its keys.
+
+A *position* is a key without its group, and the tables come by their letters: of a full backup
+answers of batches, requests, entities; of an increment changes, then requests by their time. So a
+position means the same at every replica, and whoever has one can go on where another left off.
+
+The replica must have applied all up to the backup's end, and keep its history from its beginning
+on; the caller sees to that, the latter when all is read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from hashlib import sha256
+from typing import Final
+
+from msgspec.structs import replace
+
+from cluster_core.common.hlc import COUNTER_BITS
+from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.types import ID_BYTES, EntityId, Timestamp, group_of
+from cluster_core.errors import BackupDamaged, HistoryCollected
+from cluster_core.graph.blocks import NONCE_BYTES
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.rows import Row, row_of
+from cluster_core.jobs.archive.segments import RequestKey
+from cluster_core.replication.evaluation import timed_since
+from cluster_core.storage import keys, mvcc
+from cluster_core.txn.idempotency import (
+    Remembered,
+    decode_remembered,
+    encode_remembered,
+    remembered_key,
+)
+
+__all__ = ["Found", "Scanning"]
+
+Found = tuple[bytes, Sequence[Row], Sequence[RequestKey]]
+"""The position behind a pair that was looked at, and what came of that: mostly one row, or none."""
+
+_GROUP_BYTES: Final = 2
+_TABLE_BYTES: Final = 3
+
+_UNTIMED: Final = b"\xff"
+"""Before the positions of an increment that has to look through all requests: these come last."""
+
+
+class Scanning:
+    """Of one partition. Deletions of the last ``recent_ms`` belong to a full backup."""
+
+    def __init__(self, engine: Engine, partition: int, span: Span, recent_ms: int) -> None:
+        self._engine = engine
+        self._partition = partition
+        self._group = group_of(partition)
+        self._span = span
+        self._recent = span.upto - (recent_ms << COUNTER_BITS)
+
+    def everything(self, position: bytes) -> Iterator[Found]:
+        """From ``position`` on. Each table is scanned as it is when its turn comes."""
+        if self._span.after is None:
+            yield from self._all_requests(position)
+            yield from self.rows(position)
+            return
+        yield from self.rows(position)
+        is_untimed = position.startswith(_UNTIMED)
+        # Times that were noted stay, also when their pin has ended since the page before.
+        if position.startswith(keys.ASKED) or (not is_untimed and self._is_timed()):
+            yield from self._timed_requests(max(self._span.after, self._recent), position)
+        else:
+            for reached, rows, found in self._all_requests(position[1:] if is_untimed else b""):
+                yield _UNTIMED + reached, rows, found
+
+    def by_time(self, position: bytes) -> Iterator[Found]:
+        """As :meth:`everything` of an increment, but never with a look at older requests: for a
+        cluster that follows, and asks several times a second. Raises HistoryCollected."""
+        if not self._is_timed():
+            raise HistoryCollected(
+                "the source has not kept what the follower lacks, for its pin has ended: empty "
+                "that, and let it follow anew"
+            )
+        yield from self.rows(position)
+        yield from self._timed_requests(self._span.after or 0, position)
+
+    def _is_timed(self) -> bool:
+        """It is, where some pin has been there all the while."""
+        since = timed_since(self._engine, self._group)
+        return since is not None and since <= (self._span.after or 0)
+
+    def _timed_requests(self, after: Timestamp, position: bytes) -> Iterator[Found]:
+        group = self._group
+        begin, end = keys.asked(group, after + 1, b""), keys.asked(group, self._span.upto + 1, b"")
+        for key, _ in self._engine.scan(DATA, *self._within(begin, end, position)):
+            yield key[_GROUP_BYTES:] + b"\0", (), self._asked(key[len(begin) :])
+
+    def _asked(self, name: bytes) -> list[RequestKey]:
+        """Nothing of what was aborted, or has expired; what was renewed since comes later."""
+        value = self._engine.get(DATA, remembered_key(self._group, name))
+        entry, upto = value and decode_remembered(value), self._span.upto
+        if not entry or not (self._span.after or 0) < entry.timestamp <= upto:
+            return []
+        found = [self._key(name, replace(entry, transaction=b""))]
+        if len(name) > NONCE_BYTES:
+            found.append(self._key(name[:NONCE_BYTES], Remembered(entry.fingerprint, [], upto)))
+        return found
+
+    def rows(self, position: bytes, until: bytes | None = None) -> Iterator[Found]:
+        """Only that of which all replicas have the same, whenever they are asked."""
+        after, group = self._span.after, self._group
+        if after is None:
+            prefix = keys.table_prefix(group, keys.ENTITY)
+            return self._entities(*self._within(prefix, keys.after(prefix), position, until))
+        begin, end = (
+            keys.change(group, after + 1, b""),
+            keys.change(group, self._span.upto + 1, b""),
+        )
+        return self._changes(*self._within(begin, end, position, until))
+
+    def _within(
+        self, begin: bytes, end: bytes, position: bytes, until: bytes | None = None
+    ) -> tuple[bytes, bytes]:
+        prefix = keys.group_prefix(self._group)
+        end = end if until is None else min(end, prefix + until)
+        return min(max(begin, prefix + position), end), end
+
+    def _entities(self, begin: bytes, end: bytes) -> Iterator[Found]:
+        scan, upto, done = self._engine.scan(DATA, begin, end), self._span.upto, b""
+        for key, record in scan:
+            user_key, written = keys.split_version(key)
+            if user_key == done:
+                scan.seek(done + keys.ALL_VERSIONS)
+            elif written > upto:
+                yield key[_GROUP_BYTES:] + b"\0", (), ()
+            else:
+                done = user_key
+                rows = self._at_the_end(keys.entity_id(key), written, record)
+                yield user_key[_GROUP_BYTES:] + keys.ALL_VERSIONS, rows, ()
+
+    def _at_the_end(self, entity: EntityId, written: Timestamp, record: bytes) -> Sequence[Row]:
+        if record:
+            return (_checked(entity, written, record, None),)
+        before = self._before(entity, written) if written > self._recent else None
+        if before is None:
+            return ()
+        return _checked(entity, *before, None), _checked(entity, written, record, before)
+
+    def _changes(self, begin: bytes, end: bytes) -> Iterator[Found]:
+        for key, _ in self._engine.scan(DATA, begin, end):
+            entity, written = key[-ID_BYTES:], int.from_bytes(key[_TABLE_BYTES:-ID_BYTES], "big")
+            version = keys.versioned(keys.entity(self._group, entity), written)
+            record, before = self._engine.get(DATA, version), self._before(entity, written)
+            if record is None:
+                raise BackupDamaged(f"a version of {entity.hex()} is missing")
+            # What one transaction creates and deletes has never been.
+            rows = (_checked(entity, written, record, before),) if record or before else ()
+            yield key[_GROUP_BYTES:] + b"\0", rows, ()
+
+    def _before(self, entity: EntityId, written: Timestamp) -> tuple[Timestamp, bytes] | None:
+        """The version that lived until then."""
+        found = mvcc.read_at(self._engine, keys.entity(self._group, entity), written - 1)
+        return found if found is not None and found[1] else None
+
+    def _all_requests(self, position: bytes) -> Iterator[Found]:
+        yield from self._requests(keys.ANSWER, position)
+        yield from self._requests(keys.DEDUPE, position)
+
+    def _requests(self, table: bytes, position: bytes) -> Iterator[Found]:
+        """What was staged by the backup's end is decided, for that is closed; and the entry of what
+        was aborted went with the decision."""
+        prefix, batch = keys.table_prefix(self._group, table), b""
+        after, upto = self._span.after or 0, self._span.upto
+        for key, value in self._engine.scan(
+            DATA, *self._within(prefix, keys.after(prefix), position)
+        ):
+            name, entry, found = key[_TABLE_BYTES:], decode_remembered(value), []
+            if after < entry.timestamp <= upto:
+                found.append(self._key(name, replace(entry, transaction=b"")))
+                if table == keys.ANSWER and name[:NONCE_BYTES] != batch:
+                    # The entry that leads to them is renewed with each: it may be above the end.
+                    batch = name[:NONCE_BYTES]
+                    found.append(self._key(batch, Remembered(entry.fingerprint, [], upto)))
+            yield key[_GROUP_BYTES:] + b"\0", (), found
+
+    def _key(self, name: bytes, entry: Remembered) -> RequestKey:
+        return RequestKey(self._partition, name, encode_remembered(entry))
+
+
+def _checked(
+    entity: EntityId, written: Timestamp, record: bytes, before: tuple[Timestamp, bytes] | None
+) -> Row:
+    """What has rotted on a disk must not be archived."""
+    try:
+        row = row_of(entity, written, record, before)
+        if row.entity.startswith(entity) and row.version in (None, sha256(row.block).digest()):
+            return row
+    except Exception:  # whatever it is that bytes at random make of a decoder
+        pass
+    raise BackupDamaged(f"the record of {entity.hex()} has another hash")

@@ -1,0 +1,274 @@
+"""One page of a partition, read at any node that has a replica of it.
+
+Each page is a scan of its own, so none holds up compaction for long. It begins when the backup's
+end is closed at that replica, and counts only if the replica has kept its history until it is over.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterator
+from typing import Annotated, Final, Literal
+
+import msgspec
+from msgspec import Meta
+from msgspec.structs import replace
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import within
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import Digest, NodeId, Partition, group_of, name_of
+from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.rows import added, sum_of
+from cluster_core.jobs.archive.segments import Page, PageDraft, encode_page
+from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.backup.pins import collected
+from cluster_core.jobs.backup.scanner import Found, Scanning
+from cluster_core.jobs.backup.throttle import Pace, Share
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router
+from cluster_core.replication.rpc import decoded
+
+__all__ = ["POSITION_BYTES_MAX", "PageReading", "Piece", "Step"]
+
+log = logging.getLogger("kotoba.backup")
+
+CLOSED_WITHIN_S: Final = 3.0
+"""Then whoever asked hears that it is not, and may ask another replica."""
+
+LOOKED_MAX: Final = 50_000
+"""Pairs for one page, however few of them belong to it."""
+
+AT_ONCE: Final = 8
+"""Pages that a node has in memory for one target."""
+
+DESKS_MAX: Final = 32
+"""Targets that a node keeps open: more than there may be jobs."""
+
+POSITION_BYTES_MAX: Final = 32
+
+_Position = Annotated[bytes, Meta(max_length=POSITION_BYTES_MAX)]
+
+
+class Step(msgspec.Struct, array_like=True, frozen=True):
+    """What a node is asked for. ``look``: whether ``target`` has this backup's beginning;
+    ``write``: the page at ``position``, to that target; ``send``: the same, to who asks; ``sum``:
+    only the sum of the rows from there ``until`` another position, or the end."""
+
+    wanted: Literal["look", "write", "send", "sum"]
+    span: Span
+    target: str
+    share: Share
+    partition: Partition = 0
+    position: _Position = b""
+    until: _Position | None = None
+    by_time: bool = False
+
+
+class Piece(msgspec.Struct, array_like=True, frozen=True):
+    """What came of a step. ``position`` is that of the next one, None behind the last. A page
+    without anything is not written, and has no name."""
+
+    sum: bytes = b""
+    position: _Position | None = None
+    name: Digest | None = None
+    rows: int = 0
+    size: int = 0
+    packed: bytes = b""
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_step: Final = msgspec.msgpack.Decoder(Step).decode
+_decode_piece: Final = msgspec.msgpack.Decoder(Piece).decode
+
+
+class _Desk:
+    """What this node has of its work for one target."""
+
+    def __init__(self, shelf: Shelf | None, pace: Pace) -> None:
+        self.shelf = shelf
+        self.pace = pace
+        self.room = asyncio.Semaphore(AT_ONCE)
+        self.shared: Span | None = None
+        """Whose beginning it has found there."""
+
+
+class PageReading:
+    """See the module."""
+
+    def __init__(
+        self,
+        router: Router,
+        closed: ClosedTimestamps,
+        engine: Engine,
+        targets: Targets,
+        config: ClusterConfig,
+        steady_s: Callable[[], float],
+    ) -> None:
+        self._router = router
+        self._closed = closed
+        self._engine = engine
+        self._targets = targets
+        self._config = config
+        self._steady_s = steady_s
+        self._desks: dict[str, _Desk] = {}
+        router.mesh.handle("backup.step", self._serve, cancellable=True)
+
+    def readers(self, partition: int) -> list[NodeId]:
+        """The nodes in reach that are to have a replica of it."""
+        reached = self.nodes()
+        return [node for node in self._router.tables[group_of(partition)].nodes if node in reached]
+
+    def nodes(self) -> list[NodeId]:
+        """All in reach."""
+        return [self._router.node_id, *sorted(self._router.mesh.peers)]
+
+    async def ask(self, node: NodeId, step: Step, deadline: float) -> Piece:
+        """Raises HistoryCollected, TargetFailed, BackupDamaged for a replica that is,
+        InvalidRequest for a target that ``node`` may not use; and what may pass."""
+        if node != self._router.node_id:
+            mesh = self._router.mesh
+            answer = await mesh.request(node, "backup.step", _encode(step), deadline=deadline)
+            return decoded(answer, _decode_piece)
+        try:
+            async with asyncio.timeout_at(deadline):
+                return await self._take(step)
+        except TimeoutError:
+            raise Unavailable(f"partition {step.partition} was not read in time") from None
+        except KotobaError:
+            raise
+        except Exception:
+            # As a peer would answer: then another replica is asked.
+            log.exception("partition %d cannot be read for a backup", step.partition)
+            raise InternalError(f"{name_of(node)} cannot read partition {step.partition}") from None
+
+    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
+        return _encode(await self._take(_decode_step(body)))
+
+    async def _take(self, step: Step) -> Piece:
+        desk = self._desk(step.target)
+        try:
+            if step.wanted in ("look", "write") and desk.shelf and desk.shared != step.span:
+                await desk.shelf.require_shared(step.span)
+                desk.shared = step.span
+            if step.wanted == "look":
+                return Piece()
+            async with desk.room:
+                return await (self._sum if step.wanted == "sum" else self._page)(step, desk)
+        except (BackupDamaged, TargetFailed) as error:
+            log.warning("a backup is held up here: %s", error)
+            raise type(error)(f"at {name_of(self._router.node_id)}, {error.detail}") from None
+
+    def _desk(self, target: str) -> _Desk:
+        if target not in self._desks:
+            shelf = Shelf(self._targets.open(target)) if target else None
+            if len(self._desks) == DESKS_MAX:
+                del self._desks[next(iter(self._desks))]
+            self._desks[target] = _Desk(shelf, Pace(self._steady_s))
+        return self._desks[target]
+
+    async def _page(self, step: Step, desk: _Desk) -> Piece:
+        draft = PageDraft(self._config.backup.page_rows)
+        position = await self._read(step, desk, draft)
+        page = draft.page
+        async with desk.pace.turn(step.share):
+            total = _sum_of(page)
+            name, packed = encode_page(page)
+        if step.wanted == "send":
+            return Piece(
+                total, position, name if page else None, len(page.rows), len(packed), packed
+            )
+        if not page or desk.shelf is None:
+            return Piece(total, position)
+        await desk.shelf.put_page(step.span, name, packed)
+        return Piece(total, position, name, len(page.rows), len(packed))
+
+    async def _sum(self, step: Step, desk: _Desk) -> Piece:
+        """A page's worth at a time: what differs here may be any number of rows."""
+        total, position = 0, step.position
+        while True:
+            draft = PageDraft(self._config.backup.page_rows)
+            reached = await self._read(replace(step, position=position), desk, draft)
+            async with desk.pace.turn(step.share):
+                total = added(total, sum_of(draft.page.rows))
+            if reached is None:
+                return Piece(total.to_bytes(32, "big"))
+            position = reached
+
+    async def _read(self, step: Step, desk: _Desk, draft: PageDraft) -> bytes | None:
+        """Fill ``draft``; the position behind it, None at the end."""
+        replica = await self._closed_replica(step)
+        recent_ms = self._config.replication.dedupe_retention_ms
+        scanning = Scanning(self._engine, step.partition, step.span, recent_ms)
+        found = (
+            scanning.rows(step.position, step.until)
+            if step.wanted == "sum"
+            else (scanning.by_time if step.by_time else scanning.everything)(step.position)
+        )
+        try:
+            return await _fill(draft, found, desk.pace, step.share, replica)
+        finally:
+            _require_kept(replica, step.span)  # also what explains why something was missing
+
+    async def _closed_replica(self, step: Step) -> Replica:
+        group, loop = group_of(step.partition), asyncio.get_running_loop()
+        deadline = within(CLOSED_WITHIN_S)
+        while True:
+            replica = self._router.host.replicas.get(group)
+            if replica is None or not replica.has_joined:
+                node = name_of(self._router.node_id)
+                raise Unavailable(f"{node} has no copy of partition {step.partition}")
+            replica.require_readable()
+            if self._closed.of(group).timestamp >= step.span.upto:
+                return replica
+            if loop.time() >= deadline and replica.mode.name == "following":
+                raise Unavailable(
+                    "this cluster follows another, and has not come as far as the backup's time: "
+                    "it goes on when that is so, or after kotoba follow promote"
+                )
+            if loop.time() >= deadline:
+                raise Unavailable(
+                    f"partition {step.partition} has not settled all up to the backup's time: it "
+                    "lacks a majority, or a node with very many edges is being deleted"
+                )
+            await asyncio.sleep(self._config.raft.tick_ms / 4000)
+
+
+async def _fill(
+    draft: PageDraft, found: Iterator[Found], pace: Pace, share: float, replica: Replica
+) -> bytes | None:
+    looked = 0
+    while True:
+        async with pace.turn(share) as is_over:
+            _require_intact(replica)
+            for position, rows, requests in found:
+                for row in rows:
+                    draft.add(row)
+                for request in requests:
+                    draft.add_key(request)
+                looked += 1
+                if draft.is_full or looked == LOOKED_MAX:
+                    return position
+                if is_over():
+                    break
+            else:
+                return None
+
+
+def _require_intact(replica: Replica) -> None:
+    if replica.failed is not None:
+        raise Unavailable(f"the copy of partition {replica.group - 1} went while it was read")
+
+
+def _require_kept(replica: Replica, span: Span) -> None:
+    _require_intact(replica)
+    if replica.kept_since > (span.upto if span.after is None else span.after):
+        raise collected(replica.kept_since)
+
+
+def _sum_of(page: Page) -> bytes:
+    return sum_of(page.rows).to_bytes(32, "big")

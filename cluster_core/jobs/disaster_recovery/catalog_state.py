@@ -1,0 +1,83 @@
+"""What the meta group has decided, as the new cluster begins with it.
+
+Its member list and its tables are made anew, by the founding. API keys and all else go along as
+they are. Only of indexes the partitions may know more than what is left of the meta group.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from cluster_core.catalog.indexes import LAST_INDEX_STATE
+from cluster_core.catalog.initial_placement import FOUNDING
+from cluster_core.catalog.members import MEMBERS
+from cluster_core.common.types import META_GROUP
+from cluster_core.graph.indexes import (
+    IndexDefinition,
+    IndexState,
+    decode_definition,
+    encode_definition,
+)
+from cluster_core.replication.replica import APPLIED_STATE, CONFIGURATION_STATE, HIGHEST_STATE
+from cluster_core.storage import keys
+from cluster_core.topology.membership.bootstrap import Founding
+
+__all__ = ["carried_over"]
+
+Pairs = list[tuple[bytes, bytes]]
+
+_MADE_ANEW: Final = frozenset(
+    keys.state(META_GROUP, name)
+    for name in (FOUNDING, MEMBERS, APPLIED_STATE, CONFIGURATION_STATE, HIGHEST_STATE)
+)
+
+
+def carried_over(before: Pairs, founding: Founding, built: Sequence[IndexDefinition]) -> Pairs:
+    """What the meta group of ``founding`` begins with, keys and values of DATA.
+
+    ``before`` is what is left of the old one, ``built`` what the partitions have of indexes.
+    """
+    state = {
+        key: value
+        for key, value in before
+        if key not in _MADE_ANEW and key[2:3] not in (keys.PLACEMENT, keys.INDEX)
+    }
+    declared = [decode_definition(value) for key, value in before if key[2:3] == keys.INDEX]
+    last = state.get(keys.state(META_GROUP, LAST_INDEX_STATE), b"")
+    highest = max(int.from_bytes(last, "big"), *(one.id for one in (*declared, *built)), 0)
+    for index in _indexes(declared, built, highest):
+        highest = max(highest, index.id)
+        state[keys.index_definition(META_GROUP, index.id)] = encode_definition(index)
+    state[keys.state(META_GROUP, LAST_INDEX_STATE)] = highest.to_bytes(4, "big")
+    state[keys.state(META_GROUP, FOUNDING)] = msgspec.msgpack.encode(founding)
+    return sorted(state.items())
+
+
+def _indexes(
+    declared: Iterable[IndexDefinition], built: Iterable[IndexDefinition], highest: int
+) -> Iterator[IndexDefinition]:
+    """All are looked at anew: whether every partition has it, or none any more.
+
+    States only move forward, so whoever saw an index dropped is right. Of two on the same property
+    the later one was declared after the other was dropped.
+
+    A unique index is built anew, under the next id after ``highest``: partitions may have gone back
+    to different moments, so that a vertex lacks its key, or one is owned by nobody who exists.
+    """
+    known = {one.id: one for one in built} | {one.id: one for one in declared}
+    dropped = {one.id for one in (*declared, *built) if one.state >= IndexState.DROPPING}
+    left = {one.id for one in declared} | {one.id for one in built if one.state < IndexState.GONE}
+    newest = {(one.label, one.property, one.unique): one.id for _, one in sorted(known.items())}
+    for index in sorted(left):
+        one = known[index]
+        named = (one.label, one.property, one.unique)
+        is_wanted = index not in dropped and newest[named] == index
+        if is_wanted and one.unique:
+            highest += 1
+            yield msgspec.structs.replace(one, id=highest, state=IndexState.BUILDING)
+        stays = is_wanted and not one.unique
+        state = IndexState.BUILDING if stays else IndexState.DROPPING
+        yield msgspec.structs.replace(one, state=state)

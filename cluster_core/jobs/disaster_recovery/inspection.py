@@ -1,0 +1,223 @@
+"""What a store still has of its cluster: all that a plan has to know, and none of the graph."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator
+from hashlib import sha256
+from typing import Final, Literal
+
+import msgspec
+
+from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.initial_placement import partition_table
+from cluster_core.catalog.member_directory import Known
+from cluster_core.common.ports import DATA, RAFT, Engine
+from cluster_core.common.types import META_GROUP, GroupId, NodeName, ReplicaId, Timestamp
+from cluster_core.errors import InvalidRequest
+from cluster_core.graph.indexes import IndexDefinition, decode_definition
+from cluster_core.jobs.disaster_recovery.salvage import read_salvaged
+from cluster_core.jobs.rebalance.local_replicas import NOBODY, read_resident
+from cluster_core.raft import UNKNOWN, Configuration, decode_configuration
+from cluster_core.raft.membership import ConfigurationLog
+from cluster_core.raft.messages import CONFIGURATION, Entry
+from cluster_core.replication.command import decode_command
+from cluster_core.replication.host import CEILING_KEY
+from cluster_core.replication.log_store import LogStore
+from cluster_core.replication.replica import CONFIGURATION_STATE, read_applied
+from cluster_core.replication.snapshots.staging import Staging
+from cluster_core.storage import keys
+from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.placement.table import GroupTable
+
+__all__ = ["FORMAT", "GroupRemains", "Remains", "ReplicaRemains", "inspect"]
+
+FORMAT: Final = 2
+"""The format of the files that carry remains and plans between machines. Their digests cover every
+field, so any new field needs a new format, even a trailing field of a nested struct."""
+
+_READ_BYTES: Final = 1 << 20
+
+_decode_table: Final = msgspec.msgpack.Decoder(GroupTable).decode
+
+
+class ReplicaRemains(msgspec.Struct, frozen=True, kw_only=True):
+    """A replica, as its disk has it."""
+
+    id: ReplicaId
+    term: int
+    """The highest that it has entered."""
+    terms: tuple[tuple[int, int], ...]
+    """Of its log: where each term begins, and which. The first is that of the entry before it."""
+    last: int
+    """Index of the last entry."""
+    applied: int
+    written_at: Timestamp
+    """Of the last command in the log."""
+    configuration: Configuration
+    """The latest in the log, which counts."""
+    differs: bool
+    """Its state was seen to be another than that of the others."""
+    salvaged: Literal["no", "prefix", "gaps"] = "no"
+    """From a damaged store: an earlier state of the replica, or one with parts missing."""
+
+    def term_at(self, index: int) -> int:
+        """Of the entry at ``index``; of what is before the log, the lowest that is known."""
+        place = bisect_right(self.terms, index, key=lambda begins: begins[0]) - 1
+        return self.terms[max(place, 0)][1]
+
+    def has(self, index: int, term: int) -> bool:
+        """Whether this entry, which is committed, is in the log, or was."""
+        return index < self.terms[0][0] or (index <= self.last and self.term_at(index) == term)
+
+
+class GroupRemains(msgspec.Struct, frozen=True, kw_only=True):
+    """Of one group. ``highest`` is the highest replica id of it that this store has heard of."""
+
+    highest: ReplicaId
+    replica: ReplicaRemains | None
+    indexes: tuple[IndexDefinition, ...]
+    """Whatever its log has of property indexes, also those that are gone."""
+
+
+class Remains(msgspec.Struct, frozen=True, kw_only=True):
+    """Of one store. ``ceiling`` is above every time that its node has given."""
+
+    format: int
+    name: NodeName
+    store_id: str
+    founding: Founding
+    known: Known
+    ceiling: Timestamp
+    inspected_at: Timestamp
+    """By the wall clock of its machine."""
+    groups: dict[GroupId, GroupRemains]
+    decided: list[tuple[bytes, bytes]]
+    """All that the meta group has decided, as far as its log here goes: keys and values of DATA."""
+
+    @property
+    def latest(self) -> Timestamp:
+        """Of all times that this store has seen."""
+        replicas = [one.replica for one in self.groups.values() if one.replica is not None]
+        return max(self.ceiling, *(one.written_at for one in replicas), 0)
+
+    @property
+    def digest(self) -> bytes:
+        """Another one, as soon as the node has run."""
+        as_it_is = msgspec.structs.replace(self, inspected_at=0)
+        return sha256(msgspec.msgpack.encode(as_it_is)).digest()
+
+
+async def inspect(engine: Engine, now: Timestamp) -> Remains:
+    """Look through the store of a node that does not run. ``now`` is what its machine shows.
+
+    Nothing in it changes, but that a replacement by a snapshot is completed, if a crash had
+    interrupted one: the replica is neither the old nor the new one until then. Raises
+    InvalidRequest for a store that belongs to no cluster.
+    """
+    name, identity = Identity.find(engine) or ("", None)
+    if identity is None or identity.founding is None or identity.known is None:
+        raise InvalidRequest("this node has never belonged to a cluster", errors=[])
+    tables = partition_table(identity.founding)
+    for group in tables:
+        await _complete(engine, group)
+    decided = _decided(engine)
+    next_ids = {META_GROUP: identity.known.members.next_number} | {
+        int.from_bytes(key[3:], "big"): _decode_table(value).next_id
+        for key, value in decided.items()
+        if key[2:3] == keys.PLACEMENT
+    }
+    ceiling = engine.get(RAFT, CEILING_KEY)
+    return Remains(
+        format=FORMAT,
+        name=name,
+        store_id=identity.store_id,
+        founding=identity.founding,
+        known=identity.known,
+        ceiling=0 if ceiling is None else int.from_bytes(ceiling, "big"),
+        inspected_at=now,
+        groups={
+            group: _group(engine, group, table, next_ids.get(group, table.next_id))
+            for group, table in tables.items()
+        },
+        decided=sorted(decided.items()),
+    )
+
+
+async def _complete(engine: Engine, group: GroupId) -> None:
+    staging = Staging.load(engine, group, engine.write, engine.sync)
+    if staging is not None and staging.manifest.replacing:
+        log = LogStore(engine, group)
+        await staging.replace(log, keeps_log=staging.manifest.keeps_log)
+
+
+def _group(engine: Engine, group: GroupId, founded: GroupTable, next_id: ReplicaId) -> GroupRemains:
+    resident = read_resident(engine, group)
+    is_founder = resident.here in founded.members
+    began = Configuration.of(founded.voters, founded.learners) if is_founder else UNKNOWN
+    replica = None if resident.here == NOBODY else _replica(engine, group, resident.here, began)
+    heard = (resident.here, resident.removed, next_id - 1)
+    members = () if replica is None else replica.configuration.members
+    prefix = keys.table_prefix(group, keys.INDEX)
+    found = engine.scan(DATA, prefix, keys.after(prefix))
+    return GroupRemains(
+        highest=max(*heard, *members),
+        replica=replica,
+        indexes=tuple(decode_definition(value) for _, value in found),
+    )
+
+
+def _replica(engine: Engine, group: GroupId, id: ReplicaId, began: Configuration) -> ReplicaRemains:
+    log = LogStore(engine, group)
+    applied, written_at = read_applied(engine, group)
+    stored = engine.get(DATA, keys.state(group, CONFIGURATION_STATE))
+    configurations = ConfigurationLog(began if stored is None else decode_configuration(stored))
+    for entry in _unapplied(log, applied):
+        if entry.kind == CONFIGURATION:
+            configurations.append((entry,))
+        elif not entry.kind and entry.data:
+            written_at = max(written_at, decode_command(entry.data).timestamp)
+    with_gaps = read_salvaged(engine)
+    return ReplicaRemains(
+        id=id,
+        term=log.hard_state().term,
+        terms=tuple(_terms(log)),
+        last=log.last_index(),
+        applied=applied,
+        written_at=written_at,
+        configuration=configurations.latest,
+        differs=engine.get(RAFT, keys.distrusted(group)) is not None,
+        salvaged="no" if with_gaps is None else "gaps" if group in with_gaps else "prefix",
+    )
+
+
+def _terms(log: LogStore) -> Iterator[tuple[int, int]]:
+    """They never decrease along a log, so each step is a bisection."""
+    index, last = log.first_index() - 1, log.last_index()
+    while index <= last:
+        term = log.term(index)
+        yield index, term
+        index = bisect_right(range(last + 1), term, lo=index, key=log.term)
+
+
+def _unapplied(log: LogStore, applied: int) -> Iterator[Entry]:
+    """What the log has behind what is applied: committed or not, nobody knows any more."""
+    index, last = applied + 1, log.last_index()
+    while index <= last:
+        for entry in log.entries(index, last + 1, _READ_BYTES):
+            yield entry
+            index = entry.index + 1
+
+
+def _decided(engine: Engine) -> dict[bytes, bytes]:
+    """The state of the meta group, with all of its log applied."""
+    prefix = keys.group_prefix(META_GROUP)
+    state = dict(engine.scan(DATA, prefix, keys.after(prefix)))
+    applied, _ = read_applied(engine, META_GROUP)
+    for entry in _unapplied(LogStore(engine, META_GROUP), applied):
+        if not entry.kind and entry.data:
+            command = decode_command(entry.data)
+            state.update(zip(command.puts[::2], command.puts[1::2], strict=True))
+            for key in command.deletes:
+                state.pop(key, None)
+    return state

@@ -1,0 +1,224 @@
+"""The short way for *usual* rows: first versions whose properties take a kilobyte at most.
+
+Nearly all rows of a large graph are such. The long way calls a dozen functions for each, and takes
+several times as long. This one joins and cuts the bytes of many at once (``byte_matrix.py``), so it
+repeats what ``graph/records.py`` and ``storage/keys.py`` lay down; a test holds both ways against
+each other. What is not usual at one look is left to the long way, which says what is wrong with it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import lru_cache
+from itertools import chain
+from operator import add
+from struct import Struct
+from typing import Any, Final, NamedTuple, TypeVar
+
+from libipld import decode_dag_cbor, encode_dag_cbor
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import ID_BYTES, group_of
+from cluster_core.graph.blocks import NONCE_BYTES
+from cluster_core.graph.indexes import PRESENT
+from cluster_core.graph.records import EDGE, EDGE_FIXED, VERTEX, VERTEX_BLOCK
+from cluster_core.graph.values import are_simple
+from cluster_core.jobs.archive.rows import are_properties, is_label
+from cluster_core.jobs.archive.segments import Firsts
+from cluster_core.jobs.ingest.byte_matrix import (
+    Column,
+    Matrix,
+    chosen,
+    cut,
+    matrix_of,
+    np,
+    numbers_in,
+    passing,
+    places_by,
+    rows_passing,
+    side_by_side,
+    sizes_of,
+    strings_in,
+    written,
+)
+from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.storage.keys import ENTITY, IN, OUT
+
+__all__ = ["DIGEST_BYTES", "LABEL_BYTES_MAX", "Edges", "Packing", "label_in", "labels_in"]
+
+DIGEST_BYTES: Final = 32
+LABEL_BYTES_MAX: Final = 255
+"""Encoded; of all that a vertex has."""
+
+_ENCODED_BYTES_MAX: Final = 1 << 10
+_EMPTY_TEXT: Final = 0x60
+_SHORT_TEXT_MAX: Final = 23
+"""CBOR adds the length of such a text to the first byte; of a longer one it is in the second."""
+_NO_VERTEX: Final = (b"", b"", b"")
+_u16: Final = Struct(">H").pack
+
+_T = TypeVar("_T")
+
+
+class Edges(NamedTuple):
+    """Fields of first versions whose labels, which are encoded, have one length."""
+
+    label: Matrix
+    nonce: Matrix
+    source: Matrix
+    target: Matrix
+
+    @property
+    def text(self) -> Matrix:
+        """Of their labels."""
+        is_short = self.label.shape[1] <= 1 + _SHORT_TEXT_MAX
+        return self.label[:, 1 if is_short else 2 :]
+
+    def only(self, which: Column) -> Edges:
+        return self if which.all() else Edges(*(field[which] for field in self))
+
+    def block_heads(self) -> Matrix:
+        """Their blocks up to the properties."""
+        fields: list[Matrix | bytes] = _among_fixed(EDGE_FIXED, self)
+        return side_by_side(*fields)
+
+    def record_heads(self) -> Matrix:
+        """Their records, likewise."""
+        label, *rest = self
+        return side_by_side(bytes((EDGE,)), *rest, _u16(label.shape[1]), label)
+
+    def entries(self, table: bytes, names: Matrix) -> tuple[Matrix | bytes, ...]:
+        """The fields of their keys in OUT or IN, without group and time."""
+        near, far = (self.source, self.target) if table == OUT else (self.target, self.source)
+        return table, near[:, :ID_BYTES], self.text, b"\0", far[:, :ID_BYTES], names[:, :ID_BYTES]
+
+
+def _among_fixed(fixed: Iterable[_T], fields: Iterable[_T]) -> list[_T]:
+    """As they stand in a block: in turn, and what is fixed at both ends."""
+    first, *rest = fixed
+    return [first, *chain(*zip(fields, rest, strict=True))]
+
+
+@lru_cache(maxsize=256)
+def label_in(encoded: bytes) -> str | None:
+    label: str | None = _decoded(encoded)
+    return label if is_label(label) else None
+
+
+@lru_cache(maxsize=256)
+def labels_in(encoded: bytes) -> tuple[str, ...] | None:
+    labels = _decoded(encoded)
+    are_labels = type(labels) is list and all(map(is_label, labels))
+    return tuple(labels) if are_labels and labels == sorted(set(labels)) else None
+
+
+def _decoded(encoded: bytes) -> Any:
+    """None unless it is small, and what this database would write."""
+    try:
+        content = decode_dag_cbor(encoded) if len(encoded) <= _ENCODED_BYTES_MAX else None
+        return content if encode_dag_cbor(content) == encoded else None
+    except Exception:  # whatever a decoder makes of bytes that were made to harm it
+        return None
+
+
+class Packing:
+    """Adds to ``pairs`` those of usual rows, for ``count`` partitions."""
+
+    def __init__(self, count: int, limits: LimitConfig) -> None:
+        self.pairs: list[Pairs] = []
+        self._count = count
+        self._limits = limits
+        self._names: set[str] = set()
+        """Of properties, that have passed."""
+
+    def add(self, firsts: Firsts) -> list[int]:
+        """The places of those that are not usual."""
+        blocks, names = firsts.blocks, matrix_of(firsts.names, DIGEST_BYTES)
+        times = written(~np.array(firsts.written, np.uint64), 8)
+        are_small = sizes_of(blocks) <= self._limits.entity_bytes_max
+        label_sizes, are_added = _label_sizes(blocks) * are_small, np.zeros(len(blocks), bool)
+        for size, at in places_by(label_sizes):
+            are_added[at] = self._add_edges(chosen(blocks, at), size, names[at], times[at])
+        if len(at := np.flatnonzero(are_small & (label_sizes == 0))):
+            are_added[at] = self._add_vertices(chosen(blocks, at), names[at], times[at])
+        others: list[int] = np.flatnonzero(~are_added).tolist()
+        return others
+
+    def _add_edges(self, blocks: list[bytes], size: int, names: Matrix, times: Matrix) -> Column:
+        """Of each whether it is usual, here and below. ``size``: of their encoded labels."""
+        sizes = _among_fixed(map(len, EDGE_FIXED), (size, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES))
+        heads = matrix_of(blocks, width := sum(sizes))
+        edges = Edges(*cut(heads, *sizes)[1::2])
+        properties = [block[width:] for block in blocks]
+        are_usual: Column = (
+            (edges.block_heads() == heads).all(axis=1)
+            & rows_passing(edges.label, self._is_label)
+            & passing(properties, self._are_properties)
+        )
+        at = np.flatnonzero(are_usual)
+        edges, names, times = edges.only(are_usual), names[at], times[at]
+        records = list(map(add, strings_in(edges.record_heads()), chosen(properties, at)))
+        near, far = self._homes(edges.source), self._homes(edges.target)
+        present = [PRESENT] * len(at)
+        self.pairs += (
+            Pairs.of_fields(near, ENTITY, names[:, :ID_BYTES], times, values=records),
+            Pairs.of_fields(near, *edges.entries(OUT, names), times, values=present),
+            Pairs.of_fields(far, *edges.entries(IN, names), times, values=present),
+        )
+        return are_usual
+
+    def _add_vertices(self, blocks: list[bytes], names: Matrix, times: Matrix) -> Column:
+        parts = [found.groups() if found else _NO_VERTEX for found in map(VERTEX_BLOCK, blocks)]
+        are_usual: Column = passing([part[1] for part in parts], self._are_labels)
+        are_usual &= passing([part[2] for part in parts], self._are_properties)
+        at = np.flatnonzero(are_usual)
+        names, times = names[at], times[at]
+        heads = strings_in(side_by_side(bytes((VERTEX,)), names[:, ID_BYTES:]))
+        records = [
+            b"".join((head, nonce, _u16(len(labels)), labels, properties))
+            for head, (nonce, labels, properties) in zip(heads, chosen(parts, at), strict=True)
+        ]
+        ids = names[:, :ID_BYTES]
+        self.pairs.append(Pairs.of_fields(self._homes(ids), ENTITY, ids, times, values=records))
+        return are_usual
+
+    def _homes(self, vertices: Matrix) -> Matrix:
+        """Their groups."""
+        return written(numbers_in(vertices[:, :ID_BYTES]) % self._count + group_of(0), 2)
+
+    # Whether what is encoded is usual, and within the limits.
+
+    def _is_label(self, encoded: bytes) -> bool:
+        return len(encoded) <= self._limits.label_bytes_max and label_in(encoded) is not None
+
+    def _are_labels(self, encoded: bytes) -> bool:
+        labels = labels_in(encoded) if len(encoded) <= self._limits.label_bytes_max else None
+        return labels is not None and len(labels) <= self._limits.label_count_max
+
+    def _are_properties(self, encoded: bytes) -> bool:
+        properties = _decoded(encoded)
+        if type(properties) is not dict or len(properties) > self._limits.property_count_max:
+            return False
+        if not self._names.issuperset(properties):
+            if not all(map(self._is_name, properties)):
+                return False
+            self._names.update(properties)
+        return are_simple(properties) or self._are_values(encoded)
+
+    def _is_name(self, name: str) -> bool:
+        return is_label(name) and len(name.encode()) <= self._limits.property_name_bytes_max
+
+    def _are_values(self, encoded: bytes) -> bool:
+        """Of properties with lists, dates and the like. An item takes a byte at least."""
+        return len(encoded) <= self._limits.entity_items_max and are_properties(encoded)
+
+
+def _label_sizes(blocks: list[bytes]) -> Column:
+    """Of those that begin as the blocks of edges do, how long the encoded label says that it is; of
+    the others 0."""
+    head = EDGE_FIXED[0]
+    begins, first, second = cut(matrix_of(blocks, len(head) + 2), len(head), 1, 1)
+    short = first[:, 0].astype(int) - _EMPTY_TEXT
+    sizes = np.where(short <= _SHORT_TEXT_MAX, short + 1, second[:, 0].astype(int) + 2)
+    are_edges = begins.view(f"S{len(head)}")[:, 0] == head
+    return np.where(are_edges & (sizes > 1) & (sizes <= LABEL_BYTES_MAX), sizes, 0)

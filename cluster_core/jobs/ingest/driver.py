@@ -1,0 +1,308 @@
+"""The leader of the meta group takes a restore from step to step (``job.py``).
+
+It acts on what is applied, so on what was decided, and notes each step on condition that the job is
+still as it saw it. One that is deposed may go on for a while: what it asks for is what its
+successor does too, or is of a turn that partitions have left.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.indexes import declare_in, drop_in
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.types import Digest, Timestamp, group_of
+from cluster_core.errors import (
+    AlreadyExists,
+    BackupDamaged,
+    Conflict,
+    KotobaError,
+    NoLeader,
+    OutcomeUnknown,
+    Unavailable,
+)
+from cluster_core.graph.blocks import digest_of
+from cluster_core.graph.indexes import IndexState
+from cluster_core.jobs.archive.chains import Chain, sums_of
+from cluster_core.jobs.archive.manifests import Manifest, Span
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.ingest.job import JOB, JOB_KEY, Job, Tally, decode_job, encode_job, sum_bytes
+from cluster_core.jobs.ingest.key_buffer import PAGES_GATHERED
+from cluster_core.jobs.ingest.partitions import Partitions
+from cluster_core.jobs.ingest.segment_loader import Pages
+from cluster_core.jobs.ingest.verifier import Checking
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.mode import Mode
+
+__all__ = ["Driver", "chain_in", "give_up"]
+
+log = logging.getLogger("kotoba.restore")
+
+LOOK_EVERY_S: Final = 0.1
+
+NOTE_EVERY_S: Final = 1.0
+"""Between two entries that say how far it is: so much is done again after a crash."""
+
+RETRY_S: Final = 2.0
+"""After trouble that an election does not mend."""
+
+PASSING_S: Final = 10.0
+"""What an election mends is told when it has come again for so long."""
+
+LISTED_S: Final = 60.0
+"""A target may have thousands of manifests: not every try reads them again."""
+
+WORKS_PER_NODE: Final = 6
+"""Partitions at a time: whoever leads them, each node has one to work on while others wait
+for disks."""
+
+_PASSING: Final = (NoLeader, OutcomeUnknown, Unavailable, Conflict)
+
+_Decide = Callable[[Job, Evaluation, Draft], Job]
+"""Writes what goes into one entry with a job, and says what becomes of that."""
+
+
+async def chain_in(
+    targets: Targets, target: str, cluster: str | None, as_of: Timestamp | None
+) -> Chain:
+    """The backups that have a moment. Raises what says why there are none."""
+    return await Shelf(targets.open(target)).chain(cluster, as_of)
+
+
+def give_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+    """From here on partitions go back to what they were, and so do the indexes."""
+    draft.enter(evaluation.mode.next("open"))
+    if job.state != "preparing":
+        for index in job.indexes:
+            drop_in(draft, evaluation.definitions[index.id])
+    return replace(job, state="emptying")
+
+
+class Driver:
+    """See the module. ``on_change`` hears of every state of a job that this node applies."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        partitions: Partitions,
+        pages: Pages,
+        checking: Checking,
+        *,
+        targets: Targets,
+        api_keys: ApiKeys,
+        clock: HybridClock,
+        on_change: Callable[[Job], None],
+    ) -> None:
+        self._meta = meta
+        self._partitions = partitions
+        self._pages = pages
+        self._checking = checking
+        self._targets = targets
+        self._api_keys = api_keys
+        self._clock = clock
+        self._on_change = on_change
+        self._seen: tuple[int, Job | None] = (-1, None)
+        self._listed: tuple[int, float, tuple[Manifest, ...]] = (0, 0.0, ())
+        """For which turn, and until when, these are the backups."""
+
+    def applied(self) -> Job | None:
+        """The last job, as this node knows it."""
+        replica = self._meta.replica
+        if replica is not None and replica.applied != self._seen[0]:
+            value, (index, before) = replica.state(JOB), self._seen
+            job = None if value is None else decode_job(value)
+            self._seen = (replica.applied, job)
+            if job is not None and index >= 0 and (before is None or before.state != job.state):
+                self._on_change(job)
+        return self._seen[1]
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        looks, now = Looks(LOOK_EVERY_S), asyncio.get_running_loop().time
+        stuck: tuple[Job | None, float] = (None, 0.0)
+        while True:
+            await looks.next()
+            job, replica = self.applied(), self._meta.replica
+            if job is None or job.is_over or replica is None or replica.evaluation is None:
+                continue
+            try:
+                await self._step(job, replica.mode)
+            except KotobaError as error:
+                if stuck[0] != self.applied():
+                    stuck = (self.applied(), now())
+                if not isinstance(error, _PASSING) or now() > stuck[1] + PASSING_S:
+                    await self._complain(job, error)
+
+    async def _complain(self, before: Job, error: KotobaError) -> None:
+        """Say what is in the way; it is tried again all the same."""
+        job = self.applied()
+        assert job is not None
+        is_loading = job.state in ("loading", "damaged")
+        if job.turn == before.turn and (is_loading or job.state == before.state):
+            told = replace(job, problem=error.detail)
+            if is_loading:
+                is_damaged = isinstance(error, BackupDamaged) and not job.passes_over
+                told = replace(told, state="damaged" if is_damaged else "loading")
+            if told != job:
+                log.warning("the restore waits: %s", error)
+                with suppress(KotobaError):
+                    await self._note(job, told)
+        await asyncio.sleep(RETRY_S)
+
+    async def _step(self, job: Job, mode: Mode) -> None:
+        match job.state:
+            case "preparing":
+                await self._prepare(job, mode)
+            case "indexing":
+                await self._await_indexes(job)
+            case "loading" | "damaged" if job.target:
+                await self._load(job)
+            case "checking":
+                await self._check(job)
+            case "waiting" if self._clock.now() > job.opens_at:
+                await self._decide(job, self._open)
+            case "opening":
+                await self._partitions.enter(mode)
+                await self._decide(job, self._finish)
+            case "emptying":
+                await self._partitions.enter(mode, empties=True, forgets=job.is_loaded)
+                await self._note(job, replace(job, state="given_up"))
+
+    async def _decide(self, job: Job, decide: _Decide) -> Job:
+        """Raises Conflict where ``job`` is no longer the newest: an operator was faster."""
+        replica, evaluation = self._meta.leading()
+        newest = evaluation.plain(JOB_KEY)
+        if newest is None or decode_job(newest) != job:
+            raise Conflict("the restore has changed meanwhile")
+        draft = self._meta.draft(replica)
+        job = decide(job, evaluation, draft)
+        draft.put(JOB_KEY, encode_job(job))
+        await self._meta.propose(replica, draft)
+        self.applied()
+        return job
+
+    async def _note(self, job: Job, then: Job) -> Job:
+        return await self._decide(job, lambda *_: then)
+
+    # The steps.
+
+    async def _prepare(self, job: Job, mode: Mode) -> None:
+        """Indexes are declared only when no partition has data."""
+        try:
+            await self._partitions.enter(mode)
+        except AlreadyExists as error:
+            why = error.detail
+            await self._decide(job, lambda *seen: replace(give_up(*seen), problem=why))
+        else:
+            await self._decide(job, _declare)
+
+    async def _await_indexes(self, job: Job) -> None:
+        """Those of a partition are built at once while it is empty, and never behind the check."""
+        _, evaluation = self._meta.leading()
+        if all(one.state is IndexState.READY for one in evaluation.definitions.values()):
+            await self._note(job, replace(job, state="loading", is_loaded=True, problem=""))
+
+    async def _load(self, job: Job) -> None:
+        backups = await self._backups_of(job)
+        chain = digest_of(" ".join(backup.span.folder for backup in backups).encode())
+        pages = [(backup.span, name) for backup in backups for name in backup.pages]
+        if chain != job.chain:
+            total = sum_bytes(sum(sums_of(backups)))
+            anew = replace(job, chain=chain, total=total, done=0, count=len(pages), tally=Tally())
+            job = await self._note(job, replace(anew, base=backups[0].span.upto))
+        job = await self._work_off(job, partial(self._fetch, job, pages), 2 * PAGES_GATHERED)
+        await self._note(job, replace(job, state="checking", done=0, count=self._partitions.count))
+
+    async def _backups_of(self, job: Job) -> tuple[Manifest, ...]:
+        turn, until, backups = self._listed
+        if turn != job.turn or asyncio.get_running_loop().time() > until:
+            shelf = Shelf(self._targets.open(job.target))
+            backups = (await shelf.chain(job.cluster, job.as_of, job.base)).backups
+            self._listed = (job.turn, within(LISTED_S), backups)
+        return backups
+
+    async def _fetch(self, job: Job, pages: list[tuple[Span, Digest]], number: int) -> Tally:
+        try:
+            return await self._pages.fetch(job, *pages[number], number)
+        except BackupDamaged as error:
+            if not job.passes_over:
+                raise
+            log.warning("the restore passes over a page: %s", error)
+            return Tally(passed_over=1)
+
+    async def _check(self, job: Job) -> None:
+        job = await self._work_off(
+            job,
+            lambda number: self._checking.walk(job, group_of(number)),
+            WORKS_PER_NODE * len(self._pages.nodes),
+        )
+        differences = job.tally.differences(job.total)
+        state = "differs" if differences else "waiting"
+        await self._note(job, replace(job, state=state, problem=differences))
+
+    async def _work_off(
+        self, job: Job, work: Callable[[int], Coroutine[Any, Any, Tally]], at_once: int
+    ) -> Job:
+        """Do those of its ``count`` that are not done; the job as noted then."""
+        loop = asyncio.get_running_loop()
+        done, tally, noted_at = job.done, job.tally, loop.time()
+        under_way: deque[asyncio.Task[Tally]] = deque()
+
+        async def note() -> Job:
+            state = "loading" if job.state == "damaged" else job.state
+            return await self._note(
+                job, replace(job, state=state, done=done, tally=tally, problem="")
+            )
+
+        try:
+            while done < job.count:
+                most = min(at_once, job.count - done)
+                while len(under_way) < most:
+                    under_way.append(loop.create_task(work(done + len(under_way))))
+                tally += await under_way[0]
+                under_way.popleft()
+                done += 1
+                if loop.time() >= noted_at + NOTE_EVERY_S:
+                    job, noted_at = await note(), loop.time()
+        except KotobaError:
+            if done > job.done:
+                await note()
+            raise
+        finally:
+            for task in under_way:
+                task.cancel()
+            await asyncio.gather(*under_way, return_exceptions=True)
+        return await note()
+
+    def _open(self, job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+        """The time of this entry is above all that any partition has closed: each has answered
+        since it entered its mode, and closed nothing after that."""
+        mode = evaluation.mode
+        gap = job.as_of, draft.timestamp
+        draft.enter(mode.copied(job.as_of, job.source) if job.source else mode.restored(gap))
+        for index in job.tally.twins:  # built the usual way, it is conflicted and names them
+            twinned = evaluation.definitions[index]
+            drop_in(draft, twinned)
+            declare_in(draft, evaluation, twinned)
+        return replace(job, state="opening")
+
+    def _finish(self, job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+        self._api_keys.adopt(draft, evaluation, job.api_keys)
+        return replace(job, state="done")
+
+
+def _declare(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+    declared = (declare_in(draft, evaluation, index) for index in job.indexes)
+    return replace(job, state="indexing", indexes=tuple(filter(None, declared)), problem="")

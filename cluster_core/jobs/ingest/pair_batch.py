@@ -1,0 +1,146 @@
+"""Many keys with their values, to be sorted, cut and sent without an object for each key.
+
+The keys are one array of strings of one width. Each is followed by a mark, and then by zeros. No
+key begins another (``storage/mvcc.py``), so they have the order that they would have alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from typing import Annotated, Final
+
+import msgspec
+from msgspec import Meta
+
+from cluster_core.graph.derived import Pair
+from cluster_core.jobs.ingest.byte_matrix import Column, Matrix, np, side_by_side, strings_in
+
+__all__ = ["Pairs"]
+
+_MARK: Final = b"\1"
+"""numpy takes zeros at the end of a string for filling, and a key may end with one."""
+
+_Width = Annotated[int, Meta(gt=3 + len(_MARK), le=1 << 17)]
+"""Group, table, and more."""
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode: Final = msgspec.msgpack.Decoder(tuple[_Width, bytes, list[bytes]]).decode
+
+
+class Pairs:
+    """See the module. None is ever changed."""
+
+    __slots__ = ("_keys", "_values")
+
+    def __init__(self, keys: Column, values: Column) -> None:
+        self._keys = keys
+        self._values = values
+
+    @classmethod
+    def of(cls, pairs: Sequence[Pair]) -> Pairs:
+        keys = np.array([key + _MARK for key, _ in pairs], bytes)
+        return cls(keys, _objects([value for _, value in pairs]))
+
+    @classmethod
+    def of_fields(cls, *fields: Matrix | bytes, values: list[bytes]) -> Pairs:
+        """Whose keys are these fields side by side."""
+        keys = side_by_side(*fields, _MARK)
+        assert len(keys) == len(values)
+        return cls(keys.view(f"S{keys.shape[1]}")[:, 0], _objects(values))
+
+    @classmethod
+    def merged(cls, some: Sequence[Pairs]) -> Pairs:
+        """Those of all, in order; twice what two have. It is fastest where each is sorted."""
+        keys = np.concatenate([one._keys for one in some])
+        values = np.concatenate([one._values for one in some])
+        return cls(keys, values)[keys.argsort(kind="stable")]
+
+    @classmethod
+    def decode(cls, encoded: bytes) -> Pairs:
+        """Raises ValueError, or what msgspec does."""
+        width, keys, values = _decode(encoded)
+        if not values or len(keys) != width * len(values):
+            raise ValueError("these are no pairs")
+        return cls(np.frombuffer(keys, f"S{width}"), _objects(values))
+
+    def encode(self) -> bytes:
+        return _encode((self._keys.itemsize, self._keys.tobytes(), self._values.tolist()))
+
+    def __len__(self) -> int:
+        return len(self._keys)
+
+    def __getitem__(self, which: slice | Column) -> Pairs:
+        return Pairs(self._keys[which], self._values[which])
+
+    def __iter__(self) -> Iterator[Pair]:
+        rows = self.narrowed()._matrix
+        if rows[:, -1].all():  # of one length, as most are
+            keys = strings_in(rows[:, :-1])
+        else:
+            keys = [key[:-1] for key in self._keys.tolist()]
+        return zip(keys, self._values.tolist(), strict=True)
+
+    @property
+    def _matrix(self) -> Matrix:
+        return self._keys.view(np.uint8).reshape(-1, self._keys.itemsize)
+
+    @property
+    def size(self) -> int:
+        """Of keys and values, in bytes."""
+        keys = int(np.strings.str_len(self._keys).sum()) - len(self) * len(_MARK)
+        return keys + sum(map(len, self._values.tolist()))
+
+    @property
+    def width(self) -> int:
+        """What each key takes in memory."""
+        return self._keys.itemsize
+
+    def key(self, place: int) -> bytes:
+        return bytes(self._keys[place])[:-1]
+
+    def narrowed(self) -> Pairs:
+        """No wider than the longest of these keys."""
+        width = np.strings.str_len(self._keys).max(initial=1 + len(_MARK))
+        return Pairs(self._keys.astype(f"S{width}", copy=False), self._values)
+
+    def parted_by(self, tables: bytes) -> tuple[Pairs, Pairs]:
+        """Those of these tables, and the others."""
+        are_of = np.isin(self._matrix[:, 2:3].ravel(), list(tables))
+        return (self[are_of], self[~are_of]) if are_of.any() else (self[:0], self)
+
+    def cut(self, count: int) -> list[Pairs]:
+        """Into so many, as far as there are."""
+        count = min(count, len(self))
+        cuts = pairwise(len(self) * number // max(count, 1) for number in range(count + 1))
+        return [self[begin:end] for begin, end in cuts]
+
+    # Of those that are sorted.
+
+    def below(self, key: bytes) -> int:
+        """How many are. ``key`` may be the beginning of keys, here and below."""
+        return int(self._keys.searchsorted(key))
+
+    def up_to(self, key: bytes) -> int:
+        count = self.below(key)
+        is_there = count < len(self) and self.key(count) == key
+        return int(self._keys.searchsorted(key + _MARK, "right")) if is_there else count
+
+    def distinct(self) -> Pairs:
+        """Each key once."""
+        are_first = np.ones(len(self), bool)
+        are_first[1:] = self._keys[1:] != self._keys[:-1]
+        return self if are_first.all() else self[are_first]
+
+    def by_prefix(self, size: int) -> Iterator[tuple[bytes, Pairs]]:
+        """Those that begin with the same ``size`` bytes, and these."""
+        if not self:
+            return
+        prefixes = self._keys.astype(f"S{size}")
+        changes = np.flatnonzero(prefixes[1:] != prefixes[:-1]) + 1
+        for begin, end in pairwise((0, *changes.tolist(), len(self))):
+            yield self.key(begin)[:size], self[begin:end]
+
+
+def _objects(values: list[bytes]) -> Column:
+    return np.fromiter(values, object, len(values))

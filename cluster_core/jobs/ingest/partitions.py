@@ -1,0 +1,316 @@
+"""What a restore asks of the leaders of partitions: to enter a mode, and to take keys.
+
+Each request names the turn of its mode (``replication/mode.py``), and a leader compares it with
+that of its own log in the turn of the loop in which it proposes. So nothing of a restore is written
+before a partition was found empty, nor after it was opened or emptied, however late it comes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import Annotated, Final, TypeVar
+
+import msgspec
+
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.types import GroupId, NodeId, group_of
+from cluster_core.errors import (
+    AlreadyExists,
+    Conflict,
+    InvalidRequest,
+    NoLeader,
+    OutcomeUnknown,
+    Overloaded,
+    Unavailable,
+)
+from cluster_core.graph.unique import index_of
+from cluster_core.jobs.ingest.backpressure import Allowance
+from cluster_core.jobs.ingest.external_sort import by_table, chunks_of, encoded_parts
+from cluster_core.jobs.ingest.key_buffer import Gathering
+from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.mode import Mode
+from cluster_core.replication.mvcc_gc import VERSIONED
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.rpc import decoded
+from cluster_core.storage import keys
+from cluster_core.txn.idempotency import decode_remembered
+
+__all__ = ["TIMEOUT_S", "DataGroup", "Partitions", "Piece", "all_of", "pieces_of"]
+
+TIMEOUT_S: Final = 20.0
+"""Of one request. All are busy, and nobody waits but the restore."""
+
+TRIES_MAX: Final = 4
+RETRY_S: Final = 0.2
+
+PIECE_BYTES: Final = 64 << 10
+"""Keys and values in one, unless it is a single pair."""
+
+PARCEL_BYTES: Final = 512 << 10
+"""Pieces in one request, and one more."""
+
+BYTES_UNDER_WAY_MAX: Final = 24 << 20
+"""From this node to another: less than the queue to a peer holds."""
+
+_GRAPH: Final = (*VERSIONED, keys.VERSION)
+_REQUESTS: Final = (keys.DEDUPE, keys.ANSWER)
+_CONTESTED: Final = b"".join((keys.UNIQUE, *_REQUESTS))
+"""Tables in which one key may come with several values."""
+_SORTED: Final = b"".join(table for table in _GRAPH if table not in _CONTESTED)
+
+_T = TypeVar("_T")
+
+DataGroup = Annotated[int, msgspec.Meta(ge=1, lt=1 << 16)]
+"""That of a partition."""
+
+
+class _Enter(msgspec.Struct, array_like=True, frozen=True):
+    """``empties``: what was restored goes; ``forgets``: Idempotency-Keys too."""
+
+    group: DataGroup
+    mode: Mode
+    empties: bool = False
+    forgets: bool = False
+
+
+class Piece(msgspec.Struct, array_like=True, frozen=True):
+    """``run`` is encoded (``pair_batch.py``): many wait, and objects that wait make all others slow."""
+
+    group: DataGroup
+    turn: int
+    run: bytes
+    is_contested: bool
+    lingers: bool
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_group: Final = msgspec.msgpack.Decoder(DataGroup).decode
+_decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
+_decode_parcel: Final = msgspec.msgpack.Decoder(list[Piece]).decode
+_decode_twins: Final = msgspec.msgpack.Decoder(list[int]).decode
+
+
+async def all_of(works: Iterable[Awaitable[_T]]) -> list[_T]:
+    """What all give. Raises the first error, but only when none is at work any more."""
+    outcomes = await asyncio.gather(*works, return_exceptions=True)
+    results = []
+    for outcome in outcomes:
+        if isinstance(outcome, BaseException):
+            raise outcome
+        results.append(outcome)
+    return results
+
+
+class Partitions:
+    """See the module. Whatever fails may be asked for again."""
+
+    def __init__(self, router: Router, clock: HybridClock, partition_count: int) -> None:
+        self.count = partition_count
+        self._router = router
+        self._clock = clock
+        self._groups = [group_of(partition) for partition in range(partition_count)]
+        self._served: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {}
+        self._under_way: defaultdict[NodeId | None, Allowance] = defaultdict(
+            partial(Allowance, BYTES_UNDER_WAY_MAX)
+        )
+        self._gathering = Gathering(self._load)
+        self.serve("restore.empty", self._serve_empty)
+        self.serve("restore.enter", self._serve_enter)
+        self.serve("restore.parcel", self._serve_parcel)
+
+    def serve(self, method: str, serve: Callable[[NodeId, bytes], Awaitable[bytes]]) -> None:
+        self._served[method] = serve
+        self._router.mesh.handle(method, serve)
+
+    async def ask(self, group: GroupId, method: str, request: object) -> bytes:
+        """What the leader of ``group`` answers."""
+        body, deadline = _encode(request), within(TIMEOUT_S)
+        return await self._router.at_leader(
+            group, deadline, lambda node: self._ask_at(node, method, body, deadline)
+        )
+
+    async def _ask_at(self, node: NodeId, method: str, body: bytes, deadline: float) -> bytes:
+        if node == self._router.node_id:
+            return await self._served[method](node, body)
+        return await self._router.mesh.request(node, method, body, deadline=deadline)
+
+    async def insist(self, group: GroupId, method: str, request: object) -> bytes:
+        """As :meth:`ask`, for a step of much work that a passing error would have begun anew."""
+        for _ in range(TRIES_MAX - 1):
+            with suppress(OutcomeUnknown, Overloaded, Unavailable):
+                return await self.ask(group, method, request)
+            await asyncio.sleep(RETRY_S)
+        return await self.ask(group, method, request)
+
+    # Modes.
+
+    async def require_empty(self) -> None:
+        """Raise AlreadyExists where any has data. It changes nothing, and promises nothing."""
+        await all_of(self.ask(group, "restore.empty", group) for group in self._groups)
+
+    async def enter(self, mode: Mode, *, empties: bool = False, forgets: bool = False) -> None:
+        """Return when the logs of all have ``mode``, or a later one. Raises AlreadyExists where one
+        that has data is to be restored."""
+        await all_of(
+            self.ask(group, "restore.enter", _Enter(group, mode, empties, forgets))
+            for group in self._groups
+        )
+
+    async def _serve_empty(self, peer: NodeId, body: bytes) -> bytes:
+        _require_empty(*self._router.leading(_decode_group(body)))
+        return b""
+
+    async def _serve_enter(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_enter(body)
+        replica, evaluation = self._router.leading(asked.group)
+        if evaluation.mode.turn >= asked.mode.turn:
+            await confirm(replica)
+            return b""
+        tables: tuple[bytes, ...] = ()
+        if asked.mode.name == "restoring":
+            _require_empty(replica, evaluation)
+            tables = _GRAPH  # followers may not have collected their deletions, which would hide
+        elif asked.empties and evaluation.mode.name == "restoring":
+            tables = (*_GRAPH, *_REQUESTS) if asked.forgets else _GRAPH
+        draft = self._draft(replica)
+        draft.enter(asked.mode)
+        for table in tables:
+            prefix = keys.table_prefix(asked.group, table)
+            draft.clear(prefix, keys.after(prefix))
+        await replica.propose(draft, within(TIMEOUT_S))
+        return b""
+
+    def restoring(self, group: GroupId, turn: int) -> tuple[Replica, Evaluation]:
+        """As :meth:`Router.leading`. Raises Conflict unless its log is at this ``turn``."""
+        replica, evaluation = self._router.leading(group)
+        if (evaluation.mode.name, evaluation.mode.turn) != ("restoring", turn):
+            raise Conflict("this restore is over")
+        return replica, evaluation
+
+    async def propose(self, group: GroupId, turn: int, fill: Callable[[Draft], None]) -> None:
+        """Return when an entry is applied that was filled while the log was at this ``turn``."""
+        replica, _ = self.restoring(group, turn)
+        replica.require_room()
+        draft = self._draft(replica)
+        fill(draft)
+        await (replica.propose(draft, within(TIMEOUT_S)) if draft else confirm(replica))
+
+    def _draft(self, replica: Replica) -> Draft:
+        draft = replica.draft()
+        draft.advance(self._clock.now())
+        return draft
+
+    # Keys.
+
+    async def put(self, pieces: list[Piece]) -> tuple[int, ...]:
+        """Return when their groups have them: gathered, or what is contested in its place. The
+        answer has the unique indexes in which another vertex has one of these keys."""
+        answers = await all_of(map(self._put, self._parcels(pieces)))
+        return tuple(sorted({index for twins in answers for index in twins}))
+
+    def _parcels(self, pieces: list[Piece]) -> list[list[Piece]]:
+        """Those for one node go together: a request costs as much as 200 keys do."""
+        parcels: list[list[Piece]] = []
+        filling: dict[NodeId | None, tuple[list[Piece], int]] = {}
+        for piece in pieces:
+            node = self._router.ready_leader(piece.group)
+            parcel, size = filling.get(node, ([], PARCEL_BYTES))
+            if size >= PARCEL_BYTES or node is None:
+                parcel, size = [], 0
+                parcels.append(parcel)
+            parcel.append(piece)
+            filling[node] = parcel, size + len(piece.run)
+        return parcels
+
+    async def _put(self, parcel: list[Piece]) -> list[int]:
+        node = self._router.ready_leader(parcel[0].group)
+        size = 0 if node == self._router.node_id else sum(len(piece.run) for piece in parcel)
+        await self._under_way[node].room(size)
+        with self._under_way[node].taken(size):
+            answers = await self._deliver(parcel)
+        return [index for answer in answers for index in decoded(answer, _decode_twins)]
+
+    async def _deliver(self, parcel: list[Piece]) -> list[bytes]:
+        """Where a leader is another by now, each piece looks for its own. Some then come twice."""
+        if (node := self._router.ready_leader(parcel[0].group)) is not None:
+            with suppress(NoLeader):
+                body = _encode(parcel)
+                return [await self._ask_at(node, "restore.parcel", body, within(TIMEOUT_S))]
+        return await all_of(self.ask(piece.group, "restore.parcel", [piece]) for piece in parcel)
+
+    async def _serve_parcel(self, peer: NodeId, body: bytes) -> bytes:
+        parcel = _decode_parcel(body)
+        for piece in parcel:
+            self.restoring(piece.group, piece.turn)[0].require_room()
+        answers = await all_of(map(self._take, parcel))
+        return _encode([index for twins in answers for index in twins or ()])
+
+    def _take(self, piece: Piece) -> Awaitable[list[int] | None]:
+        if piece.is_contested:
+            return self._contest(piece)
+        return self._gathering.add(piece.group, piece.turn, piece.run, lingers=piece.lingers)
+
+    async def _load(self, group: GroupId, turn: int, runs: list[bytes]) -> None:
+        def gather(draft: Draft) -> None:
+            run = Pairs.merged(list(map(Pairs.decode, runs)))
+            _require_own(group, {table for table, _ in by_table(run)}, _SORTED)
+            draft.gather(chunks_of(group, run, draft.index))
+
+        await self.propose(group, turn, gather)
+
+    async def _contest(self, piece: Piece) -> list[int]:
+        pairs = list(Pairs.decode(piece.run))
+        _require_own(piece.group, {key[:3] for key, _ in pairs}, _CONTESTED)
+        replica, evaluation = self.restoring(piece.group, piece.turn)
+        draft, twins = self._draft(replica), set()
+        for key, value in pairs:
+            there = evaluation.plain(key)
+            if key[2:3] == keys.UNIQUE and there not in (None, value):
+                twins.add(index_of(key[3:]))
+            elif there is None or (there != value and _is_later(value, there)):
+                draft.put(key, value)
+        await (replica.propose(draft, within(TIMEOUT_S)) if draft else confirm(replica))
+        return sorted(twins)
+
+
+def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
+    """Also deletions count: what they hide can still be read as of an earlier time."""
+    if evaluation.is_writing or any(
+        next(replica.scan(table), None) for table in (keys.ENTITY, keys.UNIQUE)
+    ):
+        raise AlreadyExists(
+            "this cluster has nodes, or the history of some that were deleted: only a cluster "
+            "without data is restored or loaded, so found a new one"
+        )
+
+
+def pieces_of(pairs: list[Pairs], turn: int, *, lingers: bool) -> list[Piece]:
+    """For the groups that their keys begin with. ``lingers``: as in ``key_buffer.py``."""
+    if not (some := list(filter(None, pairs))):
+        return []
+    contested, others = Pairs.merged(some).parted_by(_CONTESTED)
+    return [
+        Piece(int.from_bytes(group), turn, run, part is contested, lingers)
+        for part in (contested, others)
+        for group, own in part.by_prefix(2)
+        for _, run in encoded_parts(own, PIECE_BYTES)
+    ]
+
+
+def _require_own(group: GroupId, found: set[bytes], tables: bytes) -> None:
+    """Raise InvalidRequest for what would harm the replica, or another one."""
+    if not found <= {keys.table_prefix(group, bytes((table,))) for table in tables}:
+        raise InvalidRequest("these are no keys of this partition")
+
+
+def _is_later(entry: bytes, other: bytes) -> bool:
+    """Of what was remembered under one Idempotency-Key."""
+    is_later: bool = decode_remembered(entry).timestamp > decode_remembered(other).timestamp
+    return is_later

@@ -1,0 +1,325 @@
+"""What operators ask of a restore: to begin, how far it is, to go on all the same, to give up. And
+what the client of a first load does: it sends the pages itself, and says when that was all.
+
+Each may be asked again by who has not heard the answer.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Final, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster_core.catalog.api_keys import ANYBODY, ApiKey, ApiKeys, id_of
+from cluster_core.catalog.indexes import INDEXES_MAX
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, first_of_ms, parse_timestamp, rfc3339
+from cluster_core.common.ports import Engine
+from cluster_core.common.status import Obstacle, RestoreStatus
+from cluster_core.common.types import Digest, NodeId, Timestamp
+from cluster_core.errors import (
+    AlreadyExists,
+    BackupDamaged,
+    InvalidRequest,
+    KotobaError,
+    NotFound,
+    TooLarge,
+    Unavailable,
+)
+from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.graph.values import invalid
+from cluster_core.jobs.archive.chains import Chain
+from cluster_core.jobs.archive.manifests import ArchivedKey
+from cluster_core.jobs.archive.targets import Targets, canonical
+from cluster_core.jobs.ingest.driver import Driver, chain_in, give_up
+from cluster_core.jobs.ingest.job import JOB_KEY, Job, decode_job, encode_job, sum_bytes
+from cluster_core.jobs.ingest.partitions import Partitions
+from cluster_core.jobs.ingest.segment_loader import Pages
+from cluster_core.jobs.ingest.verifier import Checking
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.router import Router, confirm
+
+__all__ = ["INITIAL_PATTERN", "Restores", "begun", "given_up", "newest_job"]
+
+INITIAL_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}$"
+
+JOB_BYTES_MAX: Final = 1 << 20
+"""It is in an entry of the meta group's log every second. A thousand API keys take a sixth."""
+
+_NEVER: Final = "this cluster was never restored"
+
+
+class _Asked(msgspec.Struct, array_like=True, frozen=True):
+    """Of the job that there is. An obstacle is to be passed; ``initial`` and ``total`` go with
+    ``finish``."""
+
+    what: Literal["give_up", "finish", "damaged", "differs", "waiting"]
+    initial: str = ""
+    total: Digest = b""
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_asked: Final = msgspec.msgpack.Decoder(_Asked).decode
+
+
+class Restores:
+    """See the module."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        router: Router,
+        engine: Engine,
+        clock: HybridClock,
+        config: ClusterConfig,
+        partition_count: int,
+        *,
+        targets: Targets,
+        api_keys: ApiKeys,
+        on_change: Callable[[Job], None],
+    ) -> None:
+        self._meta = meta
+        self._clock = clock
+        self._config = config
+        self._targets = targets
+        self._api_keys = api_keys
+        self.partitions = Partitions(router, clock, partition_count)
+        self.pages = Pages(self.partitions, router.mesh, targets, config)
+        self.driver = Driver(
+            meta,
+            self.partitions,
+            self.pages,
+            Checking(self.partitions, engine),
+            targets=targets,
+            api_keys=api_keys,
+            clock=clock,
+            on_change=on_change,
+        )
+        meta.serve("restore.begin", self._serve_begin)
+        meta.serve("restore.job", self._serve_job)
+        meta.serve("restore.change", self._serve_change)
+
+    # Beginning.
+
+    async def restore(
+        self,
+        target: str,
+        *,
+        cluster: str | None,
+        as_of: Timestamp | None,
+        with_keys: bool,
+        forget_keys: bool,
+        deadline: Callable[[], float],
+    ) -> RestoreStatus:
+        """``deadline`` is asked when the target has answered, which may take its time."""
+        chain = await chain_in(self._targets, target, cluster, as_of)
+        self._require_fit(chain)
+        last = chain.backups[-1]
+        is_alike = last.partition_count == self.partitions.count
+        is_open = self._api_keys.identify(None, may_be_old=True) is ANYBODY
+        are_found = is_alike and (with_keys if last.api_keys else is_open)
+        expire = chain.as_of + first_of_ms(self._config.replication.dedupe_retention_ms)
+        job = Job(
+            as_of=chain.as_of,
+            target=canonical(target),
+            cluster=last.span.cluster,
+            indexes=tuple(
+                IndexDefinition(
+                    0,
+                    one.label,
+                    one.property,
+                    IndexState.BUILDING,
+                    0,
+                    one.unique,
+                    one.name,
+                    one.for_relationships,
+                )
+                for one in last.indexes
+            ),
+            api_keys=tuple(map(_api_key, last.api_keys)) if with_keys else (),
+            keeps_keys=is_alike and not forget_keys,
+            wait_until=0 if are_found or forget_keys else expire,
+        )
+        if len(encode_job(job)) > JOB_BYTES_MAX:
+            raise BackupDamaged(
+                "backup.json names more indexes or API keys than a cluster can have"
+            )
+        return await self._begin(job, deadline())
+
+    def _require_fit(self, chain: Chain) -> None:
+        had, has = chain.backups[-1].partition_count, self.partitions.count
+        if has % had:
+            raise InvalidRequest(
+                f"the backup is of {had} partitions and this cluster has {has}: found one with "
+                f"--partition-count {had}, or a multiple of it"
+            )
+        if self._clock.ahead(chain.as_of) > first_of_ms(AHEAD_MS_MAX):
+            raise InvalidRequest(
+                f"the backup is of {rfc3339(chain.as_of)}, which is in the future: set the clocks "
+                "of this cluster right"
+            )
+
+    async def load(self, initial: str, deadline: float) -> RestoreStatus:
+        """Begin a first load."""
+        if not re.fullmatch(INITIAL_PATTERN, initial):
+            why = "must be 1 to 64 letters, digits, dots, hyphens or underscores"
+            raise invalid([{"where": "initial", "why": why}])
+        return await self._begin(Job(as_of=0, initial=initial), deadline)
+
+    async def _begin(self, job: Job, deadline: float) -> RestoreStatus:
+        decided: Job = decode_job(await self._meta.ask("restore.begin", encode_job(job), deadline))
+        return decided.status()
+
+    async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
+        """A cluster that is at work is asked before any of its partitions refuses a write."""
+        asked = decode_job(body)
+        before = newest_job(self._meta.leading()[1])
+        if before is None or before.is_over:
+            await self.partitions.require_empty()
+        return await self._change(lambda *seen: begun(asked, *seen))
+
+    # While it is under way.
+
+    def known(self) -> RestoreStatus | None:
+        """As this node has it, which may be old."""
+        job = self.driver.applied()
+        return None if job is None else job.status()
+
+    async def status(self, deadline: float) -> RestoreStatus:
+        return (await self._job(deadline)).status()
+
+    async def insist(self, state: Obstacle, deadline: float) -> RestoreStatus:
+        return (await self._ask(_Asked(state), deadline)).status()
+
+    async def give_up(self, deadline: float) -> RestoreStatus:
+        return (await self._ask(_Asked("give_up"), deadline)).status()
+
+    async def add_page(self, initial: str, packed: bytes, deadline: float) -> int:
+        """Return how many rows it has, when the partitions have them."""
+        job = await self._job(deadline)
+        _require_loading(job, initial)
+        return await self.pages.load_firsts(packed, job.turn, job.as_of)
+
+    async def finish(self, initial: str, total: int, deadline: float) -> RestoreStatus:
+        return (await self._ask(_Asked("finish", initial, sum_bytes(total)), deadline)).status()
+
+    async def _job(self, deadline: float) -> Job:
+        job: Job = decode_job(await self._meta.ask("restore.job", b"", deadline))
+        return job
+
+    async def _serve_job(self, peer: NodeId, body: bytes) -> bytes:
+        replica, evaluation = self._meta.leading()
+        job = evaluation.plain(JOB_KEY)
+        await confirm(replica)
+        if job is None:
+            raise NotFound(_NEVER)
+        return job
+
+    async def _ask(self, asked: _Asked, deadline: float) -> Job:
+        job: Job = decode_job(await self._meta.ask("restore.change", _encode(asked), deadline))
+        return job
+
+    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_asked(body)
+
+        def changed(job: Job | None, evaluation: Evaluation, draft: Draft) -> Job:
+            if job is None:
+                raise NotFound(_NEVER)
+            match asked.what:
+                case "give_up":
+                    return given_up(job, evaluation, draft)
+                case "finish":
+                    return _finished(job, asked, self.partitions.count)
+                case obstacle:
+                    return _insisted(job, obstacle)
+
+        return await self._change(changed)
+
+    async def _change(self, change: Callable[[Job | None, Evaluation, Draft], Job]) -> bytes:
+        """``change`` writes to the draft only where it gives another job."""
+        replica, evaluation = self._meta.leading()
+        before, draft = newest_job(evaluation), self._meta.draft(replica)
+        try:
+            job = change(before, evaluation, draft)
+        except KotobaError:
+            await confirm(replica)
+            raise
+        if job == before:
+            await confirm(replica)
+        else:
+            draft.put(JOB_KEY, encode_job(job))
+            await self._meta.propose(replica, draft)
+        return encode_job(job)
+
+
+def newest_job(evaluation: Evaluation) -> Job | None:
+    value = evaluation.plain(JOB_KEY)
+    return None if value is None else decode_job(value)
+
+
+def begun(asked: Job, before: Job | None, evaluation: Evaluation, draft: Draft) -> Job:
+    if before is not None and not before.is_over:
+        is_same = (before.target, before.initial) == (asked.target, asked.initial)
+        if is_same and asked.as_of in (0, before.as_of) and before.state != "emptying":
+            return before
+        raise AlreadyExists(
+            "another restore is under way: kotoba restore --watch shows it, --give-up ends it"
+        )
+    if evaluation.mode.name != "open":
+        raise evaluation.mode.refusal()
+    named = {
+        (one.label, one.property, one.unique)
+        for one in (*evaluation.definitions.values(), *asked.indexes)
+    }
+    if len(named) > INDEXES_MAX:
+        why = f"with those of the backup there would be more than {INDEXES_MAX} indexes"
+        raise TooLarge(why, limit=INDEXES_MAX)
+    mode, now = evaluation.mode.next("restoring"), draft.timestamp
+    draft.enter(mode)
+    return replace(asked, turn=mode.turn, began=now, as_of=asked.as_of or now)
+
+
+def _insisted(job: Job, seen: Obstacle) -> Job:
+    """Past what is in the way now, and no further: what the operator has not been told he has not
+    allowed."""
+    if job.state != seen:
+        raise InvalidRequest(f"the state of the restore is {job.state}, not {seen}")
+    match seen:
+        case "damaged":
+            return replace(job, state="loading", passes_over=True, problem="")
+        case "differs":
+            return replace(job, state="waiting")
+        case "waiting":
+            return replace(job, wait_until=0)
+
+
+def given_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
+    if job.state in ("opening", "done"):
+        raise InvalidRequest("the cluster is open by now, and clients may have written to it")
+    return job if job.state in ("emptying", "given_up") else give_up(job, evaluation, draft)
+
+
+def _finished(job: Job, asked: _Asked, partition_count: int) -> Job:
+    if (job.initial, job.total) == (asked.initial, asked.total) and job.initial:
+        return job
+    _require_loading(job, asked.initial)
+    return replace(job, state="checking", total=asked.total, count=partition_count)
+
+
+def _require_loading(job: Job, initial: str) -> None:
+    if not initial or job.initial != initial:
+        raise NotFound("no such first load is under way")
+    if job.state in ("preparing", "indexing"):
+        raise Unavailable("the cluster prepares for the first load")
+    if job.state != "loading":
+        raise InvalidRequest(f"this first load takes nothing more: it is {job.state}")
+
+
+def _api_key(key: ArchivedKey) -> ApiKey:
+    digest, expires = bytes.fromhex(key.sha256), key.expires_at
+    until = None if expires is None else parse_timestamp(expires)
+    return ApiKey(id_of(digest), key.name, key.role, digest, parse_timestamp(key.created_at), until)

@@ -1,0 +1,199 @@
+"""From a page to the partitions: records, pointers, the entries of edges, Idempotency-Keys.
+
+Any node does it, for any page, in any order. What depends on which version is the last (labels,
+values, unique keys) is left for when all are there (``verifier.py``).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
+from cluster_core.errors import BackupDamaged, KotobaError
+from cluster_core.graph.blocks import NONCE_BYTES
+from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
+from cluster_core.graph.operations import check_size
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.rows import (
+    Row,
+    bounded_content_of,
+    home_of,
+    record_of,
+    require_dag_cbor,
+    sum_of,
+)
+from cluster_core.jobs.archive.segments import Firsts, Page, RequestKey, decode_firsts
+from cluster_core.jobs.archive.targets import Targets
+from cluster_core.jobs.ingest.backpressure import Allowance
+from cluster_core.jobs.ingest.batch_encoder import Packing
+from cluster_core.jobs.ingest.job import Job, Tally, sum_bytes
+from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.partitions import TIMEOUT_S, Partitions, pieces_of
+from cluster_core.replication.rpc import Mesh, decoded
+from cluster_core.txn.idempotency import (
+    Remembered,
+    decode_remembered,
+    encode_remembered,
+    remembered_key,
+)
+
+__all__ = ["Pages", "in_turns", "pairs_of"]
+
+BYTES_PER_TURN: Final = 64 << 10
+"""Of blocks between two pauses: 400 small rows take 6 ms, and so many links 15."""
+USUAL_BYTES_PER_TURN: Final = 384 << 10
+"""Of those that go the short way: 2,500 edges take 4 ms, and rows with many properties 20."""
+UNPACKED_BYTES_MAX: Final = 32 << 20
+"""Of the pages of a first load that a node works on, and one more: a small one may hold 16 MiB."""
+
+
+class _Fetch(msgspec.Struct, array_like=True, frozen=True):
+    """One page of a backup; the rest is as in the job."""
+
+    span: Span
+    name: Digest
+    target: str
+    turn: int
+    as_of: Timestamp
+    keeps_keys: bool
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_fetch: Final = msgspec.msgpack.Decoder(_Fetch).decode
+_decode_tally: Final = msgspec.msgpack.Decoder(Tally).decode
+
+
+async def in_turns(rows: list[Row]) -> AsyncIterator[Row]:
+    """With pauses by their sizes, and one at first: their page was decoded in this turn."""
+    unpaused = BYTES_PER_TURN
+    for row in rows:
+        if unpaused >= BYTES_PER_TURN:
+            await asyncio.sleep(0)
+            unpaused = 0
+        yield row
+        unpaused += len(row.block) + len(row.entity)
+
+
+def pairs_of(row: Row, partition_count: int, limits: LimitConfig) -> list[Pair]:
+    """The keys that follow from ``row`` alone, in whichever partitions. Raises BackupDamaged."""
+    record, ends, lives = b"", row.ends, row.version is not None
+    if lives:
+        content = bounded_content_of(row, limits)
+        record, ends = record_of(row, content.kind), content.ends
+    elif ends is not None and len(ends.label.encode()) > limits.label_bytes_max:
+        raise BackupDamaged("a page has the deletion of an edge whose label is too long")
+    group = group_of(home_of(row.entity, ends, partition_count))
+    pairs = version_pairs(group, row.entity, row.version, row.written, record)
+    if ends is not None:
+        pairs += edge_pairs(row.entity, *ends, row.written, partition_count, lives=lives)
+    return pairs
+
+
+def _remembered(key: RequestKey, partition_count: int) -> list[Pair]:
+    """The answer to an operation of a batch comes with an entry that leads to it: the backup may
+    have that only as it was renewed after the moment that is restored."""
+    if key.partition >= partition_count:
+        raise BackupDamaged("a page has an Idempotency-Key of no partition")
+    group, batch = group_of(key.partition), key.name[:NONCE_BYTES]
+    pairs = [(remembered_key(group, key.name), key.entry)]
+    if batch != key.name:
+        entry = Remembered(decode_remembered(key.entry).fingerprint, [], key.written)
+        pairs.append((remembered_key(group, batch), encode_remembered(entry)))
+    return pairs
+
+
+class Pages:
+    """See the module."""
+
+    def __init__(
+        self, partitions: Partitions, mesh: Mesh, targets: Targets, config: ClusterConfig
+    ) -> None:
+        self._partitions = partitions
+        self._mesh = mesh
+        self._targets = targets
+        self._limits = config.limits
+        self._retention = first_of_ms(config.replication.dedupe_retention_ms)
+        self._unpacked = Allowance(UNPACKED_BYTES_MAX)
+        mesh.handle("restore.page", self._serve_page, cancellable=True)
+
+    @property
+    def nodes(self) -> list[NodeId]:
+        """Those that share the work."""
+        return sorted({self._mesh.node_id, *self._mesh.peers})
+
+    async def fetch(self, job: Job, span: Span, name: Digest, number: int) -> Tally:
+        """Have a page of a backup loaded by the node whose turn it is, else by any other: one may
+        not reach the target. Raises BackupDamaged only where none has another reason."""
+        body = _encode(_Fetch(span, name, job.target, job.turn, job.as_of, job.keeps_keys))
+        nodes, errors = self.nodes, []
+        first = number % len(nodes)
+        for node in nodes[first:] + nodes[:first]:
+            try:
+                tally: Tally = decoded(await self._ask(node, body), _decode_tally)
+            except KotobaError as error:
+                errors.append(error)
+            else:
+                return tally
+        raise min(errors, key=lambda error: isinstance(error, BackupDamaged))
+
+    async def _ask(self, node: NodeId, body: bytes) -> bytes:
+        if node == self._mesh.node_id:
+            return await self._serve_page(node, body)
+        return await self._mesh.request(node, "restore.page", body, deadline=within(3 * TIMEOUT_S))
+
+    async def _serve_page(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_fetch(body)
+        page = await Shelf(self._targets.open(asked.target)).page(asked.span, asked.name)
+        return _encode(await self.load(page, asked.turn, asked.as_of, keeps_keys=asked.keeps_keys))
+
+    async def load(
+        self, page: Page, turn: int, as_of: Timestamp, *, keeps_keys: bool, lingers: bool = True
+    ) -> Tally:
+        """Return when the partitions have all of ``page`` up to ``as_of``. Raises BackupDamaged
+        before they get anything of it. ``lingers``: as in ``key_buffer.py``."""
+        rows = [row for row in page.rows if row.written <= as_of]
+        keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
+        later = sum_of([row for row in page.rows if row.written > as_of])
+        tally = Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))
+        pairs = await self._pairs_of(*Firsts.among(rows), are_ours=True)
+        if keeps_keys:
+            count = self._partitions.count
+            pairs.append(Pairs.of([pair for key in keys for pair in _remembered(key, count)]))
+        pieces = pieces_of(pairs, turn, lingers=lingers)
+        del page, rows, pairs  # tens of thousands of objects, and the pieces will wait
+        await self._partitions.put(pieces)
+        return tally
+
+    async def load_firsts(self, packed: bytes, turn: int, as_of: Timestamp) -> int:
+        """As :meth:`load`, of a page that a client has made; how many rows it has."""
+        await self._unpacked.room()
+        firsts = decode_firsts(packed, as_of)
+        check_size(max(firsts.blocks, key=len, default=b""), self._limits)
+        rows = len(firsts.names)
+        with self._unpacked.taken(sum(map(len, firsts.blocks))):
+            pairs = await self._pairs_of(firsts, [], are_ours=False)
+            pieces = pieces_of(pairs, turn, lingers=True)
+            del firsts, pairs
+            await self._partitions.put(pieces)
+        return rows
+
+    async def _pairs_of(self, firsts: Firsts, others: list[Row], *, are_ours: bool) -> list[Pairs]:
+        """``are_ours``: a cluster has written them, in whichever version."""
+        packing = Packing(self._partitions.count, self._limits)
+        for some in firsts.parts(USUAL_BYTES_PER_TURN):
+            await asyncio.sleep(0)
+            others += map(some.row, packing.add(some))
+        pairs: list[Pair] = []
+        async for row in in_turns(others):
+            pairs += pairs_of(row, self._partitions.count, self._limits)
+            if not are_ours:
+                require_dag_cbor(row)
+        return [*packing.pairs, Pairs.of(pairs)]

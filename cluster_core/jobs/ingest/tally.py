@@ -1,0 +1,222 @@
+"""What the check (``verifier.py``) makes of the keys that it reads: tallies, and more keys.
+
+First versions without an index are counted many at a time, as ``batch_encoder.py`` has made them. All
+others go the long way.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from operator import add
+from typing import Final, NamedTuple
+
+from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
+from cluster_core.graph.blocks import NONCE_BYTES
+from cluster_core.graph.derived import Pair, edge_pairs, entries_of
+from cluster_core.graph.indexes import PRESENT, Indexes
+from cluster_core.graph.records import (
+    EDGE,
+    VERTEX,
+    edge_ends,
+    is_first_version,
+    record_created_at,
+    record_entity,
+    record_labels,
+    record_version,
+)
+from cluster_core.graph.unique import UniqueIndexes
+from cluster_core.jobs.archive.rows import Row, hash_of, sum_of_digests
+from cluster_core.jobs.ingest.batch_encoder import (
+    DIGEST_BYTES,
+    LABEL_BYTES_MAX,
+    Edges,
+    label_in,
+    labels_in,
+)
+from cluster_core.jobs.ingest.byte_matrix import (
+    Column,
+    Matrix,
+    chosen,
+    cut,
+    matrix_of,
+    np,
+    numbers_in,
+    places_by,
+    rows_passing,
+    side_by_side,
+    sizes_of,
+    strings_in,
+)
+from cluster_core.jobs.ingest.job import Tally, sum_bytes
+from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.storage import keys
+
+__all__ = ["Asked", "Counted", "Records", "count_entries"]
+
+_TIME_BYTES: Final = 8
+_RECORD_KEY: Final = (3, ID_BYTES, _TIME_BYTES)
+_EDGE_RECORD: Final = (1, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, 2)
+_VERTEX_RECORD: Final = (1, DIGEST_BYTES - ID_BYTES, NONCE_BYTES, 2)
+"""The sizes of their fields; the last one of a record says how long its labels are."""
+_KIND_MASK: Final = 0b11
+_ODD: Final = 0x9E3779B97F4A7C15
+"""2^64 over the golden ratio: to multiply by it loses no bit, and moves each far."""
+
+
+class Counted(NamedTuple):
+    """``vertices``: the ids of those that live, or at which entries do, as numbers."""
+
+    tally: Tally
+    vertices: Column
+
+
+def count_entries(names: list[bytes], values: list[bytes]) -> Counted:
+    """Of all versions of some keys of OUT or IN, in order."""
+    sizes, do_live = sizes_of(names), sizes_of(values) > 0
+    balance, ends = 0, [np.empty(0, np.uint64)]
+    for size, at in places_by(sizes):
+        entries = matrix_of(chosen(names, at), size)[:, 2:-_TIME_BYTES]
+        entries = entries[_are_newest(entries) & do_live[at]]
+        balance -= _checksum(entries)
+        ends.append(numbers_in(entries[:, 1 : 1 + ID_BYTES]))
+    return Counted(Tally(balance=balance), np.concatenate(ends))
+
+
+def _are_newest(user_keys: Matrix) -> Column:
+    """Of versions in order: whether each is the first of its key."""
+    whole = user_keys.view(f"S{user_keys.shape[1]}")[:, 0]
+    are_newest = np.ones(len(whole), bool)
+    are_newest[1:] = whole[1:] != whole[:-1]
+    return are_newest
+
+
+def _checksum(entries: Matrix) -> int:
+    """Of keys without group and time: each is stirred, 8 bytes at a time, and all are added."""
+    words = side_by_side(entries, bytes(-entries.shape[1] % 8)).view("<u8")
+    stirred = np.zeros(len(words), np.uint64)
+    for word in words.T:
+        stirred = (stirred ^ word) * _ODD
+        stirred ^= stirred >> 32
+    return int(stirred.sum())
+
+
+class Asked(NamedTuple):
+    """What is the same for all records of a partition. All unique keys get one time, ``as_of``, so
+    that two vertices with the same meet."""
+
+    group: GroupId
+    partition_count: int
+    indexes: Indexes
+    unique: UniqueIndexes
+    as_of: Timestamp
+    is_first_load: bool
+
+
+class Records:
+    """Counts those of a partition, and adds the entries by which they are found to ``pairs``."""
+
+    def __init__(self, asked: Asked) -> None:
+        self.pairs: list[Pairs] = []
+        self._asked = asked
+        self._indexed = {*asked.indexes, *asked.unique}
+
+    def count(self, names: list[bytes], records: list[bytes]) -> Counted:
+        """Of all versions of some keys of ENTITY, in order."""
+        _, ids, times = cut(matrix_of(names, sum(_RECORD_KEY)), *_RECORD_KEY)
+        heads = matrix_of(records, sum(_EDGE_RECORD))
+        forms = heads[:, 0] * _are_newest(ids)  # 0 of what does not live
+        tally, are_counted = Tally(), forms == 0
+        for form, fields, short_way in (
+            (EDGE, _EDGE_RECORD, self._count_edges),
+            (VERTEX, _VERTEX_RECORD, self._count_vertices),
+        ):
+            sizes = numbers_in(cut(heads, *fields)[-1])
+            for size, at in places_by(sizes * ((forms == form) & (sizes <= LABEL_BYTES_MAX))):
+                counted, are_usual = short_way(chosen(records, at), size, ids[at], times[at])
+                are_counted[at] = are_usual
+                tally += counted
+        at = np.flatnonzero(~are_counted)
+        tally += self._count_each([(names[place], records[place]) for place in at.tolist()])
+        return Counted(tally, numbers_in(ids[(forms & _KIND_MASK) == VERTEX]))
+
+    def _count_edges(
+        self, records: list[bytes], size: int, ids: Matrix, times: Matrix
+    ) -> tuple[Tally, Column]:
+        """And of each whether it was counted, here and below. ``size``: of their labels."""
+        heads = matrix_of(records, width := sum(_EDGE_RECORD) + size)
+        _, nonce, source, target, _, label = cut(heads, *_EDGE_RECORD, size)
+        are_usual = rows_passing(label, self._is_plain)
+        edges, at = Edges(label, nonce, source, target).only(are_usual), np.flatnonzero(are_usual)
+        properties = [record[width:] for record in chosen(records, at)]
+        blocks = map(add, strings_in(edges.block_heads()), properties)
+        names = matrix_of([sha256(block).digest() for block in blocks], DIGEST_BYTES)
+        ids, times = ids[at], times[at]
+        if (names[:, :ID_BYTES] != ids).any():  # the long way says that it is damaged
+            return Tally(), np.zeros(len(records), bool)
+        prefix, present = keys.labels_prefix(self._asked.group, EDGE), [PRESENT] * len(at)
+        self.pairs.append(Pairs.of_fields(prefix, edges.text, b"\0", ids, times, values=present))
+        entries = (side_by_side(*edges.entries(table, names)) for table in (keys.OUT, keys.IN))
+        balance = sum(map(_checksum, entries))
+        return Tally(total=self._sum(names, times), edges=len(at), balance=balance), are_usual
+
+    def _is_plain(self, encoded: bytes) -> bool:
+        """Whether this is the label of edges without an index."""
+        label = label_in(encoded)
+        return label is not None and label not in self._indexed
+
+    def _count_vertices(
+        self, records: list[bytes], size: int, ids: Matrix, times: Matrix
+    ) -> tuple[Tally, Column]:
+        heads = matrix_of(records, sum(_VERTEX_RECORD) + size)
+        _, rests, _, _, encoded = cut(heads, *_VERTEX_RECORD, size)
+        labels = list(map(labels_in, strings_in(encoded)))
+        are_usual = np.array([own is not None and self._indexed.isdisjoint(own) for own in labels])
+        at = np.flatnonzero(are_usual)
+        ends = strings_in(side_by_side(ids[at], times[at]))
+        entries = [
+            (keys.label_prefix(self._asked.group, VERTEX, label) + end, PRESENT)
+            for own, end in zip(chosen(labels, at), ends, strict=True)
+            for label in own or ()
+        ]
+        self.pairs.append(Pairs.of(entries))
+        names = side_by_side(ids[at], rests[at])
+        return Tally(total=self._sum(names, times[at]), vertices=len(at)), are_usual
+
+    def _sum(self, names: Matrix, times: Matrix) -> bytes:
+        """Of first versions, whose keys end with ``times``."""
+        if self._asked.is_first_load:
+            return sum_bytes(sum_of_digests(strings_in(names)))
+        rows = strings_in(side_by_side(names, names, ~times, ~times))
+        return sum_bytes(sum_of_digests([sha256(row).digest() for row in rows]))
+
+    def _count_each(self, records: list[Pair]) -> Tally:
+        """The long way."""
+        group, count, indexes, unique, as_of, is_first_load = self._asked
+        pairs, hashes = [], []
+        entries: list[Pair] = []
+        for stored, record in records:
+            name, written = keys.entity_id(stored), keys.split_version(stored)[1]
+            for key, value in entries_of(group, name, record, indexes, unique, count):
+                time = as_of if key[2:3] == keys.UNIQUE else written
+                pairs.append((keys.versioned(key, time), value))
+            row = _row(name, written, record)
+            hashes.append(row.entity if is_first_load else hash_of(row))
+            if ends := edge_ends(record):
+                label = record_labels(record)[0]
+                entries += edge_pairs(name, label, ends[0], ends[1], written, count, lives=True)
+        self.pairs.append(Pairs.of(pairs))
+        edges = len(entries) // 2
+        called_for = count_entries([key for key, _ in entries], [PRESENT] * len(entries)).tally
+        return Tally(
+            total=sum_bytes(sum_of_digests(hashes)),
+            vertices=len(records) - edges,
+            edges=edges,
+            balance=-called_for.balance,
+        )
+
+
+def _row(name: bytes, written: Timestamp, record: bytes) -> Row:
+    """As far as it counts for a sum."""
+    entity = record_entity(name, record)
+    version = entity if is_first_version(record) else record_version(name, record)
+    return Row(entity, version, written, record_created_at(record, written))

@@ -1,0 +1,188 @@
+"""When all pages are in, each partition gets its tables, and its leader walks once over them.
+
+Of each record that lives it writes the labels, values and unique keys, and adds it to the sum. Sums
+know only records, so edges are counted as well: the entries that their records call for must be
+those that there are, over all partitions, and at each entry the vertex must be there.
+
+The walk goes in steps, and any other leader can do the next: it only lacks the ids of the vertices
+that were passed, and looks each up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from array import array
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.ports import DATA, Engine
+from cluster_core.common.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
+from cluster_core.graph.records import VERTEX, record_kind
+from cluster_core.jobs.ingest.byte_matrix import Column, np
+from cluster_core.jobs.ingest.external_sort import STRETCHES
+from cluster_core.jobs.ingest.job import Job, Tally
+from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.partitions import DataGroup, Partitions, Piece, pieces_of
+from cluster_core.jobs.ingest.sst_builder import Tables
+from cluster_core.jobs.ingest.step_cache import Kept
+from cluster_core.jobs.ingest.tally import Asked, Records, count_entries
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.router import confirm
+from cluster_core.replication.rpc import decoded
+from cluster_core.storage import keys, mvcc
+
+__all__ = ["Checking"]
+
+TURN_BYTES: Final = 256 << 10
+"""Keys and values that are looked at in one turn of the loop: 2,000 usual records. Of records that
+have indexes a quarter, for they go the long way."""
+TURN_PAIRS: Final = 4_000
+"""That are made in one, about: a vertex may have a hundred labels, and as many indexes."""
+STEP_TURNS: Final = 12
+"""A step costs a request, a round and an entry of the log."""
+
+_TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
+
+
+class _Step(msgspec.Struct, array_like=True, frozen=True):
+    """From the key ``begin`` on, which is without its group, to the end of its table at most."""
+
+    group: DataGroup
+    turn: int
+    as_of: Timestamp
+    begin: bytes
+    is_first_load: bool
+
+
+class _Found(msgspec.Struct, array_like=True, frozen=True):
+    """``rest`` is where the next step begins; empty at the end of the table."""
+
+    tally: Tally
+    rest: bytes
+
+
+class _Vertices:
+    """The ids of those that a leadership has passed in one turn of its mode, in 8 bytes each. They
+    spare the walk over entries a look-up for each vertex."""
+
+    def __init__(self, evaluation: Evaluation, turn: int) -> None:
+        self.seen_in = (evaluation, turn)
+        self._ids = array("Q")
+
+    def add(self, ids: Column) -> None:
+        """Ascending. Those of a step that comes again, or too late, are left out."""
+        self._ids.frombytes((ids[ids > self._ids[-1]] if self._ids else ids).tobytes())
+
+    def lacks(self, ids: Column) -> Column:
+        """Those of ``ids`` that were not passed."""
+        passed = np.frombuffer(self._ids, np.uint64)
+        if not len(passed):
+            return ids
+        lacking: Column = ids[passed.take(passed.searchsorted(ids), mode="clip") != ids]
+        return lacking
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_step: Final = msgspec.msgpack.Decoder(_Step).decode
+_decode_found: Final = msgspec.msgpack.Decoder(_Found).decode
+
+
+class Checking:
+    """See the module."""
+
+    def __init__(self, partitions: Partitions, engine: Engine) -> None:
+        self._partitions = partitions
+        self._engine = engine
+        self._tables = Tables(partitions, engine)
+        self._passed: Kept[_Vertices] = Kept()
+        partitions.serve("restore.check", self._serve_step)
+
+    async def walk(self, job: Job, group: GroupId) -> Tally:
+        """Over all of a partition, each stretch as soon as its tables are written. Records come
+        first: labels and values follow from them, and are of the next."""
+        tally = Tally()
+        for stretch in STRETCHES:
+            await self._tables.write(group, job.turn, stretch)
+            for table in _TABLES:
+                if stretch[0] <= table < stretch[1]:
+                    tally += await self._walk_table(job, group, table)
+        return tally
+
+    async def _walk_table(self, job: Job, group: GroupId, table: bytes) -> Tally:
+        tally, rest = Tally(), table
+        while rest:
+            step = _Step(group, job.turn, job.as_of, rest, job.is_first_load)
+            answer = await self._partitions.insist(group, "restore.check", step)
+            found: _Found = decoded(answer, _decode_found)
+            tally, rest = tally + found.tally, found.rest
+        return tally
+
+    async def _serve_step(self, peer: NodeId, body: bytes) -> bytes:
+        step = _decode_step(body)
+        replica, evaluation = self._partitions.restoring(step.group, step.turn)
+        table, confirmed = step.begin[:1], confirm(replica)
+        if table not in _TABLES:
+            raise ValueError("no table that is checked")
+        passed = self._passed.take(step.group)
+        if passed is None or passed.seen_in != (evaluation, step.turn):
+            passed = _Vertices(evaluation, step.turn)
+        tally, pieces, rest = await self._count(evaluation, step, passed)
+        await confirmed  # a leader that is deposed may lack pages
+        if rest or table != _TABLES[-1]:
+            self._passed.keep(step.group, passed)
+        twins = await self._partitions.put(pieces)
+        return _encode(_Found(tally + Tally(twins=twins), rest))
+
+    async def _count(
+        self, evaluation: Evaluation, step: _Step, passed: _Vertices
+    ) -> tuple[Tally, list[Piece], bytes]:
+        prefix, table = keys.group_prefix(step.group), step.begin[:1]
+        begin, end = prefix + step.begin, keys.after(prefix + table)
+        has_indexes = evaluation.indexes or evaluation.unique_indexes
+        most = TURN_BYTES // 4 if table == keys.ENTITY and has_indexes else TURN_BYTES
+        tally, size = Tally(), most // 8
+        pieces: list[Piece] = []
+        for _ in range(STEP_TURNS):
+            names, values = self._engine.read(DATA, begin, end, size)
+            if not names:
+                return tally, pieces, b""
+            counted, pairs = self._count_some(evaluation, step, passed, names, values)
+            tally += counted
+            pieces += pieces_of(pairs, step.turn, lingers=False)
+            begin = keys.split_version(names[-1])[0] + keys.ALL_VERSIONS  # the newest was read
+            size = min(most, 8 * size, size * TURN_PAIRS // max(1, sum(map(len, pairs))) + 1)
+            await asyncio.sleep(0)
+        return tally, pieces, begin[len(prefix) :]
+
+    def _count_some(
+        self,
+        evaluation: Evaluation,
+        step: _Step,
+        passed: _Vertices,
+        names: list[bytes],
+        values: list[bytes],
+    ) -> tuple[Tally, list[Pairs]]:
+        """And the entries by which records are found."""
+        if not keys.is_entity(names[0]):
+            tally, ends = count_entries(names, values)
+            return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), []
+        count = self._partitions.count
+        indexes, unique = evaluation.indexes, evaluation.unique_indexes
+        records = Records(Asked(step.group, count, indexes, unique, step.as_of, step.is_first_load))
+        tally, vertices = records.count(names, values)
+        passed.add(vertices)
+        return tally, records.pairs
+
+    def _dangling(self, group: GroupId, ends: Column) -> int:
+        """Of entries at these vertices. One that lies in another partition than its vertex does."""
+        vertices, counts = np.unique(ends, return_counts=True)
+        return sum(
+            count
+            for vertex, count in zip(vertices.tolist(), counts.tolist(), strict=True)
+            if not self._has_vertex(group, vertex.to_bytes(ID_BYTES))
+        )
+
+    def _has_vertex(self, group: GroupId, vertex: EntityId) -> bool:
+        found = mvcc.newest(self._engine, keys.entity(group, vertex))
+        return found is not None and bool(found[1]) and record_kind(found[1]) == VERTEX

@@ -1,0 +1,240 @@
+"""How far the moving of replicas is, for people who wait for it.
+
+Nobody knows all of it. The partition table says which partitions move; the leader of each, how much
+its new replica has by now; the leader of the meta group, which plans (``rebalancer.py``), how much
+there is still to do. So any node asks the last one, and that one asks the others.
+
+**Time left** is what the last copies took, times how many are left: no more than that. Partitions
+have about the same size, since hashes share the graph out among them, and a few are always copied
+at a time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Iterable, Mapping
+from typing import Final, Literal
+
+import msgspec
+
+from cluster_core.catalog.members import Members
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.catalog.placements import Placements
+from cluster_core.common.deadlines import within
+from cluster_core.common.status import MoveStatus, RebalancingStatus
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId, name_of
+from cluster_core.jobs.rebalance.rebalancer import Rebalancer
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.snapshots import Sender
+from cluster_core.topology.placement.layout import Holder
+from cluster_core.topology.placement.table import GroupTable
+
+__all__ = ["Pace", "Progress"]
+
+LOOK_TIMEOUT_S: Final = 1.0
+"""For the leaders of what moves: what one of them does not say in time is left out."""
+
+COPIES_MIN: Final = 4
+"""Fewer say nothing of those to come: the first ones were begun together, and end together."""
+COPIES_MAX: Final = 32
+"""Those before them are forgotten: writes come and go."""
+REST_S: Final = 10.0
+"""When nothing was begun or ended for so long, the next copy begins anew."""
+
+Step = Literal["waiting", "copying", "catching_up", "finishing"]
+
+_STEPS: Final[tuple[Step, ...]] = ("waiting", "copying", "catching_up", "finishing")
+"""In their order."""
+
+
+class _Copies(msgspec.Struct, array_like=True, frozen=True):
+    """What the leader of a group says of its new replicas."""
+
+    group: GroupId
+    targets: list[NodeId]
+    step: Step
+    bytes: int
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_groups: Final = msgspec.msgpack.Decoder(list[GroupId]).decode
+_decode_copies: Final = msgspec.msgpack.Decoder(list[_Copies]).decode
+_decode_status: Final = msgspec.msgpack.Decoder(RebalancingStatus).decode
+
+
+class Pace:
+    """How fast replicas are copied. Pure; times are seconds of one monotonic clock."""
+
+    def __init__(self) -> None:
+        self._ends: deque[float] = deque([0.0], COPIES_MAX + 1)
+        """When the last copies ended; the first is when those behind it began."""
+        self._latest = 0.0
+
+    def begin(self, now: float) -> None:
+        """A partition begins to move."""
+        if now - self._latest > REST_S:
+            self._ends.clear()
+            self._ends.append(now)
+        self._latest = now
+
+    def end(self, now: float) -> None:
+        """One has moved."""
+        self._ends.append(now)
+        self._latest = now
+
+    def seconds_for(self, copies: int, now: float) -> int | None:
+        """How long ``copies`` more will take; None where that cannot be said."""
+        if copies == 0:
+            return 0
+        done = len(self._ends) - 1
+        return None if done < COPIES_MIN else round((now - self._ends[0]) / done * copies)
+
+
+class Progress:
+    """See the module."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        router: Router,
+        members: Members,
+        placements: Placements,
+        rebalancer: Rebalancer,
+        snapshots: Sender,
+    ) -> None:
+        self._meta = meta
+        self._router = router
+        self._members = members
+        self._placements = placements
+        self._rebalancer = rebalancer
+        self._snapshots = snapshots
+        self._pace = Pace()
+        meta.serve("rebalancing.status", self._serve_status)
+        router.mesh.handle("rebalancing.copies", self._serve_copies)
+
+    def note(self, before: GroupTable, after: GroupTable) -> None:
+        """The table of a partition has changed. Every node keeps the time: each may be the next
+        that is asked."""
+        now = asyncio.get_running_loop().time()
+        if before.settled and not after.settled:
+            self._pace.begin(now)
+        elif after.settled and not before.settled:
+            self._pace.end(now)
+
+    async def status(self, deadline: float) -> RebalancingStatus:
+        """As the leader of the meta group sees it. Raises NoLeader, OutcomeUnknown."""
+        return _decode_status(await self._meta.ask("rebalancing.status", b"", deadline))
+
+    # At the meta leader.
+
+    async def _serve_status(self, peer: NodeId, body: bytes) -> bytes:
+        replica, _ = self._meta.leading()
+        await confirm(replica)
+        self._placements.refresh()
+        tables = self._placements.tables
+        members = self._members.applied
+        holders = self._rebalancer.holders(members)
+        left = sum(self._rebalancer.unfinished(members).values())
+        stranded = 0 if left else _stranded(holders, tables)
+        if not (left or stranded or self._rebalancer.has_meta_voters(members, replica)):
+            left = 1  # the last move is the meta group's
+        wanted = self._rebalancer.wanted
+        now = asyncio.get_running_loop().time()
+        status = RebalancingStatus(
+            paused=wanted.paused,
+            leader_zones=list(wanted.leader_zones),
+            moving=await self._moves(),
+            replicas_left=left,
+            seconds_left=None if wanted.paused else self._pace.seconds_for(left, now),
+            stranded=stranded,
+        )
+        return _encode(status)
+
+    async def _moves(self) -> list[MoveStatus]:
+        moving = {
+            group: table
+            for group, table in sorted(self._placements.tables.items())
+            if group != META_GROUP and not table.settled
+        }
+        copies = await self._ask_leaders(list(moving))
+        return [_move(group, table, copies.get(group)) for group, table in moving.items()]
+
+    async def _ask_leaders(self, groups: list[GroupId]) -> dict[GroupId, _Copies]:
+        led: dict[NodeId, list[GroupId]] = {}
+        for group in groups:
+            leader = self._router.leader(group)
+            if leader is not None:
+                led.setdefault(leader, []).append(group)
+        deadline = within(LOOK_TIMEOUT_S)
+        answers = await asyncio.gather(
+            *(self._ask(node, of, deadline) for node, of in sorted(led.items())),
+            return_exceptions=True,
+        )
+        return {
+            copies.group: copies
+            for answer in answers
+            if not isinstance(answer, BaseException)
+            for copies in _decode_copies(answer)
+        }
+
+    async def _ask(self, leader: NodeId, groups: list[GroupId], deadline: float) -> bytes:
+        body = _encode(groups)
+        if leader == self._router.node_id:
+            return await self._serve_copies(leader, body)
+        return await self._router.mesh.request(
+            leader, "rebalancing.copies", body, deadline=deadline
+        )
+
+    # At the leaders of partitions.
+
+    async def _serve_copies(self, peer: NodeId, body: bytes) -> bytes:
+        self._placements.refresh()
+        replicas = self._router.host.replicas
+        asked = [replicas[group] for group in _decode_groups(body) if group in replicas]
+        return _encode([self._copies(replica) for replica in asked if replica.is_leader])
+
+    def _copies(self, replica: Replica) -> _Copies:
+        table = self._placements.tables[replica.group]
+        configuration = replica.raft.configuration
+        lacking = [
+            one
+            for one in table.wanted
+            if one not in (configuration.voters if one in table.voters else configuration.members)
+        ]
+        return _Copies(
+            replica.group,
+            [table.members[one] for one in lacking],
+            min(
+                (self._step(replica, one) for one in lacking), key=_STEPS.index, default="finishing"
+            ),
+            sum(self._snapshots.arrived_bytes(replica.group, one) for one in lacking),
+        )
+
+    def _step(self, replica: Replica, target: ReplicaId) -> Step:
+        if self._snapshots.arrived_bytes(replica.group, target):
+            return "copying"
+        return "catching_up" if replica.raft.match_index(target) else "waiting"
+
+
+def _stranded(holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable]) -> int:
+    """Partitions with a replica at a node that is to have none."""
+    staying = {one.node for one in holders if one.standing in ("place", "keeps", "full")}
+    return sum(
+        not staying.issuperset(table.nodes)
+        for group, table in tables.items()
+        if group != META_GROUP
+    )
+
+
+def _move(group: GroupId, table: GroupTable, copies: _Copies | None) -> MoveStatus:
+    """``copies`` is None where its leader does not say."""
+    leaving = [node for one, node in table.members.items() if one not in table.wanted]
+    return MoveStatus(
+        partition=group - 1,
+        sources=[name_of(node) for node in leaving],
+        targets=[] if copies is None else [name_of(node) for node in copies.targets],
+        step="waiting" if copies is None else copies.step,
+        copied_bytes=0 if copies is None else copies.bytes,
+    )

@@ -1,0 +1,104 @@
+"""The pages of a window, as a node of the source reads them.
+
+Most partitions have a few changes in it, or none. Those with a replica here share pages, and are
+read with few pauses: on a busy node each is a whole turn of the loop, and adds to the lag.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import group_of
+from cluster_core.errors import Unavailable
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.archive.segments import PageDraft, encode_page
+from cluster_core.jobs.backup.backups import Backups
+from cluster_core.jobs.backup.pins import collected
+from cluster_core.jobs.backup.scanner import Scanning
+from cluster_core.jobs.standby.protocol import Place
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.replica import Replica
+
+__all__ = ["Changes"]
+
+ANSWER_BYTES: Final = 256 << 10
+"""Pages of other nodes are added to an answer until it has so many."""
+
+LOOKED_PER_TURN: Final = 200
+"""Some three milliseconds."""
+
+
+class Changes:
+    """See the module. A page of this node has ``page_rows`` at most, and ends an answer."""
+
+    def __init__(
+        self,
+        host: ReplicationHost,
+        closed: ClosedTimestamps,
+        engine: Engine,
+        backups: Backups,
+        *,
+        partition_count: int,
+        page_rows: int,
+    ) -> None:
+        self._host = host
+        self._closed = closed
+        self._engine = engine
+        self._backups = backups
+        self._count = partition_count
+        self._page_rows = page_rows
+        self._looked = 0
+
+    async def pages(
+        self, span: Span, place: Place, deadline: float
+    ) -> tuple[list[bytes], Place | None]:
+        """From ``place`` on, and the place of what remains. Raises Unavailable where the end of
+        ``span`` is not closed, and HistoryCollected."""
+        pages: list[bytes] = []
+        draft, (partition, cursor), size = PageDraft(self._page_rows), place, 0
+        while partition < self._count and not draft.is_full and size < ANSWER_BYTES:
+            replica = self._host.replicas.get(group_of(partition))
+            if replica is not None and self._closed.of(replica.group).timestamp >= span.upto:
+                rest = await self._read_here(replica, span, cursor, draft)
+            else:
+                page = await self._backups.page(
+                    partition, span.after, span.upto, cursor, deadline, by_time=True
+                )
+                rest, size = page.cursor, size + len(page.packed)
+                pages += [] if page.is_empty else [page.packed]
+            partition, cursor = (partition + 1, b"") if rest is None else (partition, rest)
+        if draft.page:
+            pages.append(encode_page(draft.page)[1])
+        return pages, (partition, cursor) if partition < self._count else None
+
+    async def _read_here(
+        self, replica: Replica, span: Span, cursor: bytes, draft: PageDraft
+    ) -> bytes | None:
+        """Add to ``draft``; where to go on in this partition, None at its end."""
+        _require_kept(replica, span)
+        if replica.applied_timestamp <= (span.after or 0):
+            return None  # timestamps ascend along a log
+        scanning = Scanning(self._engine, replica.group - 1, span, 0)
+        for position, rows, requests in scanning.by_time(cursor):
+            for row in rows:
+                draft.add(row)
+            for request in requests:
+                draft.add_key(request)
+            if draft.is_full:
+                return position
+            self._looked += 1
+            if not self._looked % LOOKED_PER_TURN:
+                await asyncio.sleep(0)
+                _require_kept(replica, span)
+        return None
+
+
+def _require_kept(replica: Replica, span: Span) -> None:
+    """Before each turn of reading: a replica may be replaced meanwhile, or collect."""
+    if replica.failed is not None:
+        raise Unavailable(f"the copy of partition {replica.group - 1} went while it was read")
+    if replica.kept_since > (span.after or 0):
+        raise collected(replica.kept_since)

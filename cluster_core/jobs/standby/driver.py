@@ -1,0 +1,202 @@
+"""The leader of the meta group takes a tie from state to state (``state.py``); every node learns from
+it what is closed.
+
+A leader acts on what is applied, and notes each step on condition that the tie is still as it saw
+it. What it was at is dropped as soon as the state changes: a promotion waits for no source.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.status import FollowState
+from cluster_core.common.supervision import report_failure
+from cluster_core.common.types import Timestamp
+from cluster_core.errors import KotobaError, Unavailable
+from cluster_core.jobs.backup.pins import Pins
+from cluster_core.jobs.standby.initial_copy import Copying
+from cluster_core.jobs.standby.partitions import FollowingPartitions
+from cluster_core.jobs.standby.primary import pin_of
+from cluster_core.jobs.standby.protocol import ASK_TIMEOUT_S, Link
+from cluster_core.jobs.standby.puller import Pulling
+from cluster_core.jobs.standby.state import Tie, Ties
+from cluster_core.replication.closed_timestamps import ClosedTimestamps, Point
+from cluster_core.replication.evaluation import Draft, Evaluation
+
+__all__ = ["Driver"]
+
+log = logging.getLogger("kotoba.follow")
+
+LOOK_EVERY_S: Final = 0.05
+REST_S: Final = 0.5
+"""Between two looks at a tie about which nothing is to be done."""
+
+RETRY_S: Final = 0.2
+PASSING_S: Final = 2.0
+"""Trouble is told when it has lasted so long, and then looked into less often."""
+
+_AT_REST: Final = ("open", "fenced", "stopped")
+
+
+class Driver:
+    """See the module."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        ties: Ties,
+        link: Link,
+        partitions: FollowingPartitions,
+        copying: Copying,
+        *,
+        closed: ClosedTimestamps,
+        pins: Pins,
+        api_keys: ApiKeys,
+        clock: HybridClock,
+        limits: LimitConfig,
+        on_change: Callable[[FollowState], None],
+    ) -> None:
+        self._meta = meta
+        self._ties = ties
+        self._link = link
+        self._partitions = partitions
+        self._copying = copying
+        self._closed = closed
+        self._pins = pins
+        self._api_keys = api_keys
+        self._clock = clock
+        self._limits = limits
+        self._on_change = on_change
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        looks, rests = Looks(LOOK_EVERY_S), Looks(REST_S)
+        state, learned = self._ties.applied().state, Tie()
+        at: tuple[Evaluation | None, FollowState] | None = None
+        work: asyncio.Task[None] | None = None
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                tie, replica = self._ties.applied(), self._meta.replica
+                if tie is not learned:
+                    self._learn(learned := tie)
+                if tie.state != state:
+                    self._on_change(state := tie.state)
+                led = None if replica is None else replica.evaluation
+                if at != (at := (led, state)):
+                    if work is not None:
+                        work.cancel()
+                    if led is not None and state not in _AT_REST:
+                        work = tasks.create_task(self._work(state))
+                await (rests if state in _AT_REST else looks).next()
+
+    def _learn(self, tie: Tie) -> None:
+        for group, index in enumerate(tie.indexes, start=1):
+            self._closed.learn(group, Point(tie.applied, index))
+
+    async def _work(self, state: FollowState) -> None:
+        pulling = Pulling(
+            self._meta,
+            self._ties,
+            self._link,
+            self._partitions,
+            self._api_keys,
+            self._clock,
+            self._limits,
+        )
+        lasts_at: float | None = None
+        while (tie := self._ties.applied()).state == state:
+            try:
+                await self._step(tie, pulling)
+                lasts_at = None
+            except KotobaError as error:
+                lasts_at = lasts_at or within(PASSING_S)
+                if within(0) >= lasts_at:
+                    await self._complain(state, error)
+                await asyncio.sleep(RETRY_S)
+            except Exception:
+                report_failure(log, "following failed, and is tried again")
+                await asyncio.sleep(PASSING_S)
+
+    async def _complain(self, state: FollowState, error: KotobaError) -> None:
+        tie = self._ties.applied()
+        if tie.state == state and tie.problem != error.detail:
+            log.warning("%s, and held up: %s", state, error)
+            with suppress(KotobaError):
+                await self._ties.note(tie, replace(tie, problem=error.detail))
+        await asyncio.sleep(REST_S)
+
+    async def _step(self, tie: Tie, pulling: Pulling) -> None:
+        match tie.state:
+            case "copying":
+                await self._copying.step(tie)
+            case "following":
+                await pulling.step(tie)
+            case "switching":
+                await self._switch(tie, pulling)
+            case "promoted":
+                await self._fence(tie)
+            case _:
+                empties = tie.state == "emptying"
+                await self._partitions.enter(self._meta.mode(), tie.applied, empties=empties)
+                await self._ties.go_on(tie, _entered)
+
+    async def _switch(self, tie: Tie, pulling: Pulling) -> None:
+        """The source hands over only when this cluster has all, and keeps what the source will
+        need to follow; this one opens only when the source has handed over."""
+        theirs = (await self._link.ask(tie, "fence", switch=tie.switch)).tie
+        is_ours = theirs.switch == tie.switch and not theirs.is_final
+        if is_ours and theirs.state in ("fencing", "fenced"):
+            has_all = theirs.state == "fenced" and tie.applied >= theirs.fenced_at
+            if await pulling.step(tie) and has_all:  # one more, for the last indexes and keys
+                applied = self._ties.applied().applied
+                await self._pins.keep(pin_of(tie.other), applied, within(ASK_TIMEOUT_S))
+                await self._link.ask(tie, "hand_over", switch=tie.switch)
+        elif is_ours and theirs.state == "handing_over":
+            await asyncio.sleep(LOOK_EVERY_S)
+        elif is_ours and theirs.state in ("following", "stopped"):
+            await self._ties.go_on(tie, lambda *seen: _taken_over(theirs.applied, *seen))
+        else:
+            why = theirs.refusal or "it was taken back at the source"
+            await self._ties.note(tie, replace(tie, state="following", refusal=why, problem=""))
+
+    async def _fence(self, tie: Tie) -> None:
+        theirs = (await self._link.ask(tie, "give_way", switch=tie.switch)).tie
+        if theirs.state == "fencing":
+            await asyncio.sleep(RETRY_S)
+        else:
+            fenced = replace(tie, state="open", fenced_at=theirs.fenced_at, problem="")
+            await self._ties.note(tie, fenced)
+
+
+def _entered(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+    """All partitions have the mode. The time of this entry is above all that they wrote or closed
+    before, for each has answered since."""
+    tie = replace(tie, window=0, problem="")
+    match tie.state:
+        case "fencing":
+            return replace(tie, state="fenced", fenced_at=draft.timestamp)
+        case "handing_over":
+            return replace(tie, state="following", applied=draft.timestamp)
+        case "promoting":
+            return replace(tie, state="promoted")
+        case _:
+            return replace(tie, state="open")
+
+
+def _taken_over(goes_on: Timestamp, tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+    """The old source ``goes_on`` from a time of its own clock: nothing may be written up to it."""
+    if draft.timestamp <= goes_on:
+        raise Unavailable("the clocks of the source are ahead of those here, which is waited for")
+    draft.enter(evaluation.mode.next("open"))
+    return replace(tie, state="opening", problem="")

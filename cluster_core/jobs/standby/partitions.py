@@ -1,0 +1,344 @@
+"""What a follower asks of the leaders of its partitions: to take a window, to build an index, to
+enter a mode.
+
+A window is written where it belongs, under the times of the source. These are above all that is
+closed, so no read sees it until the meta group says that all partitions have it. With each entry
+goes an *undo*, which names what it has written. Three rules:
+
+1. A partition that stops following first undoes the window that the meta group never confirmed.
+   Else half a transaction would outlive its source.
+2. A window is noted in the meta group before any partition gets some of it, and only a confirmed
+   one is followed by another. So whoever goes on writes the same again, and a partition that sees a
+   later window may forget its undos.
+3. Nothing is taken of an earlier window or another turn, however late it comes.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import ID_BYTES, Digest, GroupId, NodeId, Timestamp, group_of
+from cluster_core.errors import Conflict, InvalidRequest
+from cluster_core.graph.derived import Pair, entries_of
+from cluster_core.graph.indexes import IndexDefinition, IndexState, maintained
+from cluster_core.graph.records import EDGE, VERTEX
+from cluster_core.graph.unique import index_of, unique_indexes
+from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, Partitions, all_of
+from cluster_core.jobs.standby.windows import Load, Loads, Version, Window, derived_of
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.mode import Mode
+from cluster_core.replication.mvcc_gc import VERSIONED
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.rpc import decoded
+from cluster_core.storage import keys, mvcc
+
+__all__ = ["FollowingPartitions"]
+
+BUILD_ENTITIES: Final = 500
+"""In one entry of an index that is built: five milliseconds."""
+
+_HEAD: Final = b"window"
+_UNDO: Final = b"undo"
+
+_REPLACED: Final = keys.VERSION + keys.DEDUPE + keys.ANSWER + keys.UNIQUE
+"""Tables in which a window may find a key that it writes."""
+_SENT: Final = _REPLACED + keys.IN + keys.OUT + keys.ASKED
+_EMPTIED: Final = (*VERSIONED, keys.VERSION, keys.CHANGE, keys.DEDUPE, keys.ANSWER, keys.ASKED)
+
+_Undo = dict[bytes, bytes | None]
+"""What each key had before."""
+
+
+class _Head(msgspec.Struct, array_like=True, frozen=True):
+    """The end of the latest window that a partition has seen, and how many undos it has of it."""
+
+    upto: Timestamp = 0
+    undos: int = 0
+
+
+class _Take(msgspec.Struct, array_like=True, frozen=True):
+    group: DataGroup
+    window: Window
+    load: Load
+    stays: bool
+    """It is of an index that is built, at a time that is confirmed."""
+
+
+class _Build(msgspec.Struct, array_like=True, frozen=True):
+    """The entities from ``position`` on, a key of the label index; None: that was all."""
+
+    group: DataGroup
+    window: Window
+    index: IndexDefinition
+    position: bytes | None
+
+
+class _Enter(msgspec.Struct, array_like=True, frozen=True):
+    group: DataGroup
+    mode: Mode
+    applied: Timestamp
+    empties: bool
+
+
+class _Done(msgspec.Struct, array_like=True, frozen=True):
+    """``index`` is applied. ``owners`` are unique keys, which have partitions of their own."""
+
+    index: int
+    owners: list[Pair] = []
+    position: bytes | None = None
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_head: Final = msgspec.msgpack.Decoder(_Head).decode
+_decode_undo: Final = msgspec.msgpack.Decoder(_Undo).decode
+_decode_take: Final = msgspec.msgpack.Decoder(_Take).decode
+_decode_build: Final = msgspec.msgpack.Decoder(_Build).decode
+_decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
+_decode_done: Final = msgspec.msgpack.Decoder(_Done).decode
+
+
+class FollowingPartitions:
+    """See the module. Whatever fails may be asked for again."""
+
+    def __init__(
+        self, partitions: Partitions, router: Router, engine: Engine, clock: HybridClock
+    ) -> None:
+        self.count = partitions.count
+        self._groups = [group_of(partition) for partition in range(self.count)]
+        self._partitions = partitions
+        self._router = router
+        self._engine = engine
+        self._clock = clock
+        partitions.serve("follow.take", self._serve_take)
+        partitions.serve("follow.build", self._serve_build)
+        partitions.serve("follow.enter", self._serve_enter)
+
+    async def _ask(self, method: str, asked: _Take | _Build) -> _Done:
+        done: _Done = decoded(await self._partitions.ask(asked.group, method, asked), _decode_done)
+        return done
+
+    # Windows.
+
+    async def take(
+        self, window: Window, loads: Loads, *, stays: bool = False
+    ) -> dict[GroupId, int]:
+        """Return when all of ``loads`` is applied, with the index of that in each group."""
+        indexes: dict[GroupId, int] = {}
+        owners = Loads(window, self.count)
+
+        async def in_order(group: GroupId) -> None:
+            for load in loads.of[group]:
+                done = await self._ask("follow.take", _Take(group, window, load, stays))
+                indexes[group] = done.index
+                for pair in done.owners:
+                    owners.add_pair(pair)
+
+        await all_of(map(in_order, sorted(loads.of)))
+        return indexes | await self.take(window, owners) if owners.of else indexes
+
+    async def indexes(self, window: Window) -> dict[GroupId, int]:
+        """How far the log of each is applied now."""
+        nothing = Loads(window, self.count)
+        nothing.of = {group: [Load()] for group in self._groups}
+        return await self.take(window, nothing)
+
+    async def _serve_take(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_take(body)
+        replica, evaluation = self._following(asked.group, asked.window)
+        if not asked.load.size:
+            await confirm(replica)
+            return _encode(_Done(replica.applied))
+        prefix = keys.group_prefix(asked.group)
+        if any(key[:2] != prefix or key[2] not in _SENT for key, _ in asked.load.pairs):
+            raise InvalidRequest("these are no keys of this partition")
+        head = _admitted(evaluation, asked.window)
+        own, owners = _parted(self._derived(evaluation, asked.load.versions))
+        replica.require_room()
+        draft = self._draft(replica)
+        undo = _write(draft, evaluation, own + asked.load.pairs)
+        if not asked.stays:
+            draft.put(_undo_key(asked.group, head.upto, head.undos), _encode(undo))
+            head = _Head(head.upto, head.undos + 1)
+        _move_head(draft, evaluation, head)
+        await replica.propose(draft, within(TIMEOUT_S))
+        return _encode(_Done(draft.index, owners))
+
+    def _derived(self, evaluation: Evaluation, versions: list[Version]) -> list[Pair]:
+        """What came before these is applied: each load is waited for."""
+        pairs: list[Pair] = []
+        latest: dict[Digest, tuple[Timestamp, bytes]] = {}
+        for one in versions:
+            key = keys.entity(evaluation.group, one.entity)
+            before = latest.get(key) or mvcc.read_at(self._engine, key, one.written - 1)
+            lived = before if before is not None and before[1] else None
+            pairs += derived_of(one, lived, evaluation, self.count)
+            latest[key] = one.written, one.record
+        return pairs
+
+    def _following(self, group: GroupId, window: Window) -> tuple[Replica, Evaluation]:
+        replica, evaluation = self._router.leading(group)
+        if (evaluation.mode.name, evaluation.mode.turn) != ("following", window.turn):
+            raise Conflict("this following is over")
+        return replica, evaluation
+
+    def _draft(self, replica: Replica) -> Draft:
+        draft = replica.draft()
+        draft.advance(self._clock.now())
+        return draft
+
+    # Indexes.
+
+    async def build(self, turn: int, at: Timestamp, index: IndexDefinition) -> None:
+        """Enter what lives ``at`` the end of the last window, at that time: an entry of a later one
+        would hide what the next windows write."""
+        window = Window(turn, at, at + 1)
+        for group in self._groups:
+            for kind in (VERTEX,) if index.unique else (VERTEX, EDGE):
+                position: bytes | None = keys.label_prefix(group, kind, index.label)
+                while position is not None:
+                    done = await self._ask("follow.build", _Build(group, window, index, position))
+                    owners, position = Loads(window, self.count), done.position
+                    for pair in done.owners:
+                        owners.add_pair(pair)
+                    await self.take(window, owners, stays=True)
+            await self._ask("follow.build", _Build(group, window, index, None))
+
+    async def _serve_build(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_build(body)
+        replica, evaluation = self._following(asked.group, asked.window)
+        known = evaluation.definition(asked.index.id)
+        if known is not None and known.state > IndexState.BUILDING:
+            await confirm(replica)
+            return _encode(_Done(replica.applied))
+        head = _admitted(evaluation, asked.window)
+        pairs, position = self._entries(asked)
+        own, owners = _parted(pairs)
+        replica.require_room()
+        draft = self._draft(replica)
+        state = IndexState.READY if asked.position is None else IndexState.BUILDING
+        if known is None or known.state < state:
+            draft.define(msgspec.structs.replace(asked.index, state=state, since=asked.window.upto))
+        _write(draft, evaluation, own)
+        _move_head(draft, evaluation, head)
+        await replica.propose(draft, within(TIMEOUT_S))
+        return _encode(_Done(draft.index, owners, position))
+
+    def _entries(self, asked: _Build) -> tuple[list[Pair], bytes | None]:
+        """Of the next entities with the label, and where those behind them begin."""
+        if asked.position is None:
+            return [], None
+        group, at, position = asked.group, asked.window.after, asked.position
+        end = keys.after(keys.label_prefix(group, position[3], asked.index.label))
+        found = list(islice(mvcc.scan_at(self._engine, position, end, at), BUILD_ENTITIES))
+        layout = maintained([asked.index]), unique_indexes([asked.index]), self.count
+        pairs = [
+            (keys.versioned(key, at), value)
+            for entity in (user_key[-ID_BYTES:] for user_key, _, _ in found)
+            if (version := mvcc.read_at(self._engine, keys.entity(group, entity), at))
+            for key, value in entries_of(group, entity, version[1], *layout)
+            if key[2:3] != keys.LABEL
+        ]
+        return pairs, found[-1][0] + keys.ALL_VERSIONS if len(found) == BUILD_ENTITIES else None
+
+    # Modes.
+
+    async def enter(self, mode: Mode, applied: Timestamp, *, empties: bool = False) -> None:
+        """Return when the logs of all have ``mode``, or a later one; and none that followed has
+        anything above ``applied``. This node's clock is then above all that they closed before."""
+        await all_of(
+            self._partitions.ask(group, "follow.enter", _Enter(group, mode, applied, empties))
+            for group in self._groups
+        )
+
+    async def _serve_enter(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_enter(body)
+        while True:
+            replica, evaluation = self._router.leading(asked.group)
+            if evaluation.mode.turn >= asked.mode.turn:
+                await confirm(replica)
+                return b""
+            if asked.empties and evaluation.is_writing:
+                raise Conflict("a transaction is not decided yet")
+            head, draft = _head(evaluation), self._draft(replica)
+            if head.undos and head.upto > asked.applied:
+                _undo_last(draft, evaluation, head)
+            else:
+                draft.enter(asked.mode)
+                _move_head(draft, evaluation, _Head())
+                for table in _EMPTIED if asked.empties else ():
+                    prefix = keys.table_prefix(asked.group, table)
+                    draft.clear(prefix, keys.after(prefix))
+            await replica.propose(draft, within(TIMEOUT_S))
+
+
+def _parted(pairs: list[Pair]) -> tuple[list[Pair], list[Pair]]:
+    """Those of the partition itself, and unique keys."""
+    owners = [pair for pair in pairs if pair[0][2:3] == keys.UNIQUE]
+    return [pair for pair in pairs if pair[0][2:3] != keys.UNIQUE] if owners else pairs, owners
+
+
+def _write(draft: Draft, evaluation: Evaluation, pairs: list[Pair]) -> _Undo:
+    undo: _Undo = {}
+    new: list[bytes] = []
+    for key, value in pairs:
+        if key[2] not in _REPLACED:
+            new += key, value
+            undo[key] = None
+            continue
+        there = evaluation.plain(key)
+        if key[2:3] != keys.UNIQUE or _is_owed(evaluation, key, value, there):
+            undo.setdefault(key, there)
+            draft.put(key, value)
+    draft.load(new)
+    return undo
+
+
+def _is_owed(evaluation: Evaluation, key: bytes, owner: bytes, there: bytes | None) -> bool:
+    """One transaction may hand a unique key on: who takes it counts, whichever comes first."""
+    index = evaluation.definition(index_of(key[3:]))
+    return (index is None or index.state < IndexState.DROPPING) and bool(owner or not there)
+
+
+def _head(evaluation: Evaluation) -> _Head:
+    value = evaluation.plain(keys.state(evaluation.group, _HEAD))
+    return _Head() if value is None else _decode_head(value)
+
+
+def _admitted(evaluation: Evaluation, window: Window) -> _Head:
+    """The head with which a partition goes on in ``window``. Raises Conflict."""
+    head = _head(evaluation)
+    if head.upto > window.upto or evaluation.horizon > window.after:
+        raise Conflict("this window is over")
+    return head if head.upto == window.upto else _Head(window.upto)
+
+
+def _move_head(draft: Draft, evaluation: Evaluation, head: _Head) -> None:
+    before = _head(evaluation)
+    if before.upto != head.upto:
+        for number in range(before.undos):
+            draft.delete(_undo_key(evaluation.group, before.upto, number))
+    draft.put(keys.state(evaluation.group, _HEAD), _encode(head))
+
+
+def _undo_key(group: GroupId, upto: Timestamp, number: int) -> bytes:
+    return keys.state(group, _UNDO + upto.to_bytes(8, "big") + number.to_bytes(4, "big"))
+
+
+def _undo_last(draft: Draft, evaluation: Evaluation, head: _Head) -> None:
+    last = _undo_key(evaluation.group, head.upto, head.undos - 1)
+    undo = evaluation.plain(last)
+    assert undo is not None
+    for key, before in _decode_undo(undo).items():
+        if before is None:
+            draft.delete(key)
+        else:
+            draft.put(key, before)
+    draft.delete(last)
+    _move_head(draft, evaluation, _Head(head.upto, head.undos - 1))

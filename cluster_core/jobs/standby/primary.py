@@ -1,0 +1,221 @@
+"""What a cluster answers to one that follows it.
+
+Any node serves pages. A source remembers nothing of a follower but a pin, until that asks it to
+stop writing. Of a planned switch it then decides each step in its meta group, under the switch's
+number: it is fenced once, and either taken back or handed over, never both.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.status import OF_FOLLOWERS
+from cluster_core.common.types import NodeId
+from cluster_core.errors import InvalidRequest, NotFound, Unavailable
+from cluster_core.graph.indexes import IndexState
+from cluster_core.jobs.archive.manifests import Span
+from cluster_core.jobs.backup.backups import Backups
+from cluster_core.jobs.standby.changes import Changes
+from cluster_core.jobs.standby.protocol import ASK_TIMEOUT_S, Answer, Asked, decode_asked, encode
+from cluster_core.jobs.standby.restart_fence import Hearing
+from cluster_core.jobs.standby.state import Tie, Ties
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.evaluation import Draft, Evaluation
+
+__all__ = ["Source", "pin_of"]
+
+_decode_tie: Final = msgspec.msgpack.Decoder(Tie).decode
+
+
+def pin_of(follower: str) -> str:
+    """The name of the pin that keeps history for that cluster."""
+    return (OF_FOLLOWERS + follower)[:64]
+
+
+class Source:
+    """See the module. ``address`` is where this cluster would find one that it hands over to."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        ties: Ties,
+        changes: Changes,
+        closed: ClosedTimestamps,
+        clock: HybridClock,
+        *,
+        cluster_id: str,
+        partition_count: int,
+        backups: Backups,
+        indexes: IndexTable,
+        api_keys: ApiKeys,
+        hearing: Hearing,
+        address: str,
+    ) -> None:
+        self._meta = meta
+        self._ties = ties
+        self._changes = changes
+        self._closed = closed
+        self._clock = clock
+        self._cluster_id = cluster_id
+        self._count = partition_count
+        self._backups = backups
+        self._indexes = indexes
+        self._api_keys = api_keys
+        self._hearing = hearing
+        self._address = address
+        meta.serve("follow.asked", self._serve_change)
+
+    async def answer(self, body: bytes) -> bytes:
+        """Raises NotFound for what is meant for another cluster, and what says why not."""
+        asked, deadline = decode_asked(body), within(ASK_TIMEOUT_S * 0.8)
+        self._require_meant(asked)
+        if asked.what != "give_way":
+            self._hearing.hear(pin_of(asked.follower))
+        answer = Answer(self._cluster_id, 0, self._meta.mode().name)
+        match asked.what:
+            case "begin":
+                answer = await self._begin(asked, answer, deadline)
+            case "copy":
+                answer = await self._copy(asked, answer, deadline)
+            case "window":
+                answer = await self._window(asked, answer, deadline)
+            case "end":
+                with suppress(NotFound):
+                    await self._backups.pins.remove(pin_of(asked.follower), deadline)
+            case _:
+                tie = _decode_tie(await self._meta.ask("follow.asked", body, deadline))
+                answer = replace(answer, tie=tie)
+        return encode(replace(answer, now=self._clock.now()))
+
+    def _require_meant(self, asked: Asked) -> None:
+        if asked.follower == self._cluster_id:
+            raise NotFound("this is the very cluster that asks, which cannot follow itself")
+        if asked.source not in ("", self._cluster_id) or not (
+            asked.source or asked.what == "begin"
+        ):
+            raise NotFound(
+                f"this is the cluster {self._cluster_id}, not {asked.source}; one that was "
+                "restored or recovered is another, and only an empty cluster can follow it"
+            )
+        if asked.partition_count != self._count:
+            raise InvalidRequest(
+                f"the source has {self._count} partitions and the follower "
+                f"{asked.partition_count}: found that with --partition-count {self._count}"
+            )
+
+    def _require_followable(self, asked: Asked) -> None:
+        mode, tie = self._meta.mode().name, self._ties.applied()
+        is_tied = tie.other == asked.follower
+        if mode == "restoring":
+            raise Unavailable("this cluster is being restored or copied, and cannot be followed")
+        if mode == "following":
+            whom = "the one that asks" if is_tied else f"the cluster {tie.other}"
+            raise InvalidRequest(f"this cluster follows {whom}, and cannot be followed itself")
+        if mode == "fenced" and tie.is_final:
+            raise InvalidRequest(f"this cluster was fenced: follow the cluster {tie.other}")
+        if is_tied and tie.state in ("promoting", "promoted"):
+            raise InvalidRequest("this cluster was promoted, and has yet to fence who asks")
+
+    # Pages.
+
+    async def _begin(self, asked: Asked, answer: Answer, deadline: float) -> Answer:
+        """From the time of the answer on, all partitions keep what the follower needs."""
+        self._require_followable(asked)
+        await self._backups.pins.keep(pin_of(asked.follower), None, deadline)
+        return replace(answer, api_keys=list(await self._api_keys.list(deadline)))
+
+    async def _copy(self, asked: Asked, answer: Answer, deadline: float) -> Answer:
+        self._require_followable(asked)
+        partition, cursor = asked.place
+        page = await self._backups.page(partition, None, asked.upto, cursor, deadline)
+        if asked.renews:
+            await self._backups.pins.keep(pin_of(asked.follower), asked.upto, deadline)
+        place = None if page.cursor is None else (partition, page.cursor)
+        return replace(answer, upto=asked.upto, pages=[page.packed], place=place)
+
+    async def _window(self, asked: Asked, answer: Answer, deadline: float) -> Answer:
+        """Indexes are looked up when its end is closed: of a unique one that is listed, no twins
+        can be in it."""
+        self._require_followable(asked)
+        closed = self._closed.among(range(1, self._count + 1))
+        upto = asked.upto or max(asked.after, min(closed, asked.after + asked.span))
+        if upto > asked.after:
+            span = Span(self._cluster_id, asked.after, upto)
+            pages, place = await self._changes.pages(span, asked.place, deadline)
+            answer = replace(answer, pages=pages, place=place)
+        if asked.renews and asked.after <= closed:
+            await self._backups.pins.advance(pin_of(asked.follower), asked.after, deadline)
+        indexes = [
+            one
+            for one in await self._indexes.newest(deadline)
+            if one.state is IndexState.READY and one.since <= asked.after
+        ]
+        api_keys = list(await self._api_keys.list(deadline))
+        return replace(answer, upto=upto, indexes=indexes, api_keys=api_keys)
+
+    # At the leader of the meta group.
+
+    async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
+        asked = decode_asked(body)
+
+        def changed(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+            if asked.what == "hand_over":
+                return self._handed_over(asked, tie, evaluation, draft)
+            change = _fenced if asked.what == "fence" else _given_way
+            return change(asked, tie, evaluation, draft)
+
+        return encode(await self._ties.change(changed))
+
+    def _handed_over(self, asked: Asked, tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+        if (tie.state, tie.other, tie.switch) != ("fenced", asked.follower, asked.switch):
+            return tie
+        if tie.is_final:
+            return tie
+        draft.enter(evaluation.mode.following(self._address))
+        self._api_keys.lend_all(draft, evaluation)
+        self._backups.pins.write(draft, evaluation, pin_of(asked.follower), None)
+        return replace(tie, state="handing_over", address=self._address)
+
+
+def _fenced(asked: Asked, tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+    """For a planned switch. One that is refused is noted too, so that it never begins later."""
+    if tie.other == asked.follower and asked.switch <= tie.switch:
+        return tie
+    if evaluation.mode.name != "open":
+        raise InvalidRequest(f"the source is {evaluation.mode.name}, and cannot hand over")
+    if tie.state != "open":
+        raise Unavailable(f"the source is still {tie.state}")
+    new = Tie(other=asked.follower, switch=asked.switch)
+    if any(one.state is IndexState.BUILDING for one in evaluation.definitions.values()):
+        return replace(new, refusal="an index was not ready at the source; switch when it is")
+    draft.enter(evaluation.mode.next("fenced"))
+    return replace(new, state="fencing")
+
+
+def _given_way(asked: Asked, tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+    """To a follower that was promoted without it."""
+    if tie.state in ("handing_over", "emptying"):
+        raise Unavailable(f"the old cluster is still {tie.state}")
+    match evaluation.mode.name:
+        case "open":
+            draft.enter(evaluation.mode.next("fenced"))
+            return Tie("fencing", asked.follower, applied=tie.applied, is_final=True)
+        case "fenced":
+            return tie if tie.is_final else replace(tie, other=asked.follower, is_final=True)
+        case "following" if (tie.other, tie.switch) == (asked.follower, asked.switch or None):
+            # It has handed over, unheard: the other may have written below where it would go on.
+            why = (
+                "the other cluster was promoted during the switch: empty this one, and follow anew"
+            )
+            return replace(tie, state="stopped", problem=why)
+        case _:
+            return tie

@@ -1,0 +1,193 @@
+"""What a follower asks of its source, what it is answered, and where it asks.
+
+Every question names the cluster that it is meant for, and only that one answers: an address may
+lead to another by now, or home. Each may be repeated, and may come late.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Annotated, Final, Literal
+
+import msgspec
+from msgspec import Meta
+
+from cluster_core.catalog.api_keys import KEYS_MAX, ApiKey, id_of
+from cluster_core.catalog.indexes import INDEXES_MAX
+from cluster_core.common.deadlines import within
+from cluster_core.common.ports import OtherCluster
+from cluster_core.common.types import Timestamp
+from cluster_core.common.wire import UNREADABLE
+from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Unavailable
+from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.jobs.archive.manifests import CLUSTER_PATTERN
+from cluster_core.jobs.archive.rows import is_label
+from cluster_core.jobs.standby.state import Tie
+from cluster_core.replication.mode import ModeName
+
+__all__ = ["ASK_TIMEOUT_S", "Answer", "Asked", "Link", "Place", "decode_asked", "encode"]
+
+ASK_TIMEOUT_S: Final = 10.0
+RENEW_EVERY_S: Final = 30.0
+
+_TEXT_MAX: Final = 1 << 10
+"""Of a sentence, or a name."""
+
+_Time = Annotated[int, Meta(ge=0, lt=1 << 62)]
+_What = Literal["begin", "copy", "window", "fence", "hand_over", "give_way", "end"]
+
+Place = tuple[Annotated[int, Meta(ge=0, lt=1 << 16)], bytes]
+"""A partition, and a cursor in it."""
+
+
+class Asked(msgspec.Struct, array_like=True, frozen=True):
+    """``begin``: keep history for me; ``copy``: a page of all that there was at ``upto``;
+    ``window``: pages of the changes ``after`` a time, ``upto`` another or for ``span`` at most;
+    ``fence``: take no writes until the ``switch`` is over; ``hand_over``: follow me; ``give_way``:
+    I was promoted without you; ``end``: keep nothing for me."""
+
+    what: _What
+    follower: Annotated[str, Meta(pattern=CLUSTER_PATTERN)]
+    partition_count: int
+    source: Annotated[str, Meta(max_length=64)]
+    """Empty in the first question."""
+    after: _Time = 0
+    upto: _Time = 0
+    span: _Time = 0
+    place: Place = (0, b"")
+    renews: bool = False
+    """The pin moves to ``after``, and its lease begins anew."""
+    switch: _Time = 0
+
+
+class Answer(msgspec.Struct, array_like=True, frozen=True):
+    """Each question has the fields that concern it."""
+
+    cluster: Annotated[str, Meta(pattern=CLUSTER_PATTERN)]
+    now: _Time
+    mode: ModeName
+    tie: Tie = Tie()
+    upto: _Time = 0
+    pages: list[bytes] = []
+    place: Place | None = None
+    """Of what remains."""
+    indexes: Annotated[list[IndexDefinition], Meta(max_length=INDEXES_MAX)] = []
+    api_keys: Annotated[list[ApiKey], Meta(max_length=KEYS_MAX)] = []
+
+    def is_sound(self) -> bool:
+        """What goes into the log of the meta group, and into every status, could be a cluster's."""
+        tie, indexes = self.tie, self.indexes
+        names = [one.name for one in indexes if one.name]
+        return (
+            all(map(_is_time, (tie.applied, tie.fenced_at)))
+            and len(tie.refusal) <= _TEXT_MAX
+            and all(map(_is_key, self.api_keys))
+            and all(map(_is_index, indexes))
+            and len({(one.label, one.property, one.unique) for one in indexes}) == len(indexes)
+            and len(set(names)) == len(names)
+        )
+
+
+def _is_time(timestamp: Timestamp) -> bool:
+    return 0 <= timestamp < 1 << 62
+
+
+def _is_key(key: ApiKey) -> bool:
+    is_named = len(key.digest) == 32 and key.id == id_of(key.digest) and len(key.name) <= 64
+    return is_named and _is_time(key.created_at) and (key.expires_at or 0) >= 0
+
+
+def _is_index(index: IndexDefinition) -> bool:
+    names = (index.label, index.property, *index.unique)
+    is_short = max(len(names), *map(len, (*names, index.name))) <= _TEXT_MAX
+    return is_short and all(map(is_label, names)) and index.unique[:1] in ((), (index.property,))
+
+
+encode: Final = msgspec.msgpack.Encoder().encode
+_decode_asked: Final = msgspec.msgpack.Decoder(Asked).decode
+_decode_any_answer: Final = msgspec.msgpack.Decoder(Answer).decode
+
+
+def _decode_answer(body: bytes) -> Answer:
+    answer = _decode_any_answer(body)
+    if not answer.is_sound():
+        raise msgspec.ValidationError("no cluster says that")
+    return answer
+
+
+def decode_asked(body: bytes) -> Asked:
+    """Raises InvalidRequest."""
+    try:
+        return _decode_asked(body)
+    except UNREADABLE:
+        raise InvalidRequest("this is not what a cluster asks that follows") from None
+
+
+class Link:
+    """The follower's side."""
+
+    def __init__(self, other: OtherCluster, cluster_id: str, partition_count: int) -> None:
+        self._other = other
+        self._cluster_id = cluster_id
+        self._partition_count = partition_count
+        self._answered = ""
+        """The address that did last."""
+        self._renew_at = 0.0
+
+    def is_renewal_due(self) -> bool:
+        """True once in a while: to move a pin costs the source an entry in each log."""
+        is_due = within(0) >= self._renew_at
+        if is_due:
+            self._renew_at = within(RENEW_EVERY_S)
+        return is_due
+
+    async def greet(self, address: str) -> Answer:
+        """Begin to follow whoever is there. Raises InvalidRequest that says why not."""
+        if address not in self._other.addresses:
+            raise InvalidRequest(
+                f"{address} is not among the --follow-sources of this node: start all nodes with "
+                "the addresses of the other cluster there"
+            )
+        try:
+            return await self._ask_at(address, self._asked("begin", ""))
+        except KotobaError as error:
+            raise InvalidRequest(error.detail) from None
+
+    async def ask(
+        self,
+        tie: Tie,
+        what: _What,
+        **more: Timestamp | Place | bool,
+    ) -> Answer:
+        """At one address after the other. Raises what the source has said, where it was reached."""
+        asked = msgspec.structs.replace(self._asked(what, tie.other), **more)
+        first = (self._answered, tie.address)
+        errors: list[KotobaError] = []
+        for address in sorted(self._other.addresses, key=lambda one: [one != it for it in first]):
+            try:
+                answer = await self._ask_at(address, asked)
+            except KotobaError as error:
+                errors.append(error)
+            else:
+                self._answered = address
+                return answer
+        none = Unavailable("nodes need --follow-sources, with the addresses of the other cluster")
+        raise min(errors, key=lambda error: isinstance(error, NotFound), default=none)
+
+    def _asked(self, what: _What, source: str) -> Asked:
+        return Asked(what, self._cluster_id, self._partition_count, source)
+
+    async def _ask_at(self, address: str, asked: Asked) -> Answer:
+        """Raises NotFound where it is another cluster, else Unavailable."""
+        try:
+            async with asyncio.timeout(ASK_TIMEOUT_S):
+                return _decode_answer(await self._other.ask(address, encode(asked)))
+        except NotFound as error:
+            raise NotFound(f"{address}: {error.detail[:500]}") from None
+        except KotobaError as error:
+            why = error.detail[:500]
+        except TimeoutError:
+            why = f"no answer within {ASK_TIMEOUT_S:g} s"
+        except UNREADABLE:
+            why = "its answer is not that of a cluster of this version"
+        raise Unavailable(f"{address}: {why}")

@@ -1,0 +1,183 @@
+"""One window after the other, from the source into the partitions (``partitions.py``).
+
+The entry that confirms a window has its end, and the index of each partition's log up to which a
+replica must have applied. That is what every node takes for closed, and so what reads see.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from msgspec.structs import replace
+
+from cluster_core.catalog.api_keys import ApiKeys
+from cluster_core.catalog.indexes import declare_in, drop_in
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
+from cluster_core.common.types import GroupId, Timestamp
+from cluster_core.errors import Unavailable
+from cluster_core.graph.indexes import IndexDefinition, IndexState
+from cluster_core.jobs.archive.segments import decode_page
+from cluster_core.jobs.ingest.segment_loader import in_turns
+from cluster_core.jobs.standby.partitions import FollowingPartitions
+from cluster_core.jobs.standby.protocol import Answer, Link
+from cluster_core.jobs.standby.state import Tie, Ties
+from cluster_core.jobs.standby.windows import Loads, Window
+from cluster_core.replication.evaluation import Draft, Evaluation
+
+__all__ = ["Pulling"]
+
+EVERY_S: Final = 0.25
+"""From one window to the next, once it has caught up: each costs an entry in most logs."""
+
+SPAN_MIN: Final = first_of_ms(1_000)
+SPAN_MAX: Final = first_of_ms(600_000)
+"""Of the source's time in one window. It is short while there is much, so that a promotion has
+little to undo."""
+
+AHEAD_MS_MAX: Final = 5_000
+"""So long a window waits for the clock here: that of the source never moves it."""
+
+HELD_BYTES_MAX: Final = 4 << 20
+
+
+class Pulling:
+    """For one leadership of the meta group, and one state."""
+
+    def __init__(
+        self,
+        meta: MetaGroup,
+        ties: Ties,
+        link: Link,
+        partitions: FollowingPartitions,
+        api_keys: ApiKeys,
+        clock: HybridClock,
+        limits: LimitConfig,
+    ) -> None:
+        self._meta = meta
+        self._ties = ties
+        self._link = link
+        self._partitions = partitions
+        self._api_keys = api_keys
+        self._clock = clock
+        self._limits = limits
+        self._span = SPAN_MIN
+        self._knows_indexes = False
+        """Whether the tie has those of all that was written: an index may have been built since."""
+
+    async def step(self, tie: Tie) -> bool:
+        """True when a window was confirmed; else the indexes had to be seen to first."""
+        began, turn = asyncio.get_running_loop().time(), self._meta.mode().turn
+        renews = self._link.is_renewal_due()
+        answer = await self._link.ask(
+            tie, "window", after=tie.applied, upto=tie.window, span=self._span, renews=renews
+        )
+        window = Window(turn, tie.applied, tie.window or max(answer.upto, tie.applied))
+        if not tie.window:
+            if not await self._match_indexes(tie, turn, answer.indexes):
+                return False
+            await self._await_clock(window.upto)
+            if answer.pages or answer.place:
+                tie = await self._ties.note(tie, replace(tie, window=window.upto))
+        indexes = await self._write(tie, window, answer)
+        await self._confirm(tie, window, indexes, answer)
+        if window.upto - window.after < self._span:
+            await asyncio.sleep(began + EVERY_S - asyncio.get_running_loop().time())
+        self._span = _next_span(self._span, was_much=answer.place is not None, window=window)
+        return True
+
+    async def _await_clock(self, upto: Timestamp) -> None:
+        """What this cluster does from then on is later than all that it has."""
+        while (now := self._clock.now()) <= upto:
+            ahead_ms = wall_of(upto) - wall_of(now)
+            if ahead_ms > AHEAD_MS_MAX:
+                raise Unavailable(
+                    "the clocks of the source are ahead of those here: set them right"
+                )
+            await asyncio.sleep((ahead_ms + 1) / 1000)
+
+    async def _write(self, tie: Tie, window: Window, answer: Answer) -> dict[GroupId, int]:
+        indexes = await self._take(window, answer.pages)
+        while answer.place is not None:
+            answer = await self._link.ask(
+                tie, "window", after=window.after, upto=window.upto, place=answer.place
+            )
+            indexes |= await self._take(window, answer.pages)
+        return indexes if self._knows_indexes else await self._partitions.indexes(window)
+
+    async def _take(self, window: Window, pages: list[bytes]) -> dict[GroupId, int]:
+        indexes: dict[GroupId, int] = {}
+        loads = Loads(window, self._partitions.count)
+        for page in map(decode_page, pages):
+            for request in page.keys:
+                loads.add_request(request)
+            async for row in in_turns(page.rows):
+                loads.add_row(row, self._limits)
+            if loads.size >= HELD_BYTES_MAX:
+                indexes |= await self._partitions.take(window, loads)
+                loads = Loads(window, self._partitions.count)
+        return indexes | await self._partitions.take(window, loads)
+
+    async def _confirm(
+        self, tie: Tie, window: Window, indexes: dict[GroupId, int], answer: Answer
+    ) -> None:
+        known = dict(enumerate(tie.indexes, start=1)) | indexes
+
+        def confirmed(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+            self._api_keys.borrow(draft, evaluation, answer.api_keys)
+            return replace(
+                tie,
+                applied=window.upto,
+                indexes=tuple(known[group] for group in sorted(known)),
+                window=0,
+                seen=answer.now,
+                problem="",
+            )
+
+        await self._ties.go_on(tie, confirmed)
+        self._knows_indexes = True
+
+    async def _match_indexes(self, tie: Tie, turn: int, wanted: list[IndexDefinition]) -> bool:
+        """Whether this cluster has those of the source, ready; if not, it comes nearer to that."""
+        _, evaluation = self._meta.leading()
+        own = _alive(evaluation)
+        if set(map(_meaning, own)) != set(map(_meaning, wanted)):
+            await self._ties.go_on(tie, lambda *seen: _with_indexes(wanted, *seen))
+            return False
+        building = [one for one in own if one.state is IndexState.BUILDING]
+        if building:
+            self._knows_indexes = False
+            await self._ties.note(tie, tie)  # so that they are decided
+            for index in building:
+                await self._partitions.build(turn, tie.applied, index)
+            await asyncio.sleep(EVERY_S)
+        return not building
+
+
+def _next_span(span: int, *, was_much: bool, window: Window) -> int:
+    if was_much or window.upto - window.after < span:
+        return SPAN_MIN
+    return min(2 * span, SPAN_MAX)
+
+
+def _alive(evaluation: Evaluation) -> list[IndexDefinition]:
+    return [one for one in evaluation.definitions.values() if one.state < IndexState.DROPPING]
+
+
+def _meaning(index: IndexDefinition) -> tuple[str, str, tuple[str, ...], str]:
+    """Each cluster gives ids of its own."""
+    return index.label, index.property, index.unique, index.name
+
+
+def _with_indexes(
+    wanted: list[IndexDefinition], tie: Tie, evaluation: Evaluation, draft: Draft
+) -> Tie:
+    meanings = set(map(_meaning, wanted))
+    for index in _alive(evaluation):
+        if _meaning(index) not in meanings:
+            drop_in(draft, index)
+    for index in wanted:
+        declare_in(draft, evaluation, index)
+    return tie

@@ -1,0 +1,303 @@
+"""What operators ask of a cluster that follows, or was followed. Each may be asked again by who has
+not heard the answer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from cluster_core.catalog.api_keys import ApiKey, ApiKeys
+from cluster_core.catalog.indexes import IndexTable
+from cluster_core.catalog.meta_group import MetaGroup
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.hlc import AHEAD_MS_MAX, HybridClock, format_timestamp, wall_of
+from cluster_core.common.ports import Engine, OtherCluster
+from cluster_core.common.status import OF_FOLLOWERS, FollowState, FollowStatus
+from cluster_core.common.types import NodeId, Timestamp
+from cluster_core.errors import AlreadyExists, InvalidRequest, KotobaError, NotFound
+from cluster_core.jobs.backup.backups import Backups
+from cluster_core.jobs.ingest.job import JOB_KEY, Job, encode_job
+from cluster_core.jobs.ingest.restores import Restores, begun, given_up, newest_job
+from cluster_core.jobs.standby.changes import Changes
+from cluster_core.jobs.standby.driver import Driver
+from cluster_core.jobs.standby.initial_copy import Copying
+from cluster_core.jobs.standby.partitions import FollowingPartitions
+from cluster_core.jobs.standby.primary import Source, pin_of
+from cluster_core.jobs.standby.protocol import Link, encode
+from cluster_core.jobs.standby.restart_fence import Hearing
+from cluster_core.jobs.standby.state import Tie, Ties
+from cluster_core.replication.closed_timestamps import ClosedTimestamps
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.router import Router
+from cluster_core.topology.membership.bootstrap import Founding
+
+__all__ = ["Following", "Wish"]
+
+FAREWELL_S: Final = 2.0
+"""To tell the source that it need keep nothing more; else its pin ends with the lease."""
+
+Wish = Literal["show", "switch", "promote", "stop", "empty"]
+
+
+class _Begin(msgspec.Struct, array_like=True, frozen=True):
+    other: str
+    address: str
+    api_keys: list[ApiKey]
+
+
+_decode_begin: Final = msgspec.msgpack.Decoder(_Begin).decode
+_decode_wish: Final = msgspec.msgpack.Decoder(Wish).decode
+_decode_tie: Final = msgspec.msgpack.Decoder(Tie).decode
+
+
+class Following:
+    """Both sides at one node, composed."""
+
+    def __init__(
+        self,
+        *,
+        founding: Founding,
+        meta: MetaGroup,
+        router: Router,
+        closed: ClosedTimestamps,
+        engine: Engine,
+        clock: HybridClock,
+        config: ClusterConfig,
+        other: OtherCluster,
+        backups: Backups,
+        restores: Restores,
+        indexes: IndexTable,
+        api_keys: ApiKeys,
+        size: Callable[[], int],
+        on_change: Callable[[FollowState], None],
+    ) -> None:
+        count = founding.partition_count
+        self.ties = Ties(meta)
+        self._meta = meta
+        self._clock = clock
+        self._pins = backups.pins
+        self._restores = restores
+        self._api_keys = api_keys
+        self._link = Link(other, founding.cluster_id, count)
+        self.hearing = Hearing(meta, self.ties, backups.pins, router.host, size)
+        self.source = Source(
+            meta,
+            self.ties,
+            Changes(
+                router.host,
+                closed,
+                engine,
+                backups,
+                partition_count=count,
+                page_rows=config.backup.page_rows,
+            ),
+            closed,
+            clock,
+            cluster_id=founding.cluster_id,
+            partition_count=count,
+            backups=backups,
+            indexes=indexes,
+            api_keys=api_keys,
+            hearing=self.hearing,
+            address=next(iter(other.addresses), ""),
+        )
+        self.driver = Driver(
+            meta,
+            self.ties,
+            self._link,
+            FollowingPartitions(restores.partitions, router, engine, clock),
+            Copying(meta, self.ties, self._link, restores.pages, clock, count),
+            closed=closed,
+            pins=backups.pins,
+            api_keys=api_keys,
+            clock=clock,
+            limits=config.limits,
+            on_change=on_change,
+        )
+        meta.serve("follow.begin", self._serve_begin)
+        meta.serve("follow.wish", self._serve_wish)
+
+    async def follow(self, address: str, deadline: Callable[[], float]) -> FollowStatus:
+        """``deadline`` is asked anew when the source has answered, which may take its time."""
+        tie = await self._ask("show", deadline())
+        if tie.state in ("copying", "following") and tie.address == address:
+            return self._status(tie)
+        _require_free(tie)
+        await self._require_empty()
+        answer = await self._link.greet(address)
+        if wall_of(self._clock.ahead(answer.now)) > AHEAD_MS_MAX:
+            raise InvalidRequest("the clocks of the source are ahead of those here: set them right")
+        begin = encode(_Begin(answer.cluster, address, answer.api_keys))
+        return self._status(_decode_tie(await self._meta.ask("follow.begin", begin, deadline())))
+
+    async def _require_empty(self) -> None:
+        try:
+            await self._restores.partitions.require_empty()
+        except AlreadyExists:
+            how = "found a new one"
+            if any(pin.name.startswith(OF_FOLLOWERS) for pin in self._pins.known()):
+                how = "another follows this one, and kotoba follow switch there changes places"
+            raise AlreadyExists(
+                f"this cluster has nodes, or their history, and only an empty one can follow: {how}"
+            ) from None
+
+    async def wish(self, wish: Wish, deadline: float) -> FollowStatus:
+        """Raises NotFound where there never was another cluster, InvalidRequest that says why."""
+        before, tie = self.ties.applied(), await self._ask(wish, deadline)
+        if not (tie.other or tie.problem) and wish == "show":
+            raise NotFound("this cluster follows no other, and has not handed over to any")
+        if wish in ("stop", "empty") and before.state in ("copying", "following"):
+            with suppress(KotobaError, TimeoutError):
+                async with asyncio.timeout(FAREWELL_S):
+                    await self._link.ask(before, "end")
+        return self._status(tie)
+
+    async def _ask(self, wish: Wish, deadline: float) -> Tie:
+        return _decode_tie(await self._meta.ask("follow.wish", encode(wish), deadline))
+
+    def known(self) -> FollowStatus | None:
+        """As this node's replica of the meta group has it."""
+        tie = self.ties.applied()
+        return self._status(tie) if tie.other else None
+
+    def _status(self, tie: Tie) -> FollowStatus:
+        """Who is told ``following`` can read, switch and promote."""
+        state = "copying" if tie.state == "following" and not tie.is_whole else tie.state
+        is_behind = state in ("following", "switching", "stopped")
+        now = self._clock.beyond(margin=0, lead=0)
+        return FollowStatus(
+            state=state,
+            cluster=tie.other or None,
+            source=tie.address or None,
+            applied=_text(tie.applied),
+            lag_ms=max(0, wall_of(now) - wall_of(tie.applied)) if is_behind else None,
+            source_seen=_text(tie.seen),
+            rows_copied=tie.copy.rows,
+            fenced_at=_text(tie.fenced_at),
+            unplanned=tie.is_final,
+            switch_refused=tie.refusal or None,
+            problem=tie.problem or None,
+        )
+
+    # At the leader of the meta group.
+
+    async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_begin(body)
+
+        def changed(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+            if tie.state in ("copying", "following") and tie.other == asked.other:
+                return tie
+            _require_free(tie)
+            job = Job(0, initial=f"a copy of {asked.address}", source=asked.address)
+            draft.put(JOB_KEY, encode_job(begun(job, newest_job(evaluation), evaluation, draft)))
+            self._api_keys.borrow(draft, evaluation, asked.api_keys)
+            return Tie("copying", asked.other, asked.address)
+
+        return encode(await self.ties.change(changed))
+
+    async def _serve_wish(self, peer: NodeId, body: bytes) -> bytes:
+        wished = _WISHES[_decode_wish(body)]
+
+        def changed(before: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+            tie = wished(before, evaluation, draft)
+            if tie.state == "emptying":  # nothing is left to keep for who has followed
+                self._pins.write(draft, evaluation, pin_of(tie.other), None)
+            return tie
+
+        return encode(await self.ties.change(changed))
+
+
+def _text(timestamp: Timestamp) -> str | None:
+    return format_timestamp(timestamp) if timestamp else None
+
+
+def _require_free(tie: Tie) -> None:
+    if tie.state != "open":
+        raise AlreadyExists(
+            f"this cluster is {tie.state} (kotoba follow status); before it follows another, "
+            "kotoba follow stop --empty takes away what it has"
+        )
+
+
+def _require_copy(tie: Tie, *states: FollowState) -> None:
+    """Raise InvalidRequest unless it is in one of ``states``, with a graph that reads can see."""
+    if tie.state == "copying" or (tie.state in states and not tie.is_whole):
+        raise InvalidRequest("the first copy is not complete: this cluster has no graph to open")
+    if tie.state not in states:
+        raise InvalidRequest(f"this cluster is {tie.state}: ask the one that follows")
+
+
+def _switched(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+    if tie.state in ("switching", "opening"):
+        return tie
+    _require_copy(tie, "following")
+    return replace(tie, state="switching", switch=max(draft.timestamp, tie.switch + 1), refusal="")
+
+
+def _promoted(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+    """One that was stopped leaves its source alone. What clients have seen of the source after the
+    last window is not here: that is a gap."""
+    if tie.state in ("promoting", "promoted", "opening") or (tie.state == "open" and tie.applied):
+        return tie
+    _require_copy(tie, "following", "switching", "stopped")
+    draft.enter(evaluation.mode.promoted((tie.applied, draft.timestamp)))
+    state: FollowState = "opening" if tie.state == "stopped" else "promoting"
+    return replace(tie, state=state, is_final=True, fenced_at=0, problem="")
+
+
+def _stopped(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+    match tie.state:
+        case "copying":
+            job = newest_job(evaluation)
+            assert job is not None
+            draft.put(JOB_KEY, encode_job(given_up(job, evaluation, draft)))
+            return tie
+        case "following" if not tie.is_whole:
+            return _emptied(tie, evaluation, draft)
+        case "following":
+            return replace(tie, state="stopped", problem="")
+        case "promoted":
+            return replace(tie, state="open", problem="the old cluster was not fenced")
+        case "fencing" | "fenced" if not tie.is_final:
+            draft.enter(evaluation.mode.next("open"))
+            return replace(tie, state="opening", fenced_at=0)
+        case "stopped" | "opening" | "open":
+            return tie
+        case "switching":
+            raise InvalidRequest(
+                "a switch is under way: kotoba follow stop at the source takes it back, and "
+                "kotoba follow promote here does without the source"
+            )
+        case "fencing" | "fenced":
+            raise InvalidRequest(
+                f"the cluster {tie.other} was promoted in the place of this one, which never opens "
+                "again with what it has: kotoba follow stop --empty takes that away"
+            )
+        case _:
+            raise InvalidRequest(f"this cluster is {tie.state}; ask again in a moment")
+
+
+def _emptied(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+    if tie.state in ("copying", "emptying"):
+        return tie if tie.state == "emptying" else _stopped(tie, evaluation, draft)
+    if tie.state not in ("following", "stopped") and not (tie.state == "fenced" and tie.is_final):
+        raise InvalidRequest(
+            f"this cluster is {tie.state}: only one that follows is emptied, or one that a "
+            "promotion has fenced"
+        )
+    draft.enter(evaluation.mode.restored((0, draft.timestamp)))
+    return Tie("emptying", tie.other)
+
+
+_WISHES: Final[dict[Wish, Callable[[Tie, Evaluation, Draft], Tie]]] = {
+    "show": lambda tie, *_: tie,
+    "switch": _switched,
+    "promote": _promoted,
+    "stop": _stopped,
+    "empty": _emptied,
+}

@@ -1,0 +1,139 @@
+"""From the pages of a window to the keys of the partitions. Pure.
+
+A row gives its record, its pointer and the entries of an edge by itself. Labels, values, unique
+keys and the change follow from the version before it too, which the leader of its partition has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, cast
+
+import msgspec
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import Digest, GroupId, Timestamp, group_of, id_of
+from cluster_core.errors import BackupDamaged
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.derived import Pair, entries_of
+from cluster_core.graph.parts import Change, OperationName, encode_change
+from cluster_core.graph.records import VERTEX, record_kind, record_labels, record_version
+from cluster_core.jobs.archive.rows import Row, hash_of, row_of
+from cluster_core.jobs.archive.segments import RequestKey
+from cluster_core.jobs.ingest.segment_loader import pairs_of
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.storage import keys
+from cluster_core.txn.idempotency import remembered_key
+
+__all__ = ["Load", "Loads", "Version", "Window", "derived_of", "group_in"]
+
+LOAD_BYTES: Final = 64 << 10
+"""Keys and values in one entry of a log, and one more row: some milliseconds to derive the rest."""
+
+
+class Window(msgspec.Struct, array_like=True, frozen=True):
+    """All that was written ``after`` one time ``upto`` another; ``turn`` is that of the mode."""
+
+    turn: int
+    after: Timestamp
+    upto: Timestamp
+
+
+class Version(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """A row as its partition stores it; a deletion has an empty record."""
+
+    entity: Digest
+    written: Timestamp
+    record: bytes
+    replaced: bytes | None
+
+
+class Load(msgspec.Struct, array_like=True):
+    """What goes into one entry of a partition's log."""
+
+    versions: list[Version] = []
+    pairs: list[Pair] = []
+    size: int = 0
+
+
+def group_in(key: bytes) -> GroupId:
+    return int.from_bytes(key[:2], "big")
+
+
+class Loads:
+    """What each group is to get of a window, in order."""
+
+    def __init__(self, window: Window, partition_count: int) -> None:
+        self.of: dict[GroupId, list[Load]] = {}
+        self.size = 0
+        self._window = window
+        self._count = partition_count
+
+    def add_row(self, row: Row, limits: LimitConfig) -> None:
+        """Raises BackupDamaged, as the others."""
+        self._require_within(row.written)
+        (key, record), *others = pairs_of(row, self._count, limits)
+        version = Version(row.entity, row.written, record, row.replaced)
+        self._load(key, len(record)).versions.append(version)
+        for pair in others:
+            self.add_pair(pair)
+
+    def add_request(self, request: RequestKey) -> None:
+        self._require_within(request.written)
+        if request.partition >= self._count:
+            raise BackupDamaged("a page has an Idempotency-Key of no partition")
+        group = group_of(request.partition)
+        self.add_pair((remembered_key(group, request.name), request.entry))
+        self.add_pair((keys.asked(group, request.written, request.name), b""))
+
+    def add_pair(self, pair: Pair) -> None:
+        self._load(pair[0], len(pair[1])).pairs.append(pair)
+
+    def _load(self, key: bytes, value_bytes: int) -> Load:
+        loads = self.of.setdefault(group_in(key), [])
+        if not loads or loads[-1].size >= LOAD_BYTES:
+            loads.append(Load())
+        loads[-1].size += len(key) + value_bytes
+        self.size += len(key) + value_bytes
+        return loads[-1]
+
+    def _require_within(self, written: Timestamp) -> None:
+        if not self._window.after < written <= self._window.upto:
+            raise BackupDamaged("the source has sent what is not of the time that was asked for")
+
+
+def derived_of(
+    version: Version,
+    before: tuple[Timestamp, bytes] | None,
+    evaluation: Evaluation,
+    partition_count: int,
+) -> Iterator[Pair]:
+    """Its record, its change, and the entries that come and go with it; ``before`` is what lived
+    until then. Raises BackupDamaged where the source had another."""
+    group, name, written = evaluation.group, id_of(version.entity), version.written
+    if version.replaced != (before and hash_of(row_of(name, *before))):
+        raise BackupDamaged(
+            f"{cid_text(version.entity)} is not here as it was at the source: empty this cluster, "
+            "and let it follow anew"
+        )
+    old = before[1] if before else b""
+    layout = evaluation.indexes, evaluation.unique_indexes, partition_count
+    left = dict(entries_of(group, name, old, *layout)) if old else {}
+    came = dict(entries_of(group, name, version.record, *layout)) if version.record else {}
+    yield keys.versioned(keys.entity(group, name), written), version.record
+    yield keys.change(group, written, name), encode_change(_change(version, old))
+    yield from ((keys.versioned(key, written), b"") for key in left if key not in came)
+    yield from ((keys.versioned(key, written), came[key]) for key in came if key not in left)
+
+
+def _change(version: Version, old: bytes) -> Change:
+    new = version.record
+    verb = "delete" if not new else "update" if old else "create"
+    noun = "node" if record_kind(new or old) == VERTEX else "edge"
+    return Change(
+        cast("OperationName", f"{verb}_{noun}"),
+        version.entity,
+        record_version(id_of(version.entity), new) if new else None,
+        record_labels(new or old),
+        record_labels(old) if old else (),
+    )

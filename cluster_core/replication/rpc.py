@@ -1,0 +1,382 @@
+"""Frames between the nodes: Raft messages one way, requests and their answers both ways.
+
+Every frame carries its sender's clock. A receiver raises its own clock to it before it looks at the
+rest, so a round of heartbeats that is confirmed was also a promise of a majority never to lead with
+an earlier clock (rule: a leader serves T only if a majority acknowledged a clock >= T). For the
+same reason a frame whose clock is too far ahead to be true is dropped unread.
+
+Only *timeless* requests and their answers carry no clock: by them a node finds out whose clock is
+wrong, or who is alive, so they have to pass also when a clock is wrong.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import Transport
+from cluster_core.common.supervision import spawn
+from cluster_core.common.tracing import is_traced, origin_of_work, working_for
+from cluster_core.common.types import NodeId
+from cluster_core.common.wire import UNREADABLE
+from cluster_core.errors import (
+    InternalError,
+    KotobaError,
+    NoLeader,
+    OutcomeUnknown,
+    Refused,
+    error_from_fields,
+)
+from cluster_core.raft.messages import Message
+
+__all__ = ["Mesh", "PromptHandler", "RequestHandler", "decoded", "read_answer"]
+
+log = logging.getLogger("kotoba.mesh")
+
+RAFT: Final = 1
+REQUEST: Final = 2
+REPLY: Final = 3
+ERROR: Final = 4
+CANCEL: Final = 5
+"""Nobody waits for the answer to the request of this id any more."""
+
+NO_ANSWER: Final = 0
+"""The id of a request that asks for no answer."""
+
+RAFT_FRAME_BYTES: Final = 4 << 20
+"""Raft messages that are more than this together travel in several frames. A node that comes back
+may lack a megabyte in each group: a frame of all that is one that no stream would take."""
+
+EXPIRE_EVERY_S: Final = 0.02
+"""How much later than asked for a request may time out."""
+
+
+class Frame(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """``id`` tells which request an answer belongs to; Raft messages have none."""
+
+    kind: int
+    id: int
+    clock: int
+    body: msgspec.Raw
+
+
+class Request(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """``origin``: on whose behalf, see :mod:`cluster_core.common.tracing`."""
+
+    method: str
+    body: bytes
+    origin: dict[str, str] | None = None
+
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode_frame = msgspec.msgpack.Decoder(Frame).decode
+_decode_messages = msgspec.msgpack.Decoder(list[Message]).decode
+_decode_request = msgspec.msgpack.Decoder(Request).decode
+_decode_bytes = msgspec.msgpack.Decoder(bytes).decode
+_decode_fields = msgspec.msgpack.Decoder(dict[str, Any]).decode
+
+RequestHandler = Callable[[NodeId, bytes], Awaitable[bytes]]
+PromptHandler = Callable[[NodeId, int, bytes], None]
+"""Gets the request's id too, and answers it with ``reply`` or ``reply_error``."""
+
+_Answer = TypeVar("_Answer")
+
+
+def decoded(answer: bytes, decode: Callable[[bytes], _Answer]) -> _Answer:
+    """What :meth:`Mesh.request` has brought. Raises OutcomeUnknown where that cannot be read."""
+    try:
+        return decode(answer)
+    except UNREADABLE:
+        raise OutcomeUnknown("the answer of a peer cannot be read") from None
+
+
+def read_answer(
+    answer: asyncio.Future[bytes], decode: Callable[[bytes], _Answer]
+) -> _Answer | None:
+    """What came of :meth:`Mesh.ask`; None for a failure, and for what cannot be read."""
+    if answer.cancelled() or answer.exception() is not None:
+        return None
+    try:
+        return decode(answer.result())
+    except UNREADABLE:
+        return None
+
+
+class Mesh:
+    """This node's side of the peer mesh, above a :class:`~cluster_core.common.ports.Transport`.
+
+    ``on_messages(peer, messages)`` gets the Raft messages. A request is answered by the handler
+    registered for its method; what the handler raises travels back as that error. A request whose
+    peer is lost, or whose answer is late, fails as *unknown*: it may have been executed.
+    ``first_request``: no lower number is given to a request, for an answer to it may be under way.
+    """
+
+    def __init__(
+        self,
+        node_id: NodeId,
+        clock: HybridClock,
+        transport: Transport,
+        on_messages: Callable[[NodeId, list[Message]], None],
+        first_request: int = 0,
+    ) -> None:
+        self.node_id = node_id
+        self._clock = clock
+        self._transport = transport
+        self._on_messages = on_messages
+        self._handlers: dict[str, RequestHandler] = {}
+        self._cancellable: set[str] = set()
+        self._timeless: set[str] = set()
+        self._serving: dict[tuple[NodeId, int], asyncio.Task[None]] = {}
+        """Requests under way here that may be cancelled."""
+        self._prompt: dict[str, PromptHandler] = {}
+        self.last_request = first_request
+        self._pending: dict[int, tuple[NodeId, asyncio.Future[bytes], float]] = {}
+        self._expiring: asyncio.TimerHandle | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._up: set[NodeId] = set()
+        self._is_traced: Final = is_traced()
+
+    def handle(
+        self,
+        method: str,
+        handler: RequestHandler,
+        *,
+        cancellable: bool = False,
+        timeless: bool = False,
+    ) -> None:
+        """``cancellable``: the handler may be given up half-way, when nobody waits for it.
+        ``timeless``: see the module."""
+        assert method not in self._handlers, method
+        self._handlers[method] = handler
+        if cancellable:
+            self._cancellable.add(method)
+        if timeless:
+            self._timeless.add(method)
+
+    def handle_at_once(
+        self, method: str, handler: PromptHandler, *, timeless: bool = False
+    ) -> None:
+        """``handler`` is called before any later frame is looked at, and without a task."""
+        assert method not in self._prompt, method
+        self._prompt[method] = handler
+        if timeless:
+            self._timeless.add(method)
+
+    def send_messages(self, peer: NodeId, messages: list[Message]) -> None:
+        frame = _encode((RAFT, 0, self._clock.latest, messages))
+        if len(frame) > RAFT_FRAME_BYTES and len(messages) > 1:
+            half = len(messages) // 2
+            self.send_messages(peer, messages[:half])
+            self.send_messages(peer, messages[half:])
+            return
+        self._transport.send(peer, frame)
+
+    async def request(self, peer: NodeId, method: str, body: bytes, *, deadline: float) -> bytes:
+        """Ask ``peer``. Raises the error it answers with, NoLeader when there is no connection (so
+        nothing was sent), or OutcomeUnknown."""
+        if peer not in self._up:
+            raise NoLeader(f"there is no connection to {peer}")
+        request_id, answer = self.expect(peer, deadline=deadline)
+        origin = origin_of_work(traced=self._is_traced)
+        self._send_request(peer, request_id, method, body, origin)
+        try:
+            return await answer
+        except asyncio.CancelledError:
+            if method in self._cancellable and peer in self._up:
+                self._send(peer, CANCEL, request_id, None)
+            raise
+        finally:
+            self._pending.pop(request_id, None)
+
+    def ask(
+        self, peer: NodeId, method: str, body: bytes, *, deadline: float
+    ) -> asyncio.Future[bytes]:
+        """As :meth:`request`, without a coroutine."""
+        request_id, answer = self.expect(peer, deadline=deadline)
+        if peer in self._up:
+            self._send_request(peer, request_id, method, body)
+        else:
+            self.forget(request_id)
+            answer.set_exception(NoLeader(f"there is no connection to {peer}"))
+        return answer
+
+    def tell(self, peer: NodeId, method: str, body: bytes) -> None:
+        """A request that asks for no answer, and may be lost."""
+        if peer in self._up:
+            self._send_request(peer, NO_ANSWER, method, body)
+
+    def expect(self, peer: NodeId, *, deadline: float) -> tuple[int, asyncio.Future[bytes]]:
+        """A number that ``peer`` may answer once, and the future of that answer."""
+        self.last_request += 1
+        loop = asyncio.get_running_loop()
+        future: asyncio.Future[bytes] = loop.create_future()
+        self._pending[self.last_request] = (peer, future, deadline)
+        if self._expiring is None:
+            self._expiring = loop.call_later(EXPIRE_EVERY_S, self._expire)
+        return self.last_request, future
+
+    def _expire(self) -> None:
+        """Give up on late answers, and look again while others are waited for. One timer for all
+        requests: one each would cost a tenth of what a forwarded write costs in all."""
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        late = [key for key, (_, _, deadline) in self._pending.items() if deadline <= now]
+        for key in late:
+            _, future, _ = self._pending.pop(key)
+            if not future.done():
+                future.set_exception(OutcomeUnknown("no answer in time"))
+        self._expiring = loop.call_later(EXPIRE_EVERY_S, self._expire) if self._pending else None
+
+    def forget(self, request_id: int) -> None:
+        """Nobody waits for this answer any more."""
+        self._pending.pop(request_id, None)
+
+    def reply(self, peer: NodeId, request_id: int, body: bytes, *, timeless: bool = False) -> None:
+        if request_id == NO_ANSWER:
+            return
+        self._send(peer, REPLY, request_id, body, timeless=timeless)
+
+    def reply_error(self, peer: NodeId, request_id: int, error: KotobaError) -> None:
+        if request_id == NO_ANSWER:
+            return
+        self._send(peer, ERROR, request_id, error.fields())
+
+    def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
+        """Raft messages of a peer that is down are dropped: what is left of a broken stream would
+        make a leader of one whose groups have just begun to elect another. A frame that cannot be
+        read is lost alone."""
+        for data in frames:
+            try:
+                self._on_frame(peer, _decode_frame(data))
+            except UNREADABLE as error:
+                log.error("a frame of %s cannot be read: %s", peer, error)
+
+    def _on_frame(self, peer: NodeId, frame: Frame) -> None:
+        try:
+            self._clock.merge(frame.clock, peer)
+        except Refused:
+            return
+        if frame.kind == RAFT:
+            if peer in self._up:
+                self._on_messages(peer, _decode_messages(frame.body))
+        elif frame.kind == REQUEST:
+            self._start(peer, frame.id, _decode_request(frame.body))
+        elif frame.kind == CANCEL:
+            self._cancel(peer, frame.id)
+        else:
+            self._settle(peer, frame)
+
+    @property
+    def peers(self) -> frozenset[NodeId]:
+        """The nodes to which there is a connection."""
+        return frozenset(self._up)
+
+    def on_peer_up(self, peer: NodeId) -> None:
+        self._up.add(peer)
+
+    def on_peer_down(self, peer: NodeId) -> None:
+        """Requests to ``peer`` will not be answered any more, nor can those of ``peer`` be."""
+        self._up.discard(peer)
+        for node, request_id in sorted(self._serving):
+            if node == peer:
+                self._cancel(node, request_id)
+        lost = [key for key, (node, _, _) in self._pending.items() if node == peer]
+        for key in lost:
+            _, future, _ = self._pending.pop(key)
+            if not future.done():
+                future.set_exception(OutcomeUnknown(f"the connection to {peer} broke"))
+
+    async def close(self) -> None:
+        tasks = sorted(self._tasks, key=lambda task: task.get_name())
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        if self._expiring is not None:
+            self._expiring.cancel()
+        for _, future, _ in self._pending.values():
+            if not future.done():
+                future.set_exception(OutcomeUnknown("this node is stopping"))
+        self._pending.clear()
+        self._up.clear()  # whoever still wants to ask through a closed mesh gets NoLeader
+
+    def _send_request(
+        self,
+        peer: NodeId,
+        request_id: int,
+        method: str,
+        body: bytes,
+        origin: dict[str, str] | None = None,
+    ) -> None:
+        request, timeless = Request(method, body, origin), method in self._timeless
+        self._send(peer, REQUEST, request_id, request, timeless=timeless)
+
+    def _send(
+        self, peer: NodeId, kind: int, request_id: int, body: object, *, timeless: bool = False
+    ) -> None:
+        clock = 0 if timeless else self._clock.latest
+        self._transport.send(peer, _encode((kind, request_id, clock, body)))
+
+    def _settle(self, peer: NodeId, frame: Frame) -> None:
+        pending = self._pending.get(frame.id)
+        if pending is None or pending[0] != peer:
+            return
+        del self._pending[frame.id]
+        if pending[1].done():
+            return
+        try:
+            if frame.kind == REPLY:
+                pending[1].set_result(_decode_bytes(frame.body))
+            else:
+                pending[1].set_exception(error_from_fields(_decode_fields(frame.body)))
+        except UNREADABLE:
+            pending[1].set_exception(OutcomeUnknown(f"the answer of {peer} cannot be read"))
+
+    def _start(self, peer: NodeId, request_id: int, request: Request) -> None:
+        prompt = self._prompt.get(request.method)
+        if prompt is not None:
+            try:
+                prompt(peer, request_id, request.body)
+            except Exception as error:
+                self._fail(peer, request_id, request.method, error)
+            return
+        task = spawn(self._serve(peer, request_id, request), self._tasks)
+        if request.method in self._cancellable:
+            self._serving[peer, request_id] = task
+            task.add_done_callback(lambda _: self._serving.pop((peer, request_id), None))
+
+    def _cancel(self, peer: NodeId, request_id: int) -> None:
+        task = self._serving.get((peer, request_id))
+        if task is not None:
+            task.cancel()
+
+    async def _serve(self, peer: NodeId, request_id: int, request: Request) -> None:
+        try:
+            if request.origin is None:
+                answer = await self._answer(peer, request)
+            else:
+                with working_for(request.origin, request.method, traced=self._is_traced):
+                    answer = await self._answer(peer, request)
+            timeless = request.method in self._timeless
+            self.reply(peer, request_id, answer, timeless=timeless)
+        except Exception as error:
+            self._fail(peer, request_id, request.method, error)
+
+    async def _answer(self, peer: NodeId, request: Request) -> bytes:
+        handler = self._handlers.get(request.method)
+        if handler is None:
+            raise InternalError(f"{self.node_id} knows no request {request.method!r}")
+        return await handler(peer, request.body)
+
+    def _fail(self, peer: NodeId, request_id: int, method: str, error: Exception) -> None:
+        if isinstance(error, UNREADABLE):
+            log.error("the request %s of %s cannot be read: %s", method, peer, error)
+            error = InternalError(f"{method} cannot be read")
+        elif not isinstance(error, KotobaError):
+            log.error("the request %s of %s failed", method, peer, exc_info=error)
+            error = InternalError(f"{method} failed")
+        self.reply_error(peer, request_id, error)

@@ -1,0 +1,186 @@
+"""Tasks that name entities: load, locate, history."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster_core.common.ports import DATA
+from cluster_core.common.types import Digest, EntityId, group_of
+from cluster_core.errors import Unavailable
+from cluster_core.graph.indexes import IndexState, decode_definition
+from cluster_core.graph.records import (
+    is_first_version,
+    record_entity,
+    record_properties,
+    record_version,
+)
+from cluster_core.graph.unique import DROPPED, index_of, lock_of
+from cluster_core.scan.task_context import Work, fitting
+from cluster_core.scan.tasks import (
+    HistoryResult,
+    HistoryTask,
+    LoadResult,
+    LoadTask,
+    Located,
+    LocateResult,
+    LocateTask,
+    OwnersTask,
+    Stored,
+    as_weight,
+)
+from cluster_core.storage import keys
+from cluster_core.storage.mvcc import read_at, versions
+
+__all__ = ["history", "load", "locate", "owners"]
+
+_BURST: Final = 64
+"""Look-ups between two looks at whether it is time to pause."""
+
+
+async def load(task: LoadTask, work: Work) -> LoadResult:
+    """Entities by first CID, at about 6 us each, or versions, at 15."""
+    if task.exact:
+        # The CID of a version that an undecided transaction wrote is on nobody's list of locks.
+        for partition in sorted(set(task.partitions)):
+            await work.settle_all(partition, past_holds=True)
+    else:
+        await work.settle_each(task.partitions, task.names)
+    fits = fitting(task.kind, [], task.where)
+    result = LoadResult(0)
+    size = read = weight = 0
+    for partition, name in zip(task.partitions, task.names, strict=True):
+        stored = (
+            await _named(partition, name, True, work)
+            if task.exact
+            else await work.read_settled(partition, name)
+        )
+        if stored is not None and stored.record:
+            weight += len(stored.record)
+            if not fits(stored.record):
+                stored = None
+        size += _add_wanted(task, result, stored)
+        read += 1
+        if size >= work.budget.bytes:
+            break
+        if read >= _BURST:
+            await work.spend(read, weight)
+            read = weight = 0
+    await work.spend(read, weight)
+    result.scanned = work.scanned
+    return result
+
+
+def _add_wanted(task: LoadTask, result: LoadResult, stored: Stored | None) -> int:
+    """Returns how many bytes the result grew by."""
+    if task.want == "records":
+        result.records.append(stored)
+        return 0 if stored is None else len(stored.record)
+    live = stored if stored is not None and stored.record else None
+    if task.want == "marks":
+        result.marks.append(live is not None)
+    elif task.want == "digests":
+        result.digests.append(None if live is None else record_entity(live.id, live.record))
+    else:
+        assert task.weight is not None
+        found = None if live is None else record_properties(live.record).get(task.weight)
+        result.weights.append(as_weight(found))
+    return 0
+
+
+async def owners(task: OwnersTask, work: Work) -> LoadResult:
+    """None for a key that nobody has. Raises Unavailable where its index is dropped."""
+    await work.settle_each(task.partitions, [lock_of(key) for key in task.keys])
+    result = LoadResult(0)
+    for partition, key in zip(task.partitions, task.keys, strict=True):
+        group = group_of(partition)
+        found = read_at(work.engine, keys.unique(group, key), work.timestamp)
+        index = work.engine.get(DATA, keys.index_definition(group, index_of(key)))
+        if index is not None and decode_definition(index).state >= IndexState.DROPPING:
+            raise Unavailable(DROPPED)
+        result.digests.append(found[1] or None if found else None)
+        await work.spend(1)
+    result.scanned = work.scanned
+    return result
+
+
+async def locate(task: LocateTask, work: Work) -> LocateResult:
+    """An entity lives in one partition, so what one of them knows is not looked for in the next."""
+    found: list[Located] = []
+    missing = list(dict.fromkeys(task.digests))
+    for partition in sorted(set(task.partitions)):
+        if task.thorough:
+            await work.settle_all(partition, past_holds=True)
+        else:
+            await work.settle(partition, missing)
+        missing = await _locate_in(partition, missing, task.exact, work, found)
+    return LocateResult(work.scanned, found)
+
+
+async def _locate_in(
+    partition: int, digests: list[Digest], exact: bool, work: Work, found: list[Located]
+) -> list[Digest]:
+    """Appends to ``found``; returns what this partition does not know."""
+    missing = []
+    for digest in digests:
+        stored = await _named(partition, digest, exact, work)
+        await work.spend(1)
+        if stored is None:
+            missing.append(digest)
+        else:
+            found.append(Located(digest, partition, stored))
+    return missing
+
+
+async def _named(partition: int, digest: Digest, exact: bool, work: Work) -> Stored | None:
+    """The entity, or the version, that ``digest`` names here; see :class:`LocateTask`."""
+    stored = await work.read_settled(partition, digest)
+    if stored is None:
+        entity = work.engine.get(DATA, keys.version(group_of(partition), digest))
+        await work.spend(1)
+        return None if entity is None else await _version(partition, entity, digest, work)
+    if not exact or (stored.record and record_version(stored.id, stored.record) == digest):
+        return stored
+    return await _version(partition, stored.id, digest, work)
+
+
+async def _version(partition: int, entity: EntityId, version: Digest, work: Work) -> Stored | None:
+    """The version ``version`` of ``entity``, unless it is newer than the read or not kept."""
+    for timestamp, record in versions(work.engine, keys.entity(group_of(partition), entity)):
+        await work.spend(1)
+        if record and record_version(entity, record) == version:
+            return Stored(entity, timestamp, record) if timestamp <= work.timestamp else None
+        if timestamp <= work.host.horizon(partition):
+            break  # what is below it may be collected already
+    return None
+
+
+async def history(task: HistoryTask, work: Work) -> HistoryResult:
+    """The versions, newest first; bound ``history`` where the older ones are not kept any more.
+
+    Kept are those above the horizon and the newest below it, however far this replica's collection
+    has come: so every replica gives the same answer.
+    """
+    await work.settle(task.partition, [task.entity])
+    await work.read_settled(task.partition, task.entity)
+    result = HistoryResult(0, [])
+    size = 0
+    key = keys.entity(group_of(task.partition), task.entity)
+    for timestamp, record in versions(work.engine, key):
+        await work.spend(1, len(record))
+        if timestamp > work.timestamp:
+            continue
+        if len(result.versions) >= task.limit:
+            result.bound = "limit"
+            break
+        size += len(record)
+        if size > work.budget.bytes and result.versions:
+            result.bound = "bytes"
+            break
+        result.versions.append(Stored(task.entity, timestamp, record))
+        if is_first_version(record) or timestamp <= work.host.horizon(task.partition):
+            break  # what is below the first version was a namesake's
+    oldest = result.versions[-1] if result.versions else None
+    if result.bound is None and oldest is not None and not is_first_version(oldest.record):
+        result.bound = "history"
+    result.scanned = work.scanned
+    return result

@@ -1,0 +1,119 @@
+"""How an empty store comes to belong to a cluster: it founds one with its peers, or joins theirs.
+
+What is agreed on is on the disk before anybody acts on it (``identity.py``): a store founds once or
+joins once. Who asks to join a second time, for the answer was lost, is the same member.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+
+from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.member_directory import Acquaintances, Known
+from cluster_core.catalog.members import Members
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import within
+from cluster_core.common.ports import Transport
+from cluster_core.common.types import NodeName
+from cluster_core.common.wire import UNREADABLE
+from cluster_core.errors import KotobaError, OutcomeUnknown, Refused, RetryError, Unreachable
+from cluster_core.jobs.rebalance.local_replicas import first_records, newcomer_records
+from cluster_core.topology.membership.bootstrap import Forming, Founding, Join, Profile, form
+from cluster_core.topology.membership.members import founding_members
+
+__all__ = ["JOIN", "admit", "enter"]
+
+JOIN: Final = "join"
+"""The name of the call by which a store asks a member to let it in."""
+
+JOIN_TIMEOUT_S: Final = 5.0
+JOIN_AGAIN_S: Final = 0.5
+
+
+class _Admission(msgspec.Struct, array_like=True, frozen=True):
+    """What a newcomer has to know before it says hello."""
+
+    founding: Founding
+    known: Known
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_profile: Final = msgspec.msgpack.Decoder(Profile).decode
+_decode_admission: Final = msgspec.msgpack.Decoder(_Admission).decode
+
+OnProblem = Callable[[KotobaError | str | None], None]
+
+
+async def enter(
+    forming: Forming,
+    own: Profile,
+    *,
+    identity: Identity,
+    config: ClusterConfig,
+    transport: Transport,
+    on_problem: OnProblem,
+    raise_format: Callable[[int], None],
+) -> Founding:
+    """The cluster that this store belongs to from now on, persisted. ``on_problem`` is told what is
+    in the way, as long as something is. Raises what the store raises."""
+    while True:
+        found = await form(
+            forming,
+            config=config,
+            transport=transport,
+            persist=identity.propose,
+            on_problem=on_problem,
+        )
+        if isinstance(found, Founding):
+            known = Known(founding_members(found))
+            await identity.enter(found, known, first_records(found, own.node_id))
+            return found
+        applicant = msgspec.structs.replace(own, supported_version=forming.protocols.newest)
+        admission = await _ask(found, applicant, transport, on_problem)
+        if admission is not None:
+            member = admission.known.members.of_store(own.store_id)
+            assert member is not None, "who lets us in knows us"
+            raise_format(admission.known.members.cluster_version)
+            await identity.enter(
+                admission.founding, admission.known, newcomer_records(member.number)
+            )
+            return admission.founding
+        await asyncio.sleep(JOIN_AGAIN_S)
+
+
+async def _ask(
+    found: Join, own: Profile, transport: Transport, on_problem: OnProblem
+) -> _Admission | None:
+    """Ask one member after the other to let us in; None when none does."""
+    for address in found.addresses:
+        try:
+            answer = await transport.call(address, JOIN, _encode(own), timeout=JOIN_TIMEOUT_S)
+            return _decode_admission(answer)
+        except (RetryError, OutcomeUnknown, Unreachable) as error:
+            on_problem(error)
+        except KotobaError as error:
+            on_problem(error)
+            return None
+        except UNREADABLE:
+            on_problem(f"the answer of {address} cannot be read: its program is another version")
+    return None
+
+
+async def admit(
+    body: bytes,
+    certified: NodeName | None,
+    *,
+    founding: Founding,
+    members: Members,
+    acquaintances: Acquaintances,
+) -> bytes:
+    """Answer a store that asks to join, at a member. Raises a KotobaError to refuse it."""
+    profile = _decode_profile(body)
+    if certified not in (None, profile.node_id):
+        raise Refused(f"the certificate is that of {certified}, not of {profile.node_id}")
+    await members.join(profile, within(JOIN_TIMEOUT_S))
+    return _encode(_Admission(founding, acquaintances.known()))

@@ -1,0 +1,148 @@
+"""What a node finds out when somebody asks what is wrong with the cluster.
+
+It knows who is there and where everything lies. Of its disk, its clock and what stands around it
+every node knows best itself, so all are asked; the leader of the meta group knows what moves.
+Nobody is waited for longer than ``ANSWERS_S``. What to make of it is for
+:mod:`cluster_core.server.diagnostics`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+import msgspec
+
+from cluster_core.common.deadlines import within
+from cluster_core.common.ports import Clock
+from cluster_core.common.status import VERSION, DamageStatus, IndexStatus
+from cluster_core.common.types import META_GROUP, NodeId, group_of
+from cluster_core.common.wire import UNREADABLE
+from cluster_core.errors import KotobaError
+from cluster_core.server.diagnostics import Facts, PartitionFacts, Report, Surroundings
+from cluster_core.server.health import leaders_of, members_status, replication_lag_ms
+from cluster_core.server.redundancy import redundancy_of
+from cluster_core.server.repair import damage_in
+from cluster_core.server.server import ClusterNode
+
+__all__ = ["Examination"]
+
+ANSWERS_S: Final = 1.5
+"""A node that is silent for a second is known to be: nobody waits for it at all."""
+
+_REPORT: Final = "examination.report"
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_report: Final = msgspec.msgpack.Decoder(Report).decode
+
+T = TypeVar("T")
+
+
+class Examination:
+    """See the module. ``wall`` is the clock of the machine, whether it is believed or not."""
+
+    def __init__(
+        self,
+        node: ClusterNode,
+        wall: Clock,
+        surroundings: Callable[[], Surroundings],
+        own_damage: Callable[[], DamageStatus | None],
+    ) -> None:
+        self._node = node
+        self._wall = wall
+        self._surroundings = surroundings
+        self._own_damage = own_damage
+        node.mesh.handle(_REPORT, self._serve, timeless=True)
+
+    async def facts(self) -> Facts:
+        """Of this moment."""
+        node, deadline = self._node, within(ANSWERS_S)
+        rebalancing, indexes, told = await asyncio.gather(
+            _in_time(node.progress.status(deadline), deadline),
+            _in_time(self._indexes(deadline), deadline),
+            self._ask_peers(deadline),
+        )
+        leaders, redundancy = leaders_of(node), redundancy_of(node)
+        leader = node.router.leader(META_GROUP)
+        reports = {node.node_id: self._report(), **{peer: one for peer, (one, _) in told.items()}}
+        recorded = damage_in(node.acquaintances.members, self._wall.wall_ms())
+        return Facts(
+            own=node.node_id,
+            entrance=node.acquaintances.place_of(node.node_id).for_peers,
+            members=members_status(node).members,
+            leader=None if leader is None or node.liveness.state(leader) == "failed" else leader,
+            replication_factor=node.founding.replication_factor,
+            clock_offset_ms_max=node.config.replication.clock_offset_ms_max,
+            partitions=[
+                PartitionFacts(partition, leaders[group], node.tables[group].voter_nodes)
+                for partition in range(node.founding.partition_count)
+                for group in (group_of(partition),)
+            ],
+            under_replicated={group - 1 for group in redundancy.under_replicated},
+            too_few_voters={group - 1 for group in redundancy.too_few_voters},
+            disks=node.storage.states(),
+            differing=node.comparison.distrusted(),
+            reports=reports,
+            damage=[one.damage for one in reports.values() if one.damage is not None] + recorded,
+            clocks={node.node_id: (0, 0), **{peer: ahead for peer, (_, ahead) in told.items()}},
+            timekeepers=node.acquaintances.members.timekeepers,
+            rebalancing=rebalancing,
+            indexes=indexes or (),
+            restore=node.restores.known(),
+            backups=node.backups.known(),
+            pins=node.backups.pins.known(),
+            follow=node.following.known(),
+            history_retention_s=node.config.replication.history_retention_ms / 1000,
+        )
+
+    async def _indexes(self, deadline: float) -> list[IndexStatus]:
+        """Where some are unique: others are never in conflict, and asking takes two rounds."""
+        known = self._node.indexes.known()
+        return (
+            await self._node.indexes.statuses(deadline) if any(one.unique for one in known) else []
+        )
+
+    async def _ask_peers(self, deadline: float) -> dict[NodeId, tuple[Report, tuple[int, int]]]:
+        peers = sorted(self._node.mesh.peers)
+        answers = await asyncio.gather(
+            *(_in_time(self._ask(peer, deadline), deadline) for peer in peers)
+        )
+        return {peer: answer for peer, answer in zip(peers, answers, strict=True) if answer}
+
+    async def _ask(self, peer: NodeId, deadline: float) -> tuple[Report, tuple[int, int]]:
+        """What it says, and by how much its wall clock is ahead: at least, and at most."""
+        asked = self._wall.wall_ms()
+        answer = await self._node.mesh.request(peer, _REPORT, b"", deadline=deadline)
+        answered, report = self._wall.wall_ms(), _decode_report(answer)
+        return report, (report.wall_ms - answered, report.wall_ms - asked)
+
+    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
+        return _encode(self._report())
+
+    def _report(self) -> Report:
+        node = self._node
+        members, damage = node.acquaintances.members.present, self._own_damage()
+        return Report(
+            version=VERSION,
+            wall_ms=self._wall.wall_ms(),
+            disk_bytes=node.engine.disk_bytes(),
+            disk_free_bytes=node.engine.disk_free_bytes(),
+            reserve_bytes=node.engine.reserve_bytes,
+            sync_ms=round(node.host.sync_ms, 1),
+            unheard=[one for one in members if not node.liveness.is_heard(one)],
+            strayed_ms=node.clocks.strayed_ms,
+            lag_ms=replication_lag_ms(node),
+            surroundings=self._surroundings(),
+            failing_tasks=node.supervisor.failing(),
+            damage=damage if damage is not None and damage.state != "repairing" else None,
+        )
+
+
+async def _in_time(answer: Awaitable[T], deadline: float) -> T | None:
+    """None where it does not come, or cannot be read."""
+    try:
+        async with asyncio.timeout_at(deadline):
+            return await answer
+    except (KotobaError, TimeoutError, *UNREADABLE):
+        return None

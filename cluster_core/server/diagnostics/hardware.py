@@ -1,0 +1,125 @@
+"""Clocks and disks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from statistics import median_low
+from typing import Final
+
+from cluster_core.common.types import name_of
+from cluster_core.server.diagnostics.facts import Facts, Issue
+from cluster_core.server.diagnostics.wording import duration, less_at, listed
+
+__all__ = [
+    "clock_wrong",
+    "disk_failed",
+    "disk_full",
+    "disk_nearly_full",
+    "disk_slow",
+    "timestamps_ahead",
+]
+
+FREE_SHARE_MIN: Final = 0.1
+"""Of what the store has and what is free. Less, and a compaction may fill the disk."""
+RESERVES_FREE_MIN: Final = 4
+"""Room for so many reserves (``StorageConfig.reserve_bytes``): writes are refused at a half."""
+SLOW_SYNC_MS: Final = 100.0
+"""A write waits for it. A hard disk takes some 10 ms, an SSD less than 2."""
+
+
+def clock_wrong(facts: Facts) -> Iterator[Issue]:
+    """By what is certain: an answer that took long may have been given at any time meanwhile."""
+    judges = [facts.clocks[node] for node in facts.timekeepers if node in facts.clocks]
+    if not judges:
+        return
+    right = median_low([(least + most) // 2 for least, most in judges])
+    for node, (least, most) in sorted(facts.clocks.items()):
+        off_ms = max(least - right, right - most)
+        if off_ms > facts.clock_offset_ms_max:
+            is_ahead = least > right
+            side = "ahead of" if is_ahead else "behind"
+            then = ": it leads nothing until it is set right" if is_ahead else ""
+            yield Issue(
+                code="clock_wrong",
+                severity="warning",
+                summary=f"the clock of {name_of(node)} is {off_ms / 1000:.1f} s {side} the "
+                f"others{then}",
+                action="Let that machine take its time from the network",
+                command="timedatectl set-ntp true",
+                nodes=[name_of(node)],
+            )
+
+
+def timestamps_ahead(facts: Facts) -> Iterator[Issue]:
+    for node, report in sorted(facts.reports.items()):
+        if report.strayed_ms:
+            yield Issue(
+                code="timestamps_ahead",
+                severity="warning",
+                summary=f"the timestamps of {name_of(node)} are "
+                f"{duration(report.strayed_ms / 1000)} ahead of all clocks, by a clock that was "
+                "wrong: nodes that are not as far refuse them until then",
+                action="Set all clocks right, and wait until they are as far",
+                command="timedatectl set-ntp true",
+                nodes=[name_of(node)],
+            )
+
+
+def disk_failed(facts: Facts) -> Iterator[Issue]:
+    for node, state in sorted(facts.disks.items()):
+        if state == "failed" and not facts.has_crashed(node) and not facts.is_damaged(node):
+            name = name_of(node)
+            yield Issue(
+                code="disk_failed",
+                severity="critical",
+                summary=f"the disk of {name} failed: it only passes on what clients ask",
+                action="Replace the disk, and start the node with an empty folder after this",
+                command=f"kotoba members remove {name} --force",
+                nodes=[name],
+            )
+
+
+def disk_full(facts: Facts) -> Iterator[Issue]:
+    full = [name_of(node) for node, state in sorted(facts.disks.items()) if state == "full"]
+    if full:
+        yield Issue(
+            code="disk_full",
+            severity="critical",
+            summary=f"the disk of {listed(full)} is full: where a majority has no room, writes are "
+            "refused",
+            action="Make room there, or let other nodes have more of the data",
+            command=less_at(facts, full[0]),
+            nodes=full,
+        )
+
+
+def disk_nearly_full(facts: Facts) -> Iterator[Issue]:
+    for node, report in sorted(facts.reports.items()):
+        free = report.disk_free_bytes
+        least = max(
+            RESERVES_FREE_MIN * report.reserve_bytes, FREE_SHARE_MIN * (report.disk_bytes + free)
+        )
+        if free < least and facts.disks.get(node, "ok") == "ok":
+            name = name_of(node)
+            yield Issue(
+                code="disk_nearly_full",
+                severity="warning",
+                summary=f"the disk of {name} has {free / (1 << 30):.1f} GiB left",
+                action="Make room there, or let other nodes have more of the data",
+                command=less_at(facts, name),
+                nodes=[name],
+            )
+
+
+def disk_slow(facts: Facts) -> Iterator[Issue]:
+    for node, report in sorted(facts.reports.items()):
+        if report.sync_ms >= SLOW_SYNC_MS:
+            yield Issue(
+                code="disk_slow",
+                severity="warning",
+                summary=f"the disk of {name_of(node)} takes {report.sync_ms:.0f} ms to sync, and "
+                "writes wait for it",
+                action="Give the node a faster disk, or one that it shares with nobody",
+                command="kotoba status",
+                nodes=[name_of(node)],
+            )

@@ -1,0 +1,94 @@
+"""What stands around the nodes: keys, certificates, versions of the program."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Final
+
+from cluster_core.common.types import NodeName, name_of
+from cluster_core.server.diagnostics.facts import Facts, Issue
+from cluster_core.server.diagnostics.wording import duration, listed
+
+__all__ = ["certificates", "insecure", "keys_bypassed", "versions_differ"]
+
+EXPIRES_SOON_S: Final = 14 * 24 * 3600
+"""Before a certificate ends: time for a holiday."""
+
+
+def insecure(facts: Facts) -> Iterator[Issue]:
+    by_lack: dict[str, list[NodeName]] = defaultdict(list)
+    for node, report in sorted(facts.reports.items()):
+        if report.surroundings.lacks:
+            by_lack["; ".join(report.surroundings.lacks)].append(name_of(node))
+    for lack, nodes in by_lack.items():
+        yield Issue(
+            code="insecure",
+            severity="warning",
+            summary=f"other machines reach {listed(nodes)} without {lack}",
+            action="Start with these options, and without --insecure; certificates come from",
+            command=f"kotoba-cluster certs --out certs --node {nodes[0]}=HOST",
+            nodes=nodes,
+        )
+
+
+def keys_bypassed(facts: Facts) -> Iterator[Issue]:
+    open_ones = [
+        name_of(node)
+        for node, report in sorted(facts.reports.items())
+        if report.surroundings.keys_bypassed
+    ]
+    if open_ones:
+        yield Issue(
+            code="keys_bypassed",
+            severity="warning",
+            summary=f"whoever reaches {listed(open_ones)} can pose as a node, and needs no API key",
+            action="Start all nodes with the same KOTOBA_CLUSTER_SECRET; a new one comes from",
+            command="openssl rand -hex 32",
+            nodes=open_ones,
+        )
+
+
+def certificates(facts: Facts) -> Iterator[Issue]:
+    for node, report in sorted(facts.reports.items()):
+        certificate, name = report.surroundings.certificate, name_of(node)
+        if certificate is None:
+            continue
+        renew = f"kotoba-cluster certs --out certs --renew --node {name}=HOST"
+        if certificate.is_refused:
+            yield Issue(
+                code="certificate_refused",
+                severity="warning",
+                summary=f"{name} was given a certificate that is no good, and goes on with the old "
+                "one",
+                action="Read in its log what is wrong with it, and make another",
+                command=renew,
+                nodes=[name],
+            )
+        if certificate.left_s < EXPIRES_SOON_S:
+            has_ended = certificate.left_s <= 0
+            when = "has expired" if has_ended else f"expires in {duration(certificate.left_s)}"
+            yield Issue(
+                code="certificate_expired" if has_ended else "certificate_expires",
+                severity="critical" if has_ended else "warning",
+                summary=f"the certificate of {name} {when}",
+                action="Put a new one into the place of its files; no node has to restart",
+                command=renew,
+                nodes=[name],
+            )
+
+
+def versions_differ(facts: Facts) -> Iterator[Issue]:
+    by_version: dict[str, list[NodeName]] = defaultdict(list)
+    for node, report in sorted(facts.reports.items()):
+        by_version[report.version].append(name_of(node))
+    if len(by_version) > 1:
+        who = "; ".join(f"{version} at {listed(at)}" for version, at in by_version.items())
+        yield Issue(
+            code="versions_differ",
+            severity="notice",
+            summary=f"the nodes run different versions: {who}",
+            action="Bring all to the newest, one after the other",
+            command="kotoba-cluster --version",
+            nodes=sorted(name for at in by_version.values() for name in at),
+        )

@@ -1,0 +1,74 @@
+"""All rules, in order."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final, get_args
+
+from cluster_core.common.types import NodeId, name_of
+from cluster_core.server.diagnostics import (
+    backups,
+    damage,
+    hardware,
+    host,
+    members,
+    replicas,
+    standby,
+    tasks,
+)
+from cluster_core.server.diagnostics.facts import Facts, Issue, Severity
+
+__all__ = ["issues_in"]
+
+_RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
+    tasks.task_failed,
+    damage.store_damaged,
+    members.no_cluster_leader,
+    members.partition_without_leader,
+    hardware.disk_failed,
+    hardware.disk_full,
+    members.member_silent,
+    members.member_mute,
+    members.connection_missing,
+    replicas.copy_missing,
+    replicas.under_replicated,
+    replicas.copy_differs,
+    replicas.copy_behind,
+    replicas.removal_waits,
+    replicas.nothing_may_fail,
+    hardware.clock_wrong,
+    hardware.timestamps_ahead,
+    hardware.disk_nearly_full,
+    hardware.disk_slow,
+    replicas.index_conflicted,
+    backups.restore,
+    standby.tie,
+    standby.follower_silent,
+    backups.backups,
+    backups.pin_old,
+    host.certificates,
+    host.insecure,
+    host.keys_bypassed,
+    replicas.rebalancing_paused,
+    host.versions_differ,
+)
+"""Of one severity in this order: causes before what follows from them."""
+
+
+def issues_in(facts: Facts) -> list[Issue]:
+    """All that is wrong, the worst first."""
+    if facts.trouble is not None:
+        return [*damage.store_damaged(facts)] or [_not_joined(facts.own, facts.trouble)]
+    found = [issue for rule in _RULES for issue in rule(facts)]
+    return sorted(found, key=lambda issue: get_args(Severity).index(issue.severity))
+
+
+def _not_joined(own: NodeId, trouble: str) -> Issue:
+    return Issue(
+        code="not_joined",
+        severity="critical",
+        summary=f"{name_of(own)} serves nothing: {trouble}",
+        action="Start the nodes that it waits for, or do what it says",
+        command="kotoba-cluster --help",
+        nodes=[name_of(own)],
+    )

@@ -1,0 +1,473 @@
+"""Status, health and readiness: what a node tells of itself and of the cluster as it sees it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.hlc import wall_of
+from cluster_core.common.ports import Engine, StorageState
+from cluster_core.common.status import (
+    VERSION,
+    ClusterStatus,
+    DamageStatus,
+    HealthStatus,
+    ListedMember,
+    MembershipStatus,
+    MembersStatus,
+    MemberStatus,
+    PartitionsStatus,
+    PartitionStatus,
+    ReadyStatus,
+    ReplicaStatus,
+    ReplicationStatus,
+    StorageStatus,
+    TaskStatus,
+)
+from cluster_core.common.types import (
+    META_GROUP,
+    NodeId,
+    NodeName,
+    ReplicaId,
+    group_of,
+    listing_order,
+    name_of,
+    title_of,
+)
+from cluster_core.errors import NotFound
+from cluster_core.server.redundancy import meta_voters, redundancy_of
+from cluster_core.server.repair import damage_in
+from cluster_core.server.server import ClusterNode
+from cluster_core.topology.membership.members import Member
+from cluster_core.topology.placement.distribution import DistributionStats, distribution
+from cluster_core.topology.placement.layout import Layout
+from cluster_core.topology.placement.table import GroupTable
+
+__all__ = [
+    "Observed",
+    "cautions_of",
+    "distribution_of",
+    "health_of",
+    "leaders_of",
+    "members_status",
+    "partition_status",
+    "readiness_of",
+    "replication_lag_ms",
+    "status_of",
+]
+
+
+class Observed(NamedTuple):
+    """What there is to look at: ``founded`` is None until there is a cluster, and ``trouble`` then
+    says why, as far as it is known. ``engine`` is None before the store is open, and while there is
+    no room to open it (``waits_for_room``)."""
+
+    node_id: NodeName
+    config: ClusterConfig
+    engine: Engine | None
+    founded: ClusterNode | None
+    trouble: str | None
+    waits_for_room: bool = False
+    failing_tasks: Sequence[TaskStatus] = ()
+    own_damage: DamageStatus | None = None
+    scrubbed_bytes: int = 0
+
+    @property
+    def damage(self) -> list[DamageStatus]:
+        """This server's damage until the cluster has recorded it, and all that the cluster has."""
+        own = [] if self.own_damage is None else [self.own_damage]
+        if self.founded is None:
+            return own
+        members, now_ms = self.founded.acquaintances.members, wall_of(self.founded.clock.latest)
+        return [one for one in own if one.state != "repairing"] + damage_in(members, now_ms)
+
+    @property
+    def fatal_failures(self) -> list[str]:
+        """The crashes that keep this server from serving, as sentences."""
+        return [task.describe(self.node_id) for task in self.failing_tasks if task.is_fatal]
+
+    @property
+    def storage_state(self) -> StorageState:
+        if self.founded is not None:
+            return self.founded.storage.state
+        if self.engine is not None:
+            return self.engine.state
+        return "full" if self.waits_for_room else "failed"
+
+    @property
+    def has_replicas(self) -> bool:
+        """False once the disk failed, or was filled to the last byte."""
+        return self.founded is not None and self.founded.host.storage_error is None
+
+
+def status_of(cluster: Observed) -> ClusterStatus:
+    node = cluster.founded
+    if node is None:
+        return _status_before_founding(cluster)
+    meta = node.host.replicas.get(META_GROUP)
+    leader = node.router.leader(META_GROUP)
+    return ClusterStatus(
+        cluster_id=node.founding.cluster_id,
+        node_id=name_of(node.node_id),
+        version=VERSION,
+        leader=None if leader is None else name_of(leader),
+        term=0 if meta is None else meta.raft.term,
+        membership=_membership(node),
+        partitions=_partitions(node),
+        replication=_replication(node),
+        storage=_storage(cluster),
+        mode=node.mode().name,
+        pins=node.backups.pins.known(),
+        follow=node.following.known(),
+        upgrade=node.cluster_version.status(),
+    )
+
+
+def _status_before_founding(cluster: Observed) -> ClusterStatus:
+    return ClusterStatus(
+        cluster_id=None,
+        node_id=cluster.node_id,
+        version=VERSION,
+        leader=None,
+        term=0,
+        membership=MembershipStatus(
+            total_nodes=0,
+            active_nodes=0,
+            suspected_nodes=0,
+            failed_nodes=0,
+            has_quorum=False,
+            health_score=0.0,
+            nodes=[],
+        ),
+        partitions=PartitionsStatus(
+            partition_count=cluster.config.partition_count,
+            replication_factor=cluster.config.replication_factor,
+            without_leader=cluster.config.partition_count,
+            under_replicated=cluster.config.partition_count,
+            moving=0,
+            variance=0.0,
+        ),
+        replication=ReplicationStatus(
+            is_healthy=False,
+            replication_lag_ms={},
+            total_queued_operations=0,
+            operations_processed=0,
+            operations_failed=0,
+        ),
+        storage=_storage(cluster),
+    )
+
+
+def leaders_of(node: ClusterNode) -> dict[int, NodeId | None]:
+    """The leader of each partition's group. A leader that is known to be gone leads nothing."""
+    count = node.founding.partition_count
+    leaders = {group_of(p): _leader_of(node, group_of(p)) for p in range(count)}
+    return {
+        group: leader if leader is None or node.liveness.state(leader) != "failed" else None
+        for group, leader in leaders.items()
+    }
+
+
+def _leader_of(node: ClusterNode, group: int) -> NodeId | None:
+    leader, claimant = node.router.leader(group), node.router.claims.get(group)
+    if leader is None and group not in node.host.replicas and claimant in node.peers_up:
+        return claimant
+    return leader
+
+
+def _membership(node: ClusterNode) -> MembershipStatus:
+    leaders = list(leaders_of(node).values())
+    voters = meta_voters(node)
+    members = [
+        MemberStatus(
+            node_id=member.name,
+            address=node.acquaintances.address_of(member.node_id),
+            state=node.liveness.state(member.node_id),
+            role=member.role,
+            zone=member.zone,
+            leads=leaders.count(member.node_id),
+            replicas=sum(
+                member.node_id in table.nodes
+                for group, table in node.tables.items()
+                if group != META_GROUP
+            ),
+        )
+        for member in _counted(node)
+    ]
+    states = [member.state for member in members]
+    active = states.count("active")
+    reached = sum(node.liveness.is_confirmed(voter) for voter in voters)
+    return MembershipStatus(
+        total_nodes=len(members),
+        active_nodes=active,
+        suspected_nodes=states.count("suspected"),
+        failed_nodes=states.count("failed"),
+        has_quorum=reached > len(voters) // 2,
+        health_score=round(active / len(members), 3),
+        nodes=members,
+    )
+
+
+def _counted(node: ClusterNode) -> list[Member]:
+    """The members that are to be there: not those who were said to be lost."""
+    return [member for member in _listed(node.acquaintances.members) if member.state != "lost"]
+
+
+def _listed(members: Iterable[Member]) -> list[Member]:
+    return sorted(members, key=lambda member: listing_order(member.node_id))
+
+
+def members_status(node: ClusterNode, *, removed: bool = False) -> MembersStatus:
+    """The member list as this node knows it; with ``removed``, all members that there ever were."""
+    members = node.acquaintances.members
+    led = Counter(leaders_of(node).values())
+    held = Counter(
+        name
+        for group, table in node.tables.items()
+        if group != META_GROUP
+        for name in set(table.members.values())
+    )
+    return MembersStatus(
+        version=members.version,
+        members=[
+            ListedMember(
+                member_id=member.node_id,
+                node_id=member.name,
+                address=node.acquaintances.address_of(member.node_id),
+                state=member.state,
+                heard=None if member.state == "removed" else node.liveness.state(member.node_id),
+                silent_s=int(node.liveness.unheard_s(member.node_id)),
+                role=member.role,
+                zone=member.zone,
+                leads=led[member.node_id],
+                replicas=held[member.node_id],
+                virtual_nodes=member.virtual_nodes,
+                given_up=member.given_up,
+            )
+            for member in _listed(members.members if removed else members)
+        ],
+    )
+
+
+def _partitions(node: ClusterNode) -> PartitionsStatus:
+    return PartitionsStatus(
+        partition_count=node.founding.partition_count,
+        replication_factor=node.founding.replication_factor,
+        without_leader=sum(leader is None for leader in leaders_of(node).values()),
+        under_replicated=len(redundancy_of(node).under_replicated),
+        moving=len(node.rebalancer.unfinished(node.acquaintances.members)),
+        variance=distribution_of(node).variance,
+    )
+
+
+def distribution_of(node: ClusterNode) -> DistributionStats:
+    """Who has how much, as this node sees it."""
+    holders = node.rebalancer.holders(node.acquaintances.members)
+    layout = Layout(holders, node.tables, node.founding.replication_factor)
+    return distribution(layout, leaders_of(node).values())
+
+
+def _replication(node: ClusterNode) -> ReplicationStatus:
+    lags = replication_lag_ms(node)
+    bound_ms = node.config.membership.failure_timeout_ms
+    return ReplicationStatus(
+        is_healthy=all(lag < bound_ms for lag in lags.values()),
+        replication_lag_ms=lags,
+        total_queued_operations=sum(replica.queued for replica in node.host.replicas.values()),
+        operations_processed=node.writes.processed,
+        operations_failed=node.writes.failures.total(),
+    )
+
+
+def replication_lag_ms(node: ClusterNode) -> dict[NodeName, float]:
+    """For each peer that follows a group led here: since when its slowest replica is not level."""
+    now = asyncio.get_running_loop().time()
+    lags: dict[NodeName, float] = {}
+    for replica in node.host.replicas.values():
+        if not replica.is_leader:
+            continue
+        for other in replica.raft.configuration.members:
+            name = replica.members.get(other)
+            if other != replica.id and name is not None:
+                lag = (now - replica.level_since(other, now)) * 1000
+                lags[name_of(name)] = round(max(lag, lags.get(name_of(name), 0.0)), 1)
+    return lags
+
+
+def _storage(cluster: Observed) -> StorageStatus:
+    engine = cluster.engine
+    return StorageStatus(
+        state=cluster.storage_state,
+        disk_bytes=0 if engine is None else engine.disk_bytes(),
+        disk_free_bytes=0 if engine is None else engine.disk_free_bytes(),
+        scrubbed_bytes=cluster.scrubbed_bytes,
+        damage=cluster.damage,
+    )
+
+
+def health_of(cluster: Observed) -> HealthStatus:
+    """Of the cluster; ``can_serve`` is of this node alone, so that one dead peer does not take all
+    nodes out of a load balancer."""
+    status = status_of(cluster)
+    if cluster.founded is None:
+        reason = cluster.trouble or "this node has not joined a cluster yet"
+        return HealthStatus(
+            is_healthy=False, failed_nodes_count=0, reasons=[reason], can_serve=False
+        )
+    reasons = [task.describe(cluster.node_id) for task in cluster.failing_tasks]
+    reasons += [one.describe() for one in status.storage.damage if one.state != "repaired"]
+    reasons += [
+        f"{member.node_id} is {member.state}"
+        for member in status.membership.nodes
+        if member.state != "active"
+    ]
+    liveness = cluster.founded.liveness
+    reasons += [
+        f"{cluster.node_id} has no connection with {member.name}"
+        for member in _counted(cluster.founded)
+        if liveness.state(member.node_id) == "active" and not liveness.is_heard(member.node_id)
+    ]
+    if not status.membership.has_quorum:
+        reasons.append("fewer than half of the nodes are reachable")
+    if status.partitions.without_leader:
+        reasons.append(f"{status.partitions.without_leader} partitions have no leader")
+    elif status.leader is None:
+        reasons.append("the meta group has no leader")
+    if status.mode == "restoring":
+        reasons.append("the cluster is being restored, and answers no queries")
+    reasons += [
+        f"the disk of {name_of(name)} {'is full' if state == 'full' else 'failed'}"
+        for name, state in cluster.founded.storage.states().items()
+        if state != "ok"
+    ]
+    reasons += [
+        f"the clock of {name_of(name)} is {ahead_ms / 1000:.1f} s ahead of its peers'"
+        for name, ahead_ms in cluster.founded.clocks.ahead_ms().items()
+    ]
+    if strayed_ms := cluster.founded.clocks.strayed_ms:
+        reasons.append(
+            f"the timestamps of {cluster.node_id} are {strayed_ms / 1000:.0f} s ahead of "
+            "the nodes' clocks"
+        )
+    reasons += [
+        f"the replica of {title_of(group)} at {name_of(name)} differs from the others, and is made "
+        "anew"
+        for name, groups in cluster.founded.comparison.distrusted().items()
+        for group in sorted(groups)
+    ]
+    reasons += _redundancy_reasons(cluster.founded)
+    return HealthStatus(
+        is_healthy=not reasons,
+        failed_nodes_count=status.membership.failed_nodes,
+        reasons=reasons,
+        can_serve=cluster.has_replicas
+        and status.membership.has_quorum
+        and not cluster.fatal_failures,
+    )
+
+
+def _redundancy_reasons(node: ClusterNode) -> list[str]:
+    found, own = redundancy_of(node), name_of(node.node_id)
+    if found.is_stale:
+        return [f"{own} has not caught up with the cluster, so its view may be out of date"]
+    reasons = []
+    if found.under_replicated:
+        total = node.founding.partition_count
+        reasons.append(f"{len(found.under_replicated)} of {total} partitions are under-replicated")
+    if found.catching_up:
+        reasons.append(f"{own} is catching up on {len(found.catching_up)} of its replicas")
+    if found.meta_has_too_few_voters:
+        reasons.append("the meta group has fewer voters than the members allow")
+    reasons += [
+        f"{member.name} was forced out, and is not replaced yet"
+        for member in node.acquaintances.members
+        if member.state == "lost" and member.damage is None
+    ]
+    return reasons
+
+
+def readiness_of(cluster: Observed) -> ReadyStatus:
+    node = cluster.founded
+    storage_ok = cluster.storage_state == "ok"
+    if node is None:
+        return ReadyStatus(
+            is_ready=False,
+            joined=False,
+            storage_ok=storage_ok,
+            partitions_with_leader=0,
+            partition_count=cluster.config.partition_count,
+            missing=[cluster.trouble or "waiting for the other founding nodes"],
+        )
+    count = node.founding.partition_count
+    reachable = sum(_is_reachable(node, leader) for leader in leaders_of(node).values())
+    missing = cluster.fatal_failures
+    if not missing and not cluster.has_replicas:
+        state = cluster.storage_state
+        missing.append(f"the disk of this node {'is full' if state == 'full' else 'failed'}")
+    if ahead_ms := node.clocks.own_ahead_ms:
+        missing.append(f"the clock of this node is {ahead_ms / 1000:.1f} s ahead of its peers'")
+    if not node.api_keys.is_current:
+        missing.append("the others have not told yet which API keys there are")
+    if reachable * 10 < count * 9:
+        missing.append(f"{count - reachable} of {count} partitions have no leader within reach")
+    return ReadyStatus(
+        is_ready=not missing,
+        joined=True,
+        storage_ok=storage_ok,
+        partitions_with_leader=reachable,
+        partition_count=count,
+        missing=missing,
+    )
+
+
+def cautions_of(cluster: Observed) -> list[str]:
+    """What whoever runs the cluster should know while all is well."""
+    node = cluster.founded
+    if node is None or node.founding.replication_factor == 1:
+        return []
+    groups = (group for group in node.tables if group != META_GROUP)
+    if all(node.placements.voters_at_least(group) > 1 for group in groups):
+        return []
+    return ["what is acknowledged may be on one disk only, until three nodes vote"]
+
+
+def _is_reachable(node: ClusterNode, leader: NodeId | None) -> bool:
+    return leader is not None and (leader == node.node_id or leader in node.peers_up)
+
+
+def partition_status(node: ClusterNode, partition: int) -> PartitionStatus:
+    """Raises NotFound."""
+    table = node.tables.get(group_of(partition)) if partition >= 0 else None
+    if table is None:
+        raise NotFound(f"there is no partition {partition}")
+    replica = node.host.replicas.get(group_of(partition))
+    diverged = node.comparison.at(group_of(partition))
+    leads = replica is not None and replica.is_leader
+    leader = node.router.leader(group_of(partition))
+    return PartitionStatus(
+        partition=partition,
+        leader=None if leader is None else name_of(leader),
+        term=0 if replica is None else replica.raft.term,
+        commit_index=0 if replica is None else replica.raft.commit,
+        applied_index=0 if replica is None else replica.applied,
+        replicas=[
+            ReplicaStatus(
+                node_id=name_of(name),
+                replica_id=other,
+                role=_role_of(table, other),
+                match_index=replica.raft.match_index(other) if leads and replica else None,
+                state="diverged" if name in diverged else "ok",
+            )
+            for other, name in table.members.items()
+        ],
+        preferred=[name_of(name) for name in table.nodes],
+    )
+
+
+def _role_of(table: GroupTable, replica: ReplicaId) -> str:
+    if replica in table.voters:
+        return "voter"
+    return "learner" if replica in table.learners else "leaving"

@@ -1,0 +1,666 @@
+"""Server lifecycle: opens the store, founds or joins a cluster, reopens the store after a full
+disk, replaces a damaged one (``server/repair.py``), and stops. A removed server serves nothing.
+
+What works on the store is a composition (``server/server.py``). There is one at a time, or none: before
+there is a cluster, while the disk is full, and after the node was removed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random as random_module
+from collections.abc import Awaitable, Callable, Sequence
+from hmac import compare_digest
+from pathlib import Path
+from typing import Final, TypeVar
+
+from cluster_core.catalog.api_keys import ANYBODY, ApiKey, ApiKeys, founding_keys
+from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.member_directory import ACQUAINT, Place
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.data_format import format_of, raise_format
+from cluster_core.common.hlc import HybridClock, first_of_ms
+from cluster_core.common.ports import (
+    Clock,
+    Engine,
+    Hello,
+    OtherCluster,
+    Random,
+    Target,
+    Transport,
+    Volume,
+)
+from cluster_core.common.supervision import Supervisor, spawn
+from cluster_core.common.types import Digest, NodeId, NodeName, Timestamp, name_of
+from cluster_core.common.wire import UNREADABLE
+from cluster_core.coordinator.changefeed.bus import EventBus
+from cluster_core.errors import (
+    InvalidRequest,
+    KotobaError,
+    OutcomeUnknown,
+    Refused,
+    RetryError,
+    StorageDamaged,
+    StorageFailed,
+    StorageFull,
+    Unavailable,
+)
+from cluster_core.jobs.archive.targets import Targets, open_store
+from cluster_core.replication.clock_skew import BelievedWall
+from cluster_core.replication.router import RETRY_DELAY_S
+from cluster_core.replication.snapshots import SNAPSHOT
+from cluster_core.server.bootstrap import JOIN, admit, enter
+from cluster_core.server.diagnose import Examination
+from cluster_core.server.diagnostics import Facts, Surroundings
+from cluster_core.server.health import Observed
+from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemClock
+from cluster_core.server.migration import migrate
+from cluster_core.server.repair import REPLACE, StoreRepair
+from cluster_core.server.server import ClusterNode
+from cluster_core.storage import MemoryDisk, MemoryEngine
+from cluster_core.storage.scrub import Scrub
+from cluster_core.storage.volume import FolderVolume
+from cluster_core.topology.membership.bootstrap import (
+    FORMING,
+    Forming,
+    Founding,
+    Profile,
+    Report,
+    encode_report,
+)
+from cluster_core.topology.membership.handshake import SPOKEN
+
+__all__ = ["Life"]
+
+log = logging.getLogger("kotoba.cluster")
+
+T = TypeVar("T")
+
+REMOVED: Final = (
+    "this node was removed from its cluster, and serves nothing more; to let it join anew, start "
+    "it with an empty data folder and --peers of any member"
+)
+
+
+class Life:
+    """See the module; the arguments are those of :class:`~cluster_core.cluster.KotobaCluster`.
+
+    It is whom the transport tells what peers say (:class:`~cluster_core.common.ports.Receiver`)."""
+
+    def __init__(
+        self,
+        node_id: NodeName,
+        config: ClusterConfig,
+        *,
+        data_dir: Path | None,
+        peers: Sequence[str],
+        advertise: str | None,
+        peer_address: str | None,
+        bolt_address: str | None,
+        transport: Transport | None,
+        clock: Clock | None,
+        open_engine: Callable[[], Engine] | None,
+        volume: Volume | None,
+        random: Random | None,
+        open_target: Callable[[str], Target] | None,
+        other_cluster: OtherCluster | None,
+        surroundings: Callable[[], Surroundings],
+    ) -> None:
+        self.node_id = node_id
+        self.config = config
+        self.address = ""
+        self.protocols = SPOKEN
+        self.raise_format: Callable[[int], None] = self._raise_format
+        """Closes the data folder to releases before a cluster version; replaced in simulation."""
+        self._folder = data_dir if open_engine is None else None
+        self._peers = list(peers)
+        self._advertise = advertise
+        self._peer_address = peer_address
+        self._bolt_address = bolt_address
+        self._transport: Transport = transport or NoTransport()
+        self.supervisor: Supervisor = getattr(transport, "supervisor", None) or Supervisor()
+        """Shared with a transport that has tasks of its own, to report their failures too."""
+        self._wall: Clock = clock or SystemClock()
+        if volume is None and open_engine is None and data_dir is not None:
+            volume = _folder_volume(data_dir, config)
+        self._volume = volume
+        self._open_engine = open_engine or (_in_memory() if volume is None else volume.open)
+        self._repair = StoreRepair(node_id, volume, self._transport, self._peers)
+        self._repairing: asyncio.Task[None] | None = None
+        self._engine: Engine | None = None
+        self._random: Random = random or random_module.Random()
+        self._targets = Targets(config.backup.targets, open_target or open_store)
+        self._other_cluster: OtherCluster = other_cluster or NoOtherCluster()
+        limits = self.config.limits
+        self._bus = EventBus(limits.event_queue_max, limits.event_queue_bytes_max)
+        self._identity: Identity | None = None
+        self._node: ClusterNode | None = None
+        self._forming: asyncio.Task[None] | None = None
+        self._formation: Forming | None = None
+        self._trouble: str | None = None
+        self._reopening: asyncio.Task[None] | None = None
+        self._leaving: asyncio.Task[None] | None = None
+        self._ending: asyncio.Task[None] | None = None
+        """A composition that stops, before the store is closed under it."""
+        self._was_full = False
+        """Whether this process reported a full disk, and opened its store again since."""
+        self._surroundings = surroundings
+        self._examination: Examination | None = None
+        self._api_keys: ApiKeys | None = None
+        """Of the newest composition; what it knows is known while there is none."""
+        self._keys_before_repair: ApiKeys | None = None
+        """Set while a running server rejoins with a new store. Reads wait for it meanwhile, so they
+        must be authenticated by the keys that it knew: the new store knows none yet."""
+        self._first_number = 0
+        self._latest: Timestamp = 0
+
+    async def start(self, address: str) -> None:
+        """See :meth:`~cluster_core.cluster.KotobaCluster.start`."""
+        assert not self.address, "a cluster object is started once"
+        self.address = self._advertise or address
+        if self._folder is not None:
+            migrate(Path(self._folder))
+        damage = None
+        try:
+            await self._open()
+        except StorageFull as error:
+            self._note_trouble(error)
+        except StorageDamaged as error:
+            damage = error
+        try:
+            await self._transport.listen(address, self)
+        except BaseException:
+            self._close_store()
+            raise
+        if damage is not None:
+            self._on_damage(damage)
+        elif self._engine is None:
+            self._reopen_when_there_is_room()
+        else:
+            self._join()
+        if (refusal := self._repair.refusal) is not None:
+            await self.stop()
+            raise StorageDamaged(refusal)
+
+    def _raise_format(self, cluster_version: int) -> None:
+        if self._folder is not None:
+            raise_format(self._folder, format_of(cluster_version))
+
+    async def _open(self) -> None:
+        """Open the store and read who we are. Leaves nothing open when it fails."""
+        self._engine = self._open_engine()
+        try:
+            self._identity = await Identity.load(self._engine, self.node_id, self._random)
+        except BaseException:
+            self._close_engine()
+            raise
+
+    def _close_engine(self) -> None:
+        engine, self._engine = self._engine, None
+        if engine is not None:
+            engine.close()
+
+    def _close_store(self) -> None:
+        self._close_engine()
+        if self._volume is not None:
+            self._volume.close()
+
+    def _join(self) -> None:
+        if self._own.founding is None:
+            self._forming = self.supervisor.start_once("cluster formation", self._form())
+        elif self._own.own is not None and self._own.own.damage is not None:
+            self._on_identity_change()
+        elif self._was_removed:
+            self._note_trouble(REMOVED)
+        else:
+            self._begin(self._own.founding)
+
+    async def stop(self) -> None:
+        """Hand leaderships over, finish what is in flight, close the store."""
+        for task in (self._repairing, self._reopening, self._forming, self._leaving):
+            if task is not None:
+                task.cancel()
+                await asyncio.gather(task, return_exceptions=True)
+        if self._ending is not None:
+            await self._ending
+        if self._node is not None:
+            await self._node.hand_over()
+        self._bus.close()
+        await self._transport.drain()
+        if self._node is not None:
+            await self._node.stop()
+        await self._transport.close()
+        self._close_store()
+
+    def _on_storage_error(self, error: KotobaError) -> None:
+        if isinstance(error, StorageFull):
+            self._reopen_when_there_is_room()
+        elif isinstance(error, StorageDamaged):
+            if self._volume is not None:  # the engine knows nothing of damage that Raft exposes
+                self._volume.mark_damaged(error.detail)
+            self._on_damage(error)
+
+    # A damaged store.
+
+    def _on_identity_change(self) -> None:
+        self._repair.track(self._own)
+        own = self._own.own
+        if own is not None and own.damage is not None:  # an earlier process asked for the repair
+            self._on_damage(StorageDamaged(own.damage.cause))
+
+    def _on_damage(self, error: StorageDamaged) -> None:
+        if self._repair.is_pending:
+            return
+        if self._repairing is not None:
+            self._repairing.cancel()  # it only waits for the store that is damaged now
+        if self._repair.begin(error.detail, self._identity):
+            self._repairing = self.supervisor.start_once("store repair", self._replace_store())
+
+    async def _replace_store(self) -> None:
+        """Until the cluster agrees, a composition without replicas keeps forwarding requests."""
+        if self._node is not None and self._node.host.storage_error is None:
+            await self._end_composition()
+        await self._repair.approval()
+        self._keys_before_repair = self._keys_before_repair or self._api_keys
+        await self._end_composition()
+        self._close_engine()
+        self._identity = self._formation = self._trouble = None
+        await self._until_it_succeeds(self._quarantine)
+        await self._until_it_succeeds(self._open)
+        self._trouble = None
+        self._join()
+        while not self._is_serving:  # noqa: ASYNC110 (joining has no event to wait for)
+            await asyncio.sleep(RETRY_DELAY_S)
+        self._keys_before_repair = None
+        self._repair.finish()
+
+    async def _quarantine(self) -> None:
+        self._repair.quarantine()
+
+    async def _until_it_succeeds(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Repeat a step of the repair while the disk refuses it, for example because it is full."""
+        while True:
+            try:
+                return await step()
+            except (StorageFailed, StorageFull) as error:
+                self._note_trouble(error, "the store cannot be replaced yet: %s")
+            await asyncio.sleep(self.config.storage.reopen_after_ms / 1000)
+
+    async def retry_read(self, deadline: float, read: Callable[[ClusterNode], Awaitable[T]]) -> T:
+        """Run ``read``, and again if it meets damage or the store is being replaced: other replicas
+        serve it then."""
+        while True:
+            node = self._node
+            try:
+                return await read(self.node)
+            except StorageDamaged:
+                assert node is not None
+                node.host.check_storage()
+                if node.host.storage_error is None or _is_over(deadline):
+                    raise
+            except (RetryError, OutcomeUnknown):
+                is_same = self._is_serving and self._node is node
+                if self._keys_before_repair is None or is_same or _is_over(deadline):
+                    raise
+            await asyncio.sleep(RETRY_DELAY_S)
+
+    # A full disk.
+
+    def _reopen_when_there_is_room(self) -> None:
+        if self._reopening is None or self._reopening.done():
+            self._reopening = self.supervisor.start_once("store reopening", self._reopen())
+
+    async def _reopen(self) -> None:
+        """A write found no space, or there was none to open the store: open it when there is.
+
+        Until then the node that lost its replicas goes on without any. Nothing that was written
+        without success survives in memory: engine and composition are made anew.
+        """
+        delay_ms = self.config.storage.reopen_after_ms
+        delay_ms_max = 10 * delay_ms
+        while True:
+            await asyncio.sleep(delay_ms / 1000)
+            delay_ms = min(2 * delay_ms, delay_ms_max)
+            engine = self._engine
+            if engine is not None and not _has_room_to_open(engine):
+                continue
+            await self._end_composition()
+            self._close_engine()
+            try:
+                await self._open()
+            except StorageFull as error:
+                self._note_trouble(error)
+                continue
+            except StorageDamaged as error:
+                self._on_damage(error)
+                return
+            except StorageFailed as error:
+                self._note_trouble(error)
+                log.error("the store cannot be opened again: %s", error)
+                return
+            log.warning("the disk has room: the store was opened again")
+            self._trouble = None
+            self._was_full = True
+            self._join()
+            return
+
+    async def _end_composition(self) -> None:
+        """Stop what works on the store, and remember what the next composition must not repeat.
+
+        The streams to peers end with it, so nobody waits for an answer that is lost.
+        """
+        if self._forming is not None:
+            self._forming.cancel()
+            await asyncio.gather(self._forming, return_exceptions=True)
+            self._forming = None
+        node, self._node = self._node, None
+        if node is not None:
+            self._transport.set_peers({})
+            self._ending = spawn(node.stop())
+            await asyncio.shield(self._ending)
+            self._first_number = node.mesh.last_request
+            self._latest = node.clock.latest
+
+    async def _form(self) -> None:
+        """Found a cluster with the peers, be named by one that is founded, or join it."""
+        identity = self._own
+        own = Profile(
+            node_id=self.node_id,
+            store_id=identity.store_id,
+            address=self.address,
+            zone=self.config.zone,
+            role=self.config.role,
+            peer_address=self._peer_address,
+            virtual_nodes=self.config.virtual_nodes,
+        )
+        own, peers = self._repair.rejoin_as(own)
+        self._formation = Forming(own, peers, self.config, identity.proposed, self.protocols)
+        if isinstance(self._transport, NoTransport):
+            self._formation.on_silence()
+        try:
+            founding = await enter(
+                self._formation,
+                own,
+                identity=identity,
+                config=self.config,
+                transport=self._transport,
+                on_problem=lambda problem: self._note_trouble(problem, "not in a cluster yet: %s"),
+                raise_format=self.raise_format,
+            )
+        except StorageFull as error:
+            self._note_trouble(error)
+            self._reopen_when_there_is_room()
+            return
+        except KotobaError as error:
+            self._note_trouble(error)
+            log.error("this node cannot join its cluster: %s", error)
+            return
+        self._trouble = None
+        self._begin(founding)
+
+    def _begin(self, founding: Founding) -> None:
+        self._repair.track(self._own)
+        self._own.on_change = self._on_identity_change
+        try:
+            self._compose(founding)
+        except StorageDamaged as error:
+            self._on_damage(error)
+
+    def _compose(self, founding: Founding) -> None:
+        assert self._engine is not None
+        wall = BelievedWall(self._wall)
+        clock = self._own.clock(wall, self.config.replication.clock_ceiling_ahead_ms)
+        clock.resume(self._latest)
+        first_number = self._above_earlier_numbers(clock)
+        self._node = ClusterNode(
+            identity=self._own,
+            founding=founding,
+            place=Place(self._own.start, self.address, self._peer_address, self._bolt_address),
+            dial=self._peers,
+            protocols=self.protocols,
+            raise_format=self.raise_format,
+            engine=self._engine,
+            clock=clock,
+            wall=wall,
+            transport=self._transport,
+            config=self.config,
+            random=self._random,
+            targets=self._targets,
+            other_cluster=self._other_cluster,
+            bus=self._bus,
+            supervisor=self.supervisor,
+            on_storage_error=self._on_storage_error,
+            storage_was_full=self._was_full,
+            first_number=first_number,
+            on_removed=self._leave,
+        )
+        self._api_keys = self._node.api_keys
+        self._examination = Examination(
+            self._node, self._wall, self._surroundings, lambda: self._repair.status
+        )
+        self._node.start()
+        self._note_admin_key(founding)
+
+    def _leave(self) -> None:
+        """This node was removed from its cluster: it serves nothing more, and keeps its folder. Who
+        listens here has to go on elsewhere."""
+        if self._leaving is None and not self._repair.is_pending:
+            self._note_trouble(REMOVED)
+            self._bus.close()
+            self._leaving = spawn(self._end_composition())
+
+    def _note_admin_key(self, founding: Founding) -> None:
+        """A key that was given at the start says nothing to a cluster that was founded before: its
+        own may have been revoked since, and the command line of the nodes stays the same."""
+        given = self.config.keys.admin
+        if given and not founding.admin_key:
+            log.warning(
+                "this cluster was founded without an admin key, and the one given now is ignored; "
+                "make the first with: kotoba keys create NAME --role admin"
+            )
+        elif given and given != founding.admin_key:
+            log.warning("this cluster was founded with another admin key; the one given is ignored")
+
+    def _above_earlier_numbers(self, clock: HybridClock) -> int:
+        """A number above those of all requests, tables and beats of earlier compositions, also of
+        earlier processes: a peer may still be at work on one of them, or have judged it.
+
+        They are given much more slowly than timestamps. But a process that ended before its first
+        sync may have begun where this one does; that each start is counted is synced before it."""
+        wall = first_of_ms(self._wall.wall_ms())  # on a new disk the clock begins with nothing
+        return max(self._first_number, clock.latest, wall) + first_of_ms(self._own.start)
+
+    # What the transport tells (ports.Receiver).
+
+    def on_hello(self, hello: Hello, *, certified: NodeName | None = None) -> int:
+        if self._node is None:
+            # Others may look here for a member of theirs that was at this address before.
+            if name_of(hello.seeks) == self.node_id:
+                self._repair.on_search(hello.peer_address or hello.address)
+                if self._formation is not None:
+                    self._formation.on_search(hello.peer_address or hello.address)
+            raise Unavailable(self._trouble or "this node is not (yet) a member of a cluster")
+        return self._node.acquaintances.on_hello(hello, certified)
+
+    def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
+        if self._node is not None:
+            self._node.on_frames(peer, frames)
+
+    def on_peer_up(self, peer: NodeId) -> None:
+        if self._node is not None:
+            self._node.on_peer_up(peer)
+
+    def on_peer_down(self, peer: NodeId) -> None:
+        if self._node is not None:
+            self._node.on_peer_down(peer)
+
+    async def on_call(
+        self, method: str, body: bytes, *, certified: NodeName | None = None
+    ) -> bytes:
+        try:
+            return await self._answer(method, body, certified)
+        except UNREADABLE as error:
+            raise InvalidRequest(f"this {method} cannot be read: {error}", errors=[]) from None
+
+    async def _answer(self, method: str, body: bytes, certified: NodeName | None) -> bytes:
+        if method == FORMING:
+            return encode_report(self._report())
+        if method == JOIN:
+            node = self.node
+            return await admit(
+                body,
+                certified,
+                founding=node.founding,
+                members=node.members,
+                acquaintances=node.acquaintances,
+            )
+        if self._node is None:
+            raise Unavailable(self._trouble or "this node is not (yet) a member of a cluster")
+        if method == SNAPSHOT:
+            return await self._node.incoming.serve(body, certified=certified)
+        if method == REPLACE:
+            return await self._node.replacements.serve(body, certified)
+        if method == ACQUAINT:
+            return self._node.acquaintances.serve(body)
+        raise InvalidRequest(f"no such call: {method}", errors=[])
+
+    # What is asked of it.
+
+    def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
+        """See :meth:`~cluster_core.cluster.KotobaCluster.identify`."""
+        if self._keys_before_repair is not None and not self._is_serving:
+            return self._keys_before_repair.identify(digest, may_be_old=may_be_old)
+        damage = self._repair.status
+        if damage is not None and not may_be_old and not self._is_serving:
+            # Its keys are unknown, and a request admitted now could run after the repair.
+            raise Unavailable(damage.describe())
+        if self._api_keys is not None:
+            return self._api_keys.identify(digest, may_be_old=may_be_old)
+        (key,) = founding_keys(self.config.keys.admin) or (ANYBODY,)
+        if key is ANYBODY or (digest is not None and compare_digest(digest, key.digest)):
+            return key
+        if digest is None:
+            return None
+        raise Unavailable(self._trouble or "this node has not joined a cluster yet")
+
+    def bus(self) -> EventBus:
+        """Where events are heard. Raises Unavailable where there will be none any more."""
+        if self._was_removed:
+            raise Unavailable(REMOVED)
+        return self._bus
+
+    @property
+    def node(self) -> ClusterNode:
+        """See :attr:`~cluster_core.cluster.KotobaCluster.node`, and so on."""
+        damage = self._repair.status
+        if damage is not None and (self._node is None or damage.state == "unrepairable"):
+            raise Unavailable(damage.describe())
+        if self._node is None:
+            if self.observed.waits_for_room:
+                raise StorageFull(self._trouble or "the disk of this node is full")
+            raise Unavailable(self._trouble or "this node has not joined a cluster yet")
+        if (trouble := self._node.arrival.trouble) is not None:
+            raise Unavailable(trouble)
+        return self._node
+
+    @property
+    def _is_serving(self) -> bool:
+        return self._node is not None and self._node.arrival.trouble is None
+
+    @property
+    def founded(self) -> ClusterNode | None:
+        return self._node
+
+    @property
+    def engine(self) -> Engine | None:
+        return self._engine
+
+    @property
+    def observed(self) -> Observed:
+        waits = self._reopening is not None and not self._reopening.done()
+        node, trouble = self._node, self._trouble
+        if node is not None and (joins := node.arrival.trouble):
+            node, trouble = None, joins
+        failing, damage = self.supervisor.failing(), self._repair.status
+        if node is None and damage is not None:
+            trouble = "; ".join(filter(None, (damage.describe(), trouble)))
+        if node is None:
+            trouble = next(
+                (task.describe(self.node_id) for task in failing if task.is_fatal), trouble
+            )
+        scrubbed = 0 if self._volume is None else self._volume.scrubbed_bytes
+        return Observed(
+            self.node_id, self.config, self._engine, node, trouble, waits, failing, damage, scrubbed
+        )
+
+    async def examine(self) -> Facts:
+        """What is known of the cluster, here and at the nodes in reach."""
+        seen = self.observed
+        if seen.founded is None or self._examination is None:
+            return Facts(
+                own=self.node_id,
+                trouble=seen.trouble or "it has not joined a cluster yet",
+                damage=seen.damage,
+            )
+        return await self._examination.facts()
+
+    @property
+    def _was_removed(self) -> bool:
+        if self._identity is None or self._identity.known is None or self._repair.is_pending:
+            return False
+        own = self._identity.own
+        return own is None or own.state == "removed"
+
+    @property
+    def _own(self) -> Identity:
+        if self._identity is None:
+            raise Unavailable(self._trouble or f"{self.node_id} is starting")
+        return self._identity
+
+    def _note_trouble(self, problem: KotobaError | str | None, line: str = "%s") -> None:
+        """Have it told to all who ask, and log it as ``line`` once."""
+        told = problem.detail if isinstance(problem, KotobaError) else problem
+        if told is not None and told != self._trouble:
+            log.warning(line, problem)
+        self._trouble = told
+
+    def _report(self) -> Report:
+        """What this node tells of itself to one that forms."""
+        founding = self._own.founding
+        if founding is None:
+            if self._formation is None:
+                raise Unavailable(f"{self.node_id} is starting")
+            return self._formation.report()
+        own = self._own.own
+        if own is None or own.state == "removed":
+            raise Refused(REMOVED)
+        return Report(
+            member=own.profile,
+            partition_count=founding.partition_count,
+            replication_factor=founding.replication_factor,
+            seen=founding.members,
+            proposed=founding,
+            founded=founding,
+            admin_key=founding.admin_key,
+            protocols=self.protocols if self._node is None else self._node.acquaintances.protocols,
+        )
+
+
+def _folder_volume(data_dir: Path, config: ClusterConfig) -> Volume:
+    scrub = Scrub(config.storage.scrub_bytes_per_s, config.replication.full_sync_interval_ms / 1000)
+    return FolderVolume(data_dir, reserve_bytes=config.storage.reserve_bytes, scrub=scrub)
+
+
+def _in_memory() -> Callable[[], Engine]:
+    disk = MemoryDisk()
+    return lambda: MemoryEngine(disk)
+
+
+def _is_over(deadline: float) -> bool:
+    return asyncio.get_running_loop().time() + RETRY_DELAY_S >= deadline
+
+
+def _has_room_to_open(engine: Engine) -> bool:
+    """Half of the reserve, held or free, is enough to start with."""
+    return 2 * engine.room_bytes() >= max(1, engine.reserve_bytes)

@@ -1,0 +1,115 @@
+"""Finds the partitions that are under-replicated, as one server can tell without asking others.
+
+The result errs on the side of caution: a replica counts only if this server knows that it works.
+The partition table says what is *wanted*, so a partition that is moving is credited with no more
+voters than it had when it was last seen settled. A server whose copy of the table is out of date
+vouches for no partition.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, NamedTuple
+
+from cluster_core.common.hlc import wall_of
+from cluster_core.common.types import META_GROUP, GroupId, NodeId
+from cluster_core.server.server import ClusterNode
+from cluster_core.topology.placement.balance import voters_possible
+from cluster_core.topology.placement.layout import Holder
+
+__all__ = ["Redundancy", "meta_voters", "redundancy_of"]
+
+BEHIND_MS: Final = 5_000
+"""A replica that has not applied what its leader closed this much later is catching up."""
+
+META_VOTERS_MIN: Final = 3
+"""Fewer cannot survive the loss of a server."""
+
+
+class Redundancy(NamedTuple):
+    """``under_replicated`` includes ``too_few_voters``; neither includes the meta group."""
+
+    under_replicated: list[GroupId]
+    too_few_voters: list[GroupId]
+    """They may have fewer voters than the replication factor and the members allow."""
+    catching_up: list[GroupId]
+    """Their replicas on this server are behind."""
+    meta_has_too_few_voters: bool
+    is_stale: bool
+    """This server is behind the meta group, which holds the member list and the partition table."""
+
+
+def redundancy_of(node: ClusterNode) -> Redundancy:
+    """Assess all groups."""
+    candidates = [
+        Holder(node=member.node_id, zone=member.zone, witness=member.role == "witness")
+        for member in node.acquaintances.members
+        if member.state in ("joining", "active")
+    ]
+    needed = voters_possible(candidates, node.founding.replication_factor)
+    working = {one for one in node.acquaintances.members.present if _is_working(node, one)}
+    diverged = {group for groups in node.comparison.distrusted().values() for group in groups}
+    is_stale = _is_catching_up(node, META_GROUP)
+    groups = [group for group in node.tables if group != META_GROUP]
+    too_few = [group for group in groups if node.placements.voters_at_least(group) < needed]
+    catching_up = [group for group in groups if _is_catching_up(node, group)]
+    impaired = {*too_few, *catching_up, *diverged}
+    return Redundancy(
+        under_replicated=[
+            group
+            for group in groups
+            if is_stale
+            or group in impaired
+            or not working.issuperset(node.tables[group].members.values())
+            or _has_lagging_voter(node, group)
+        ],
+        too_few_voters=too_few,
+        catching_up=catching_up,
+        meta_has_too_few_voters=(
+            len(meta_voters(node)) < voters_possible(candidates, META_VOTERS_MIN)
+        ),
+        is_stale=is_stale,
+    )
+
+
+def meta_voters(node: ClusterNode) -> list[NodeId]:
+    """The servers that vote in the meta group; during a change, those that voted before it."""
+    table, replica = node.tables[META_GROUP], node.host.replicas.get(META_GROUP)
+    if replica is None:
+        return table.voter_nodes
+    configuration = replica.raft.applied_configuration
+    voters = configuration.outgoing or configuration.voters
+    return [table.members[voter] for voter in voters if voter in table.members]
+
+
+def _is_working(node: ClusterNode, server: NodeId) -> bool:
+    is_connected = server == node.node_id or server in node.peers_up
+    is_active = node.liveness.state(server) == "active"
+    return is_connected and is_active and node.storage.has_replicas(server)
+
+
+def _is_catching_up(node: ClusterNode, group: GroupId) -> bool:
+    """Judged by closed timestamps, which every leader sends with the log index that they need."""
+    replica = node.host.replicas.get(group)
+    if replica is None:
+        is_wanted = node.tables[group].replica_at(node.node_id) is not None
+        is_due = group == META_GROUP or node.tables[group].settled
+        return is_wanted and is_due and node.host.storage_error is None
+    if replica.evaluation is not None:
+        return False
+    applied, newest = node.closed.of(group).timestamp, node.closed.newest(group).timestamp
+    if applied:
+        return wall_of(newest) - wall_of(applied) > BEHIND_MS
+    closes = group == META_GROUP or replica.mode.name == "open"
+    return node.was_restarted and (closes or newest > 0)
+
+
+def _has_lagging_voter(node: ClusterNode, group: GroupId) -> bool:
+    """Known only where the group is led."""
+    replica = node.host.replicas.get(group)
+    if replica is None or not replica.is_leader:
+        return False
+    now = asyncio.get_running_loop().time()
+    oldest = now - node.config.membership.failure_timeout_ms / 1000
+    others = (voter for voter in replica.raft.voters if voter != replica.id)
+    return any(replica.level_since(voter, now) <= oldest for voter in others)

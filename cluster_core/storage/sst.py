@@ -1,0 +1,88 @@
+"""Table files: sorted pairs that one store writes, and any takes in as a whole.
+
+To take one in costs a few syncs, whatever it has, as long as it can go below all that the store has
+already: nothing may lie between its first key and its last, not even a deletion. Else it lands on
+top, and is merged as single keys would be.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from itertools import count
+from pathlib import Path
+from secrets import token_hex
+from typing import Final
+
+from rocksdict import IngestExternalFileOptions, Options, Rdict, SstFileWriter
+
+from cluster_core.errors import StorageFailed
+
+__all__ = ["RocksTable", "TableFiles"]
+
+_SUFFIX: Final = ".table"
+
+
+class RocksTable:
+    """A :class:`~cluster_core.common.ports.TableDraft`: 0.6 µs a pair, compressed as old data is."""
+
+    def __init__(self, path: Path, options: Options) -> None:
+        self._path = path
+        self._writer = SstFileWriter(options)
+        with self._writing():
+            self._writer.open(str(path))
+
+    def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
+        writer = self._writer
+        with self._writing():
+            for key, value in pairs:
+                writer[key] = value
+
+    def finish(self) -> bytes:
+        with self._writing():
+            self._writer.finish()
+            return self._path.read_bytes()
+
+    @contextmanager
+    def _writing(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            why = "a table file cannot be written: look at the disk of this node"
+            raise StorageFailed(why, private=f"{self._path}: {error}") from error
+
+
+class TableFiles:
+    """Those that are on their way, in the folder of a store that is open. ``options`` are those of
+    the family that they are for."""
+
+    def __init__(self, folder: str, options: Options) -> None:
+        own = token_hex(4)  # a draft may outlive its store
+        self._paths = (Path(folder, f"{own}-{number}{_SUFFIX}") for number in count())
+        self._options = options
+        for left in Path(folder).glob(f"*{_SUFFIX}"):
+            _remove(left)
+
+    @contextmanager
+    def draft(self) -> Iterator[RocksTable]:
+        path = next(self._paths)
+        try:
+            yield RocksTable(path, self._options)
+        finally:
+            _remove(path)
+
+    def ingest(self, family: Rdict, table: bytes) -> None:
+        """RocksDB syncs the file, its folder, and the list of its files."""
+        path, options = next(self._paths), IngestExternalFileOptions()
+        options.set_move_files(True)
+        try:
+            path.write_bytes(table)
+            family.ingest_external_file([str(path)], options)
+        finally:
+            _remove(path)
+
+
+def _remove(path: Path) -> None:
+    with suppress(OSError):
+        os.unlink(path)

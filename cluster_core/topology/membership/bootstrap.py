@@ -1,0 +1,552 @@
+"""Forming: how empty nodes that know each other's addresses found one cluster, once.
+
+1. An empty node asks all its peers for their reports, and answers with its own: who it is, and,
+   when all its peers have answered, the set of nodes that it has *seen* (itself among them).
+2. When all have answered, and all report the identical set, it persists the cluster that this set
+   makes as *proposed*. From then on it offers no other, through every restart.
+3. When all members of that cluster have proposed it, it is founded.
+4. An empty node that a founded cluster names, with its store, adopts it. One that no cluster names
+   asks to join the one that its peers belong to; but whoever has proposed a cluster joins none, for
+   the others may yet found it.
+
+A cluster is founded only on the durable proposals of all its members, and a store proposes once: so
+no store is ever in two clusters, whatever is lost, late or restarted on the way. Nodes are told
+apart by name and store, never by address: a peer may be known under several.
+
+A node without peers founds a cluster of its own, but not at once: it may be the first one of a
+cluster that has grown since, with a new disk. Members look for a node that is missing, so it waits
+until they would have found it. So do nodes that are all of one zone: the processes of a machine
+lose their disks together.
+
+A set is reported only when it is complete. Else a node with a shorter list of peers could agree
+with the half of the set that another one has seen so far, and be bound to a cluster that nobody
+wants.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from hashlib import sha256
+from typing import Annotated, Final
+
+import msgspec
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.ports import Protocols, Transport
+from cluster_core.common.types import (
+    NODE_ID_PATTERN,
+    Address,
+    Digest,
+    NodeId,
+    NodeName,
+    Timestamp,
+    VirtualNodes,
+)
+from cluster_core.common.wire import UNREADABLE
+from cluster_core.errors import HistoryLost, KotobaError, NoNode, Unavailable, Unreachable
+from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION, SPOKEN, too_old
+from cluster_core.topology.placement.initial import Places, first_places
+from cluster_core.topology.placement.layout import Holder
+
+__all__ = [
+    "FORMING",
+    "Adopt",
+    "Decision",
+    "Forming",
+    "Found",
+    "Founding",
+    "Join",
+    "Profile",
+    "Propose",
+    "Report",
+    "Wait",
+    "decode_report",
+    "encode_report",
+    "form",
+]
+
+FORMING: Final = "forming"
+"""The name of the call that carries a report."""
+
+CALL_TIMEOUT_S: Final = 1.0
+
+PATIENCE_S: Final = 2.0
+"""Peers that do not answer are worth a word only after this: nodes seldom start at one moment. By
+then members that look for a node have found it, too: they try at least once a second."""
+
+
+class Profile(msgspec.Struct, array_like=True, frozen=True, order=True):
+    """What a node says of itself before it is a member. Profiles are in the order of the names."""
+
+    node_id: Annotated[NodeName, msgspec.Meta(pattern=NODE_ID_PATTERN)]
+    store_id: str
+    address: Address
+    zone: str | None = None
+    role: str = "voter"
+    peer_address: Address | None = None
+    """Where the other nodes reach it, if that is not where clients do."""
+    virtual_nodes: VirtualNodes = 100
+    supported_version: int = FIRST_CLUSTER_VERSION
+    """Set only in a request to join: the newest cluster version that the server supports."""
+
+    @property
+    def address_for_peers(self) -> str:
+        return self.peer_address or self.address
+
+
+class Founding(msgspec.Struct, array_like=True, frozen=True):
+    """A cluster as it is founded: the same value on every member.
+
+    ``groups`` says where the replicas of the meta group and of each partition are (``placement/
+    topology/placement/initial.py``): that is computed here and never again.
+    """
+
+    cluster_id: str
+    members: tuple[Profile, ...]
+    partition_count: int
+    replication_factor: int
+    groups: tuple[Places, ...]
+    retired: int = 100
+    """Means nothing any more. Fields are read by position, so its place stays."""
+    admin_key: Digest = b""
+    """SHA-256 of the API key that the cluster begins with; empty where everybody is let in."""
+    lost: tuple[tuple[Timestamp, Timestamp], ...] = ()
+    """Of clusters that were recovered: what was written behind the first of two times, and not
+    behind the second, may be lost (``jobs/disaster_recovery/``)."""
+
+    def __post_init__(self) -> None:
+        if len(self.groups) != self.partition_count + 1 or any(
+            places.voters > len(places.nodes) or max(places.nodes) >= len(self.members)
+            for places in self.groups
+        ):
+            raise ValueError("these groups are not of these members")
+
+    @classmethod
+    def of(cls, members: Iterable[Profile], config: ClusterConfig) -> Founding:
+        """The cluster that ``members`` make; its id tells their names and stores."""
+        ordered = tuple(sorted(members, key=lambda member: member.node_id))
+        text = "\n".join(f"{member.node_id} {member.store_id}" for member in ordered)
+        return cls(
+            cluster_id=sha256(text.encode()).hexdigest()[:32],
+            members=ordered,
+            partition_count=config.partition_count,
+            replication_factor=config.replication_factor,
+            groups=first_places(
+                [
+                    Holder(
+                        node=one.node_id,
+                        zone=one.zone,
+                        witness=one.role == "witness",
+                        weight=one.virtual_nodes,
+                    )
+                    for one in ordered
+                ],
+                config.partition_count,
+                config.replication_factor,
+            ),
+            admin_key=config.keys.admin,
+        )
+
+    def require_kept(self, seen: Timestamp, who: str) -> None:
+        """Raise HistoryLost where what ``who`` has seen at this time may be lost since."""
+        if any(since < seen <= until for since, until in self.lost):
+            raise HistoryLost(
+                f"a majority of the nodes was lost since, and what {who} has seen may be lost with "
+                "them: begin anew"
+            )
+
+    def member(self, node_id: NodeId) -> Profile | None:
+        """The member of that name."""
+        return next((one for one in self.members if one.node_id == node_id), None)
+
+
+class Report(msgspec.Struct, array_like=True, frozen=True):
+    """What a node says of itself while it forms, or once it is founded. Every version can read it:
+    new fields come at its end."""
+
+    member: Profile
+    partition_count: int
+    replication_factor: int
+    seen: tuple[Profile, ...] = ()
+    """The node and all its peers; empty as long as one of them has not answered."""
+    proposed: Founding | None = None
+    founded: Founding | None = None
+    retired: int = 100
+    """As that of :class:`Founding`."""
+    admin_key: Digest = b""
+    protocols: Protocols = Protocols(3, 3)
+
+
+encode_report = msgspec.msgpack.Encoder().encode
+decode_report = msgspec.msgpack.Decoder(Report).decode
+
+
+class Wait(msgspec.Struct, frozen=True):
+    """Ask again later. ``problem``: what somebody has to change before there can be a cluster."""
+
+    problem: str | None
+    unheard: tuple[str, ...]
+    """The addresses that have not answered."""
+
+
+class Propose(msgspec.Struct, frozen=True):
+    """Persist this as proposed, then tell :meth:`Forming.proposal_persisted`."""
+
+    founding: Founding
+
+
+class Found(msgspec.Struct, frozen=True):
+    """This cluster is founded: all its members have proposed it."""
+
+    founding: Founding
+
+
+class Adopt(msgspec.Struct, frozen=True):
+    """This cluster was founded by others, with us as a member."""
+
+    founding: Founding
+
+
+class Join(msgspec.Struct, frozen=True):
+    """There is a cluster already: ask the members at these addresses to let us in."""
+
+    addresses: tuple[str, ...]
+
+
+Decision = Wait | Propose | Found | Adopt | Join
+
+
+class Forming:
+    """One node's part, as a pure state machine: reports in, a decision out."""
+
+    def __init__(
+        self,
+        own: Profile,
+        peers: Sequence[str],
+        config: ClusterConfig,
+        proposed: Founding | None,
+        protocols: Protocols = SPOKEN,
+    ) -> None:
+        self.protocols = protocols
+        self._config = config
+        self._proposed = proposed
+        self._given = own.address_for_peers
+        self._own = _as_proposed(own, proposed)
+        self._peers = [peer for peer in dict.fromkeys(peers) if not self._is_own(peer)]
+        self._reports: dict[str, Report] = {}
+        self._complaints: dict[str, str] = {}
+        self._may_be_alone = False
+
+    @property
+    def peers(self) -> list[str]:
+        """The addresses to ask: those given, and those of the members of our proposal."""
+        members = () if self._proposed is None else self._proposed.members
+        others = [one.address_for_peers for one in members if one.node_id != self._own.node_id]
+        wanted = dict.fromkeys([*self._peers, *others])
+        return [address for address in wanted if not self._is_own(address)]
+
+    def report(self) -> Report:
+        """What this node says now."""
+        return Report(
+            member=self._own,
+            partition_count=self._config.partition_count,
+            replication_factor=self._config.replication_factor,
+            admin_key=self._config.keys.admin,
+            seen=self._complete_set(),
+            proposed=self._proposed,
+            protocols=self.protocols,
+        )
+
+    def on_report(self, address: str, report: Report | None, complaint: str | None = None) -> None:
+        """The answer from ``address``: a report, or none. ``complaint``: what is wrong with it, in
+        a sentence."""
+        self._reports.pop(address, None)
+        self._complaints.pop(address, None)
+        if complaint is not None:
+            self._complaints[address] = complaint
+        elif report is not None and not self._is_ours(report.member):
+            self._reports[address] = report
+        elif report is not None and address in self._peers:
+            # Our own address under another name: nobody to wait for.
+            self._peers.remove(address)
+
+    @property
+    def undecided(self) -> str | None:
+        """The address of a peer that has not heard all of its own."""
+        waiting = (one for one, report in sorted(self._reports.items()) if not report.seen)
+        return next(waiting, None)
+
+    def on_search(self, address: str) -> None:
+        """Somebody at ``address`` looks for a node of this name, as members do."""
+        if address not in self._peers and not self._is_own(address):
+            self._peers.append(address)
+
+    def on_silence(self) -> None:
+        """Whoever looks for this node has had the time to find it."""
+        self._may_be_alone = True
+
+    def proposal_persisted(self, founding: Founding) -> None:
+        """The proposal is on the disk: from now on this node reports it, and no other."""
+        assert self._proposed in (None, founding)
+        self._proposed = founding
+
+    def next(self) -> Decision:
+        """What to do, from the newest answers."""
+        adopted = self._adoptable()
+        if adopted is not None:
+            return Adopt(adopted)
+        if self._proposed is not None:
+            if self._all_proposed(self._proposed):
+                return Found(self._proposed)
+        elif members := self._too_old() is None and self._members_heard():
+            return Join(members)
+        elif not self._peers:
+            if self._may_be_alone and self._no_voter() is None:
+                return Found(Founding.of((self._own,), self._config))
+        elif (agreed := self._agreed()) is not None and not self._may_be_sought(agreed):
+            return Propose(agreed)
+        unheard = tuple(peer for peer in self.peers if peer not in self._reports)
+        return Wait(self._problem(), unheard)
+
+    def _may_be_sought(self, founding: Founding) -> bool:
+        zones = {member.zone for member in founding.members}
+        return not self._may_be_alone and len(zones) == 1 and None not in zones
+
+    def _is_own(self, address: str) -> bool:
+        return address in (self._given, self._own.address_for_peers)
+
+    def _is_ours(self, member: Profile) -> bool:
+        return _identity(member) == _identity(self._own)
+
+    # What the answers allow
+
+    def _complete_set(self) -> tuple[Profile, ...]:
+        """All founding nodes as this one sees them, sorted; empty while a peer is unheard."""
+        if self._proposed is not None:
+            return self._proposed.members
+        if any(peer not in self._reports for peer in self._peers):
+            return ()
+        return tuple(sorted({self._own, *(self._reports[peer].member for peer in self._peers)}))
+
+    def _agreed(self) -> Founding | None:
+        """The cluster that everybody has seen."""
+        seen = self._complete_set()
+        if not seen or self._problem() is not None:
+            return None
+        if any(self._reports[peer].seen != seen for peer in self._peers):
+            return None
+        return Founding.of(seen, self._config)
+
+    def _all_proposed(self, founding: Founding) -> bool:
+        """Every member, told by name and store, says that it has persisted this very proposal."""
+        agreed = {
+            _identity(report.member)
+            for report in self._reports.values()
+            if founding in (report.proposed, report.founded)
+        }
+        return all(self._is_ours(one) or _identity(one) in agreed for one in founding.members)
+
+    def _members_heard(self) -> tuple[str, ...]:
+        """The addresses of those that belong to a cluster, when all of them are of the same."""
+        founded = {
+            address: report.founded.cluster_id
+            for address, report in sorted(self._reports.items())
+            if report.founded is not None
+        }
+        return tuple(founded) if len(set(founded.values())) == 1 else ()
+
+    def _adoptable(self) -> Founding | None:
+        for report in self._sorted_reports():
+            if report.founded is not None:
+                named = report.founded.member(self._own.node_id)
+                if named is not None and self._is_ours(named):
+                    return report.founded
+        return None
+
+    def _sorted_reports(self) -> list[Report]:
+        return [report for _, report in sorted(self._reports.items())]
+
+    # What is in the way
+
+    def _problem(self) -> str | None:
+        """Why there will be no cluster until somebody changes something, in one sentence."""
+        for look in (
+            self._founded_apart,
+            self._same_name,
+            self._too_old,
+            self._unequal_settings,
+            self._unequal_admin_keys,
+            self._bound_elsewhere,
+            self._unequal_peers,
+            self._no_voter,
+            self._complaint,
+        ):
+            problem = look()
+            if problem is not None:
+                return problem
+        return None
+
+    def _founded_apart(self) -> str | None:
+        founded = {report.founded.cluster_id for report in self._sorted_reports() if report.founded}
+        if not founded:
+            return None
+        if self._proposed is not None:
+            return (
+                f"a cluster was founded without {self._own.node_id}, which had agreed to found "
+                "another one; to let it join, start it with an empty data folder"
+            )
+        return "these peers belong to different clusters" if len(founded) > 1 else None
+
+    def _same_name(self) -> str | None:
+        owners = {self._own.node_id: (self._own.store_id, self._own.address_for_peers)}
+        for address, report in sorted(self._reports.items()):
+            member = report.member
+            store_id, where = owners.setdefault(member.node_id, (member.store_id, address))
+            if store_id != member.store_id:
+                return f"two nodes are called {member.node_id}, at {where} and at {address}"
+        return None
+
+    def _too_old(self) -> str | None:
+        for report in self._sorted_reports():
+            other = report.member.node_id
+            problem = too_old(self._own.node_id, self.protocols, other, report.protocols)
+            if problem is not None:
+                return problem
+        return None
+
+    def _unequal_settings(self) -> str | None:
+        for report in self._sorted_reports():
+            for name in ("partition_count", "replication_factor"):
+                theirs, ours = getattr(report, name), getattr(self._config, name)
+                if theirs != ours:
+                    other = report.member.node_id
+                    return f"{other} has {name} {theirs}, {self._own.node_id} has {ours}"
+        return None
+
+    def _unequal_admin_keys(self) -> str | None:
+        own, ours = self._own.node_id, self._config.keys.admin
+        for report in self._sorted_reports():
+            if report.admin_key == ours:
+                continue
+            other = report.member.node_id
+            what = f"{own} and {other} were given different admin keys"
+            if not (ours and report.admin_key):
+                having, lacking = (own, other) if ours else (other, own)
+                what = f"{having} was given an admin key, and {lacking} none"
+            return f"{what}; give all founding nodes the same one"
+        return None
+
+    def _no_voter(self) -> str | None:
+        seen = self._complete_set()
+        if seen and all(member.role == "witness" for member in seen):
+            return "all nodes are witnesses; at least one has to be a voter"
+        return None
+
+    def _bound_elsewhere(self) -> str | None:
+        """A proposal that can never be complete: its node, or ours, is bound to another set."""
+        own, again = (
+            self._own.node_id,
+            "empty the data folders of all founding nodes and start again",
+        )
+        for report in self._sorted_reports():
+            other = report.member.node_id
+            if self._proposed is not None:
+                named = self._proposed.member(other)
+                if named is not None and named.store_id != report.member.store_id:
+                    return f"{other} has another disk than when {own} agreed with it; {again}"
+                if named is not None and report.proposed not in (None, self._proposed):
+                    return f"{other} has agreed to another cluster than {own}; {again}"
+            elif report.proposed is not None:
+                named = report.proposed.member(own)
+                if named is None or not self._is_ours(named):
+                    return f"{other} has agreed to a cluster without this disk of {own}; {again}"
+        return None
+
+    def _unequal_peers(self) -> str | None:
+        seen = self._complete_set()
+        for report in self._sorted_reports():
+            ours, theirs = _names(seen), _names(report.seen)
+            if ours and theirs and ours != theirs:
+                return (
+                    f"unequal lists of peers: {self._own.node_id} is to found a cluster of "
+                    f"{', '.join(ours)}, and {report.member.node_id} one of {', '.join(theirs)}"
+                )
+        return None
+
+    def _complaint(self) -> str | None:
+        return next((said for _, said in sorted(self._complaints.items())), None)
+
+
+def _as_proposed(own: Profile, proposed: Founding | None) -> Profile:
+    """The node as its proposal names it: the proposal stays, also when an address has changed."""
+    named = None if proposed is None else proposed.member(own.node_id)
+    assert named is None or named.store_id == own.store_id
+    return named or own
+
+
+def _identity(member: Profile) -> tuple[NodeId, str]:
+    return member.node_id, member.store_id
+
+
+def _names(members: Iterable[Profile]) -> list[NodeId]:
+    return sorted({member.node_id for member in members})
+
+
+async def form(
+    forming: Forming,
+    *,
+    config: ClusterConfig,
+    transport: Transport,
+    persist: Callable[[Founding], Awaitable[None]],
+    on_problem: Callable[[str | None], None],
+) -> Founding | Join:
+    """Ask the peers again and again until there is a cluster; returns it, not yet persisted, or who
+    may let us in.
+
+    ``persist`` makes a proposal durable before anybody is told of it. ``on_problem`` gets, after
+    each round, what is in the way in one sentence, and None when nothing is.
+    """
+    retry_s = config.membership.forming_retry_ms / 1000
+    waited_s = 0.0  # without the time for which this process stood still: nobody could find it
+    while True:
+        await asyncio.gather(*(_ask(forming, peer, transport) for peer in forming.peers))
+        is_patient = waited_s < PATIENCE_S
+        if not is_patient:
+            forming.on_silence()
+        decision = forming.next()
+        if isinstance(decision, Propose):
+            await persist(decision.founding)
+            forming.proposal_persisted(decision.founding)
+            continue
+        if isinstance(decision, Join):
+            return decision
+        if not isinstance(decision, Wait):
+            return decision.founding
+        on_problem(decision.problem or (None if is_patient else _awaited(forming, decision)))
+        await asyncio.sleep(retry_s)
+        waited_s += retry_s
+
+
+def _awaited(forming: Forming, decision: Wait) -> str | None:
+    """What this node waits for, where nothing is wrong."""
+    if decision.unheard:
+        return f"no answer yet from {', '.join(decision.unheard)}"
+    if forming.undecided is not None:
+        return f"{forming.undecided} has yet to hear all of its peers"
+    return None
+
+
+async def _ask(forming: Forming, peer: str, transport: Transport) -> None:
+    body = encode_report(forming.report())
+    try:
+        answer = await transport.call(peer, FORMING, body, timeout=CALL_TIMEOUT_S)
+        forming.on_report(peer, decode_report(answer))
+    except NoNode as error:
+        forming.on_report(peer, None, error.detail)
+    except (Unreachable, Unavailable):
+        forming.on_report(peer, None)
+    except KotobaError as error:
+        forming.on_report(peer, None, f"{peer} refuses: {error.detail}")
+    except UNREADABLE:
+        forming.on_report(peer, None, f"{peer} answers in another version's terms")

@@ -1,0 +1,170 @@
+"""Levelling: every node has its share of replicas, as far as zones allow, and leads its share.
+
+Replicas hop from one node to another (``loads.py``). Leaderships are handed on to another voter,
+which takes another order of preference, and moves nothing.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from functools import cached_property
+from itertools import chain
+
+from cluster_core.common.types import GroupId, NodeId
+from cluster_core.topology.placement.layout import Layout, Wanted
+from cluster_core.topology.placement.loads import Hop, Loads, next_hop
+from cluster_core.topology.placement.shares import shares
+from cluster_core.topology.placement.zones import is_within
+
+__all__ = ["level_leaders", "level_replicas"]
+
+
+def level_replicas(layout: Layout) -> Iterator[Wanted]:
+    replicas = _Replicas(layout)
+    while hop := next_hop(layout.replicas, layout.nodes.places, replicas.takers):
+        after = _after(replicas.best(hop), hop)
+        layout.want(after)
+        yield after
+
+
+def _after(wanted: Wanted, hop: Hop) -> Wanted:
+    """Who takes a replica leads where its giver did."""
+    voters, learners = (
+        tuple(hop.taker if node == hop.giver else node for node in nodes)
+        for nodes in (wanted.voters, wanted.learners)
+    )
+    return Wanted(wanted.group, voters, learners)
+
+
+class _Replicas:
+    """What each node could give to whom."""
+
+    def __init__(self, layout: Layout) -> None:
+        self._layout = layout
+        self._zones = layout.nodes.zones
+        self._never: dict[NodeId, set[NodeId]] = {node: set() for node in layout.nodes.holders}
+        """By giver, who was found to be no taker: fewer and fewer partitions are free to move."""
+
+    @cached_property
+    def _at(self) -> dict[NodeId, list[GroupId]]:
+        """The partitions of each node. What has moved since is not free to move again."""
+        at: dict[NodeId, list[GroupId]] = {node: [] for node in self._layout.nodes.holders}
+        for wanted in self._layout.groups.values():
+            for node in wanted.nodes:
+                at[node].append(wanted.group)
+        return at
+
+    def takers(self, giver: NodeId, among: set[NodeId]) -> set[NodeId]:
+        """Those that could have some replica of ``giver``."""
+        left = among - self._never[giver]
+        for group in self._at[giver]:
+            if not left:
+                break
+            left -= self._could_take(self._layout.groups[group], giver, left)
+        self._never[giver] |= left
+        return among - self._never[giver]
+
+    def best(self, hop: Hop) -> Wanted:
+        """The partition whose voters ``hop`` brings together the least."""
+        groups = [self._layout.groups[group] for group in self._at[hop.giver]]
+        possible = [one for one in groups if self._could_take(one, hop.giver, {hop.taker})]
+        return min(possible, key=lambda wanted: self._nearer(wanted, hop))
+
+    def _nearer(self, wanted: Wanted, hop: Hop) -> int:
+        others = [node for node in wanted.voters if node != hop.giver]
+        return self._zones.nearness(hop.taker, others) - self._zones.nearness(hop.giver, others)
+
+    def _could_take(self, wanted: Wanted, giver: NodeId, among: set[NodeId]) -> set[NodeId]:
+        """Those of ``among`` that can have the replica of ``giver``, and no zone gets too much."""
+        if not self._layout.is_free(wanted):
+            return set()
+        nodes = among.difference(wanted.nodes)
+        if giver in wanted.learners:
+            return nodes
+        others = [node for node in wanted.voters if node != giver]
+        return nodes & self._zones.open_beside(others, len(wanted.voters))
+
+
+def level_leaders(layout: Layout, leader_zones: Sequence[str]) -> Iterator[Wanted]:
+    """Leaders stand in the first of ``leader_zones`` (zones or regions) that has a voter. They are
+    even once replicas have come to rest, for whoever takes one may lead with it."""
+    leaders = _Leaders(layout, leader_zones)
+    yield from leaders.come_home()
+    if layout.moving <= layout.stuck:
+        yield from leaders.level()
+
+
+class _Leaders:
+    """Who leads what, and could lead it as well."""
+
+    def __init__(self, layout: Layout, leader_zones: Sequence[str]) -> None:
+        self._groups = layout.groups
+        self._heirs = _heirs(layout, leader_zones)
+        """Of each partition that can get another leader, those who may be it."""
+        heirs = frozenset(chain.from_iterable(self._heirs.values()))
+        self._places = heirs & layout.nodes.places
+        self._loads = _leaderships(layout, heirs)
+
+    def come_home(self) -> Iterator[Wanted]:
+        """Nobody leads where it should not."""
+        for group, heirs in list(self._heirs.items()):
+            if self._groups[group].voters[0] not in heirs:
+                yield self._led(group, min(heirs, key=lambda node: (self._loads.cost(node), node)))
+
+    def level(self) -> Iterator[Wanted]:
+        while hop := next_hop(self._loads, self._places, self._takers):
+            led = self._led_by[hop.giver]
+            yield self._led(next(one for one in led if hop.taker in self._heirs_of(one)), hop.taker)
+
+    @cached_property
+    def _led_by(self) -> dict[NodeId, list[GroupId]]:
+        """What was handed on since has no heirs any more."""
+        led_by: dict[NodeId, list[GroupId]] = {node: [] for node in self._loads.counts}
+        for group in self._heirs:
+            led_by[self._groups[group].voters[0]].append(group)
+        return led_by
+
+    def _takers(self, giver: NodeId, among: set[NodeId]) -> set[NodeId]:
+        return among.intersection(chain.from_iterable(map(self._heirs_of, self._led_by[giver])))
+
+    def _heirs_of(self, group: GroupId) -> Sequence[NodeId]:
+        return self._heirs.get(group, ())
+
+    def _led(self, group: GroupId, leader: NodeId) -> Wanted:
+        """Each partition gets another leader once."""
+        del self._heirs[group]
+        wanted = self._groups[group]
+        self._loads.replace(wanted.voters[:1], [leader])
+        others = [node for node in wanted.voters if node != leader]
+        return Wanted(group, (leader, *others), wanted.learners)
+
+
+def _heirs(layout: Layout, leader_zones: Sequence[str]) -> dict[GroupId, Sequence[NodeId]]:
+    holders = layout.nodes.holders.values()
+    preferred = [
+        {one.node for one in holders if is_within(one.zone, place)} for place in leader_zones
+    ]
+    return {
+        wanted.group: _first_in(preferred, wanted.voters)
+        for wanted in layout.groups.values()
+        if layout.is_free(wanted)
+    }
+
+
+def _first_in(
+    preferred: Sequence[Collection[NodeId]], voters: Sequence[NodeId]
+) -> Sequence[NodeId]:
+    """Those of ``voters`` that are in the first of ``preferred`` that has any; else all."""
+    for place in preferred:
+        if near := [node for node in voters if node in place]:
+            return near
+    return voters
+
+
+def _leaderships(layout: Layout, nodes: Collection[NodeId]) -> Loads:
+    weights = {node: layout.nodes.holders[node].weight for node in sorted(nodes)}
+    counts = Counter([wanted.voters[0] for wanted in layout.groups.values()])
+    return Loads(
+        {node: counts[node] for node in weights}, shares(weights, dict.fromkeys(weights), voters=1)
+    )

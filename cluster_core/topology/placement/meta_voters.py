@@ -1,0 +1,75 @@
+"""Who votes in the meta group: one, three or five members; every other one learns from them.
+
+They are chosen as those of a partition are (``rereplication.py``): so voters go from one to three to five
+in one change each, a lost one keeps its place until there is another for it, and no zone has a
+majority. But they follow the members both ways, and become fewer where too few are left: five
+become three when there are four, or when a zone would keep three of them for want of nodes
+elsewhere, and three become one when somebody leaves two behind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from cluster_core.common.types import GroupId, NodeId
+from cluster_core.topology.placement.layout import Holder, Layout, Nodes
+from cluster_core.topology.placement.rereplication import mended
+from cluster_core.topology.placement.table import founding_group
+from cluster_core.topology.placement.zones import Zone, is_within
+
+__all__ = ["VOTERS_MAX", "first_voters", "next_voters"]
+
+VOTERS_MAX: Final = 5
+"""More would make the group slower, not safer."""
+
+_ALONE: Final[GroupId] = 1
+"""Its number in a layout of its own."""
+
+
+def first_voters(holders: Sequence[Holder]) -> list[NodeId]:
+    """Of a new cluster. Two who found it both vote."""
+    nodes = [one.node for one in holders if not one.witness]
+    voters = nodes if len(nodes) == 2 else nodes[:1]
+    while (better := next_voters(holders, voters)) != voters:
+        voters = better
+    return voters
+
+
+def next_voters(
+    holders: Iterable[Holder], voters: Sequence[NodeId], leader_zones: Sequence[str] = ()
+) -> list[NodeId]:
+    """The voters to want next, in the order of preference to lead: the first of ``leader_zones``
+    comes first."""
+    layout = Layout(holders, {_ALONE: founding_group(voters, len(voters))}, VOTERS_MAX)
+    after = list(mended(layout, _ALONE).voters)
+    while len(after) > _most(layout.nodes, voters):
+        after.remove(_superfluous(layout.nodes, after))
+    zones = {node: one.zone for node, one in layout.nodes.holders.items()}
+    return sorted(after, key=lambda node: _rank(zones[node], leader_zones))
+
+
+def _most(nodes: Nodes, voters: Sequence[NodeId]) -> int:
+    """How many may vote: an odd number of the members that remain, once those are too few."""
+    remaining = nodes.who("place", "keeps", "full", "silent")
+    somebody_leaves = not (nodes.staying | nodes.dead).issuperset(voters)
+    if len(remaining) < len(voters) and (somebody_leaves or len(voters) > 3):
+        return max(1, len(remaining) - 1 + len(remaining) % 2)
+    return VOTERS_MAX if nodes.zones.have_room(remaining, len(voters)) else 3
+
+
+def _superfluous(nodes: Nodes, voters: Sequence[NodeId]) -> NodeId:
+    """One that leaves, or the last of those that have most others near them."""
+
+    def by(node: NodeId) -> tuple[bool, int]:
+        others = [one for one in voters if one != node]
+        return node not in nodes.staying, nodes.zones.nearness(node, others)
+
+    return max(reversed(voters), key=by)
+
+
+def _rank(zone: Zone, leader_zones: Sequence[str]) -> int:
+    return next(
+        (rank for rank, place in enumerate(leader_zones) if is_within(zone, place)),
+        len(leader_zones),
+    )

@@ -1,0 +1,48 @@
+"""Shares: what part of all replicas each node is to have.
+
+It is in proportion to its weight, as far as that can be: a node has one replica of a partition at
+most, and a zone only so many (``zones.py``). What somebody cannot have, the others share.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping
+from typing import TypeVar
+
+from cluster_core.common.types import NodeId
+from cluster_core.topology.placement.zones import Zone, most_in_one
+
+__all__ = ["shares"]
+
+K = TypeVar("K", bound=Hashable)
+
+
+def shares(
+    weights: Mapping[NodeId, int], apart: Mapping[NodeId, Zone], voters: int
+) -> dict[NodeId, float]:
+    """Parts of 1, when partitions have so many ``voters``. ``apart`` has the same name for nodes
+    that must not have a majority together."""
+    zones: dict[tuple[Zone, NodeId | None], dict[NodeId, int]] = {}
+    for node, weight in weights.items():
+        name = apart[node]
+        zones.setdefault((name, node if name is None else None), {})[node] = weight
+    most = most_in_one(voters, len(zones))
+    by_zone = _divided(
+        1.0,
+        {zone: sum(nodes.values()) for zone, nodes in zones.items()},
+        {zone: min(len(nodes), most) / voters for zone, nodes in zones.items()},
+    )
+    found: dict[NodeId, float] = {}
+    for zone, nodes in zones.items():
+        found |= _divided(by_zone[zone], nodes, dict.fromkeys(nodes, 1 / voters))
+    return found
+
+
+def _divided(whole: float, weights: Mapping[K, int], most: Mapping[K, float]) -> dict[K, float]:
+    """``whole`` in proportion to ``weights``, but for nobody more than its ``most``."""
+    parts: dict[K, float] = {}
+    while left := [one for one in weights if one not in parts]:
+        unit = (whole - sum(parts.values())) / sum(weights[one] for one in left)
+        full = {one: most[one] for one in left if weights[one] * unit > most[one]}
+        parts |= full or {one: weights[one] * unit for one in left}
+    return parts

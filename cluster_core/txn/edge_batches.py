@@ -1,0 +1,226 @@
+"""The new edges of a batch in bundles: each is one transaction, as far as failures allow.
+
+Alone, an edge between two partitions costs a record, two intents and their settlement. A bundle has
+one record, and one intent in each partition. The node that was asked coordinates it, in a partition
+that it leads.
+
+A bundle only ever says that its edges are made. All else is left to the way that an edge goes alone
+(``executor.py``), with the same nonce: so errors, namesakes, earlier tries and the wait for a lock
+have one home. Participants name the edges that they cannot take at once, and the bundle is tried
+again without them; after any other trouble all go alone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.types import (
+    Digest,
+    EntityId,
+    group_of,
+    id_of,
+    partition_of,
+    partition_of_group,
+)
+from cluster_core.errors import ClockCeiling
+from cluster_core.graph.blocks import digest_of, first_edge_block
+from cluster_core.graph.operations import CreateEdge, CreateNode, OperationResult
+from cluster_core.graph.parts import KeepKey, Part, PutEdge, PutEdgeIn
+from cluster_core.graph.unique import partition_of_key
+from cluster_core.replication.router import Router
+from cluster_core.storage import keys
+from cluster_core.txn.attempt import Request, Transaction
+from cluster_core.txn.items import Item
+from cluster_core.txn.two_phase_commit import Transactions
+
+__all__ = ["Bundled", "Bundles"]
+
+EDGES_MIN: Final = 8
+"""Fewer gain less than the round of consensus that a bundle takes more."""
+
+EDGES_MAX: Final = 2_500
+"""A node evaluates its share of so many in some 20 ms, and applies all of them in 50."""
+
+BYTES_MAX: Final = 1 << 20
+"""Of blocks, after which a bundle ends: all of them may be one entry of one log."""
+
+EDGES_PER_TURN: Final = 500
+"""Made between two pauses, at 5 µs each."""
+
+TRIES: Final = 2
+"""The first finds all that is in the way. If there is more by the second, others are at work."""
+
+FIND_LEADER_S: Final = 0.02
+"""Enough to ask who leads a partition that has no replica here; no election is waited for."""
+
+
+@dataclass(slots=True)
+class Bundled:
+    """What became of items, by their positions. All without a result are still to be executed."""
+
+    results: dict[int, OperationResult] = field(default_factory=dict)
+    unsure: set[int] = field(default_factory=set)
+    """Their bundle may have been committed, or may yet."""
+
+
+class _Edge(msgspec.Struct, frozen=True, gc=False):
+    position: int
+    digest: Digest
+    partition: int
+    parts: list[tuple[int, int, Part]]
+    """Each with ``position`` and its partition."""
+
+
+class _Company:
+    """The edges of a batch so far. The parts of a bundle do not see each other, so an edge that has
+    to know of an earlier one goes alone, after all bundles."""
+
+    def __init__(self) -> None:
+        self._ids: set[EntityId] = set()
+        self._ends: set[tuple[str, Digest, Digest]] = set()
+
+    def admits(self, edge: PutEdge) -> bool:
+        name, ends = id_of(edge.digest), (edge.label, edge.source, edge.target)
+        depends = name in self._ids or (edge.only and ends in self._ends)
+        self._ids.add(name)
+        self._ends.add(ends)
+        return not depends
+
+
+class Bundles:
+    """See the module."""
+
+    def __init__(
+        self,
+        router: Router,
+        transactions: Transactions,
+        clock: HybridClock,
+        limits: LimitConfig,
+        partition_count: int,
+    ) -> None:
+        self._router = router
+        self._transactions = transactions
+        self._clock = clock
+        self._limits = limits
+        self._partition_count = partition_count
+
+    async def execute(self, items: Sequence[Item], deadline: float) -> Bundled:
+        """Make those new edges among ``items`` that nothing is in the way of. Never raises for an
+        item."""
+        done = Bundled()
+        if len(items) >= EDGES_MIN and _only_create(items):
+            for bundle in await self._cut(items):
+                if not await self._commit(bundle, done, deadline):
+                    break
+        return done
+
+    async def _cut(self, items: Sequence[Item]) -> list[list[_Edge]]:
+        bundles: list[list[_Edge]] = []
+        company, size = _Company(), 0
+        for position, item in enumerate(items):
+            if not isinstance(item.operation, CreateEdge):
+                continue
+            if position % EDGES_PER_TURN == 0 or size >= BYTES_MAX:
+                await asyncio.sleep(0)
+            if not bundles or len(bundles[-1]) == EDGES_MAX or size >= BYTES_MAX:
+                bundles.append([])
+                size = 0
+            put = _source_half(item.operation, item.nonce)
+            size += len(put.block)
+            if company.admits(put) and self._is_promising(put, item.partition):
+                bundles[-1].append(self._edge(position, item, put))
+        return bundles
+
+    def _is_promising(self, edge: PutEdge, partition: int) -> bool:
+        """Who refreshes a graph merges edges of which nearly all are there. A replica at hand tells
+        that, however old it is: it is only a guess which way is shorter."""
+        if len(edge.block) > self._limits.entity_bytes_max:
+            return False
+        replica = self._router.host.replicas.get(group_of(partition)) if edge.only else None
+        if replica is None or replica.failed is not None:
+            return True
+        between = keys.between(replica.group, edge.source, edge.label, edge.target)
+        return not replica.scan(between.removeprefix(keys.group_prefix(replica.group))).fetch()
+
+    def _edge(self, position: int, item: Item, put: PutEdge) -> _Edge:
+        count = self._partition_count
+        entry = PutEdgeIn(put.digest, put.label, put.source, put.target)
+        parts: list[tuple[int, int, Part]] = [
+            (position, item.partition, put),
+            (position, partition_of(put.target, count), entry),
+        ]
+        for key, owner in item.found:
+            parts.append((position, partition_of_key(key, count), KeepKey(key, owner)))
+        return _Edge(position, put.digest, item.partition, parts)
+
+    async def _commit(self, edges: list[_Edge], done: Bundled, deadline: float) -> bool:
+        """False after trouble that was none of single edges: the next bundle would meet it too."""
+        edges = await self._led(edges, deadline)
+        for _ in range(TRIES):
+            transaction = self._begin(edges)
+            if transaction is None:
+                break
+            await self._transactions.run_bundle(transaction, deadline)
+            if not transaction.refused:
+                _note(transaction, edges, done)
+                return transaction.open
+            edges = [edge for edge in edges if edge.position not in transaction.refused]
+        return True
+
+    async def _led(self, edges: list[_Edge], deadline: float) -> list[_Edge]:
+        """Those whose partitions all have a leader."""
+        groups = [group_of(partition) for partition in sorted(_partitions_of(edges))]
+        leaders = await self._router.leaders(groups, min(deadline, within(FIND_LEADER_S)))
+        lost = {partition_of_group(group) for group, node in leaders.items() if node is None}
+        return [one for one in edges if lost.isdisjoint(_partitions_of([one]))] if lost else edges
+
+    def _begin(self, edges: list[_Edge]) -> Transaction | None:
+        """None where a transaction does not pay, or cannot be coordinated here."""
+        partitions, replicas = _partitions_of(edges), self._router.host.replicas
+        homes = [
+            partition_of_group(group)
+            for group in self._router.led_here()
+            if replicas[group].room == "enough"
+        ]
+        if len(edges) < EDGES_MIN or len(partitions) == 1 or not homes:
+            return None
+        try:
+            begin = self._clock.now()
+        except ClockCeiling:
+            return None
+        home = next((edge.partition for edge in edges if edge.partition in homes), homes[0])
+        parts = [part for edge in edges for part in edge.parts]
+        return self._transactions.begin(Request(home, [], indexed=True, bundle=True), parts, begin)
+
+
+def _only_create(items: Sequence[Item]) -> bool:
+    """Bundles overtake all else, and what changes or deletes may be meant to come first."""
+    return {type(item.operation) for item in items} <= {CreateNode, CreateEdge}
+
+
+def _source_half(edge: CreateEdge, nonce: bytes) -> PutEdge:
+    label, source, target = edge.label, edge.source, edge.target
+    block = first_edge_block(label, source, target, edge.properties, nonce)
+    return PutEdge(digest_of(block), label, source, target, block, False, edge.only, edge.like)
+
+
+def _partitions_of(edges: list[_Edge]) -> set[int]:
+    return {partition for edge in edges for _, partition, _ in edge.parts}
+
+
+def _note(transaction: Transaction, edges: list[_Edge], done: Bundled) -> None:
+    commit = transaction.commit
+    if transaction.open:
+        for edge in edges:
+            result = OperationResult(edge.digest, edge.digest, edge.partition, commit, True)
+            done.results[edge.position] = result
+    elif commit and not transaction.again:  # its record was proposed, and may be in the log
+        done.unsure.update(edge.position for edge in edges)

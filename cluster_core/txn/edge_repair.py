@@ -1,0 +1,337 @@
+"""Mending: edges of which one half was lost with a majority of its partition.
+
+An edge has a half in the partition of its source (its record, and an entry that leads to the
+target), and one in that of its target (the entry that leads back). A transaction writes both. But
+where a cluster was recovered (``jobs/disaster_recovery/``), each partition goes on from the end of its own log,
+and one may know of an edge what the other does not. *The half at the source decides*, as long as
+there is a target.
+
+So each leader walks once over what its partition has of edges to and from others, and asks their
+leaders about the other halves:
+
+- Of its own edges: the other leader enters what it lacks. Where the target itself is gone, the edge
+  goes too.
+- Of edges that lead here: those go that the other leader does not know.
+
+Clients write meanwhile. What a transaction has locked, at either end, is looked at again when that
+is decided: so nothing is judged of which another half may yet come, or go. And what changed since a
+half was seen is left as it is, by its time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from enum import IntEnum
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.hlc import HybridClock
+from cluster_core.common.ports import Engine
+from cluster_core.common.supervision import report_failure
+from cluster_core.common.types import (
+    META_GROUP,
+    EntityId,
+    GroupId,
+    NodeId,
+    Timestamp,
+    group_of,
+    id_of,
+    partition_of,
+)
+from cluster_core.errors import Conflict, KotobaError, NoLeader
+from cluster_core.graph.evaluate import evaluate
+from cluster_core.graph.indexes import PRESENT
+from cluster_core.graph.parts import DropEdge, LockKind, encode_change
+from cluster_core.graph.records import EDGE, VERTEX, edge_ends, record_kind
+from cluster_core.replication.evaluation import Draft, Evaluation
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.router import Router, confirm
+from cluster_core.storage import keys, mvcc
+
+__all__ = ["MENDED", "Mending"]
+
+log = logging.getLogger("kotoba.mending")
+
+MENDED: Final = b"mended"
+"""Name of the state in which a partition has the cluster for which this was done."""
+
+LOOK_EVERY_S: Final = 0.5
+"""Between two looks at what is led here, and at what was locked."""
+
+PAGE_ENTRIES: Final = 256
+"""Looked at in one turn of the loop: a millisecond or two."""
+
+PAUSE_S: Final = 0.01
+"""Between two pages: clients come first."""
+
+
+class _Half(msgspec.Struct, array_like=True, frozen=True):
+    """One of an edge. ``seen``: of an entry that leads back to the source, when it was written; of
+    an edge, when it was looked at."""
+
+    label: str
+    source: EntityId
+    target: EntityId
+    edge: EntityId
+    seen: Timestamp
+
+
+class _Question(msgspec.Struct, array_like=True, frozen=True):
+    """To the leader of ``group``, about the other halves."""
+
+    group: GroupId
+    halves: list[_Half]
+
+
+class _Found(IntEnum):
+    """What a leader says of a half. Of two answers the greater counts."""
+
+    THERE = 0
+    GONE = 1
+    LOCKED = 2
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_question: Final = msgspec.msgpack.Decoder(_Question).decode
+_decode_answer: Final = msgspec.msgpack.Decoder(list[_Found]).decode
+
+
+class Mending:
+    """See the module. ``cluster_id`` is that of the recovered cluster."""
+
+    def __init__(
+        self,
+        router: Router,
+        engine: Engine,
+        clock: HybridClock,
+        config: ClusterConfig,
+        partition_count: int,
+        cluster_id: str,
+    ) -> None:
+        self._router = router
+        self._engine = engine
+        self._clock = clock
+        self._limits = config.limits
+        self._partition_count = partition_count
+        self._mark = cluster_id.encode()
+        router.mesh.handle("mend.edges", self._serve_edges)
+        router.mesh.handle("mend.entries", self._serve_entries)
+
+    async def run(self) -> None:
+        """Mend what is led here, until cancelled."""
+        while True:
+            await asyncio.sleep(LOOK_EVERY_S)
+            for group, replica in sorted(self._router.host.replicas.items()):
+                evaluation = replica.evaluation
+                if group == META_GROUP or evaluation is None or self.is_done(replica):
+                    continue
+                try:
+                    await self._mend(replica, evaluation)
+                except KotobaError as error:
+                    log.debug("mending group %d, next time: %s", group, error.detail)
+                except Exception:
+                    # Half an edge harms few; a loop that has ended would leave all of them.
+                    report_failure(log, "mending group %d failed", group)
+
+    def is_done(self, replica: Replica) -> bool:
+        """Whether the edges of its partition are whole, as far as it has applied."""
+        return replica.state(MENDED) == self._mark
+
+    async def _mend(self, replica: Replica, evaluation: Evaluation) -> None:
+        """Once over all that the partition has; it is done when nothing of that was locked."""
+        await self._await_intents(replica)
+        locked = [await self._walk(replica, evaluation, table) for table in (keys.OUT, keys.IN)]
+        if not any(locked):
+            draft = self._draft(replica, evaluation)
+            draft.put(keys.state(replica.group, MENDED), self._mark)
+            await replica.propose(draft, self._deadline())
+            log.debug("group %d: its edges are whole", replica.group)
+
+    async def _await_intents(self, replica: Replica) -> None:
+        """A half that is still in an intent of the old cluster is in no table, and would come there
+        behind the walk."""
+        now = self._clock.latest
+        try:
+            async with asyncio.timeout_at(self._deadline()):
+                while (intent := replica.intents.undecided(now, None)) is not None:
+                    await replica.intents.decided(intent.transaction)
+        except TimeoutError:
+            raise Conflict("a transaction is not decided yet") from None
+
+    async def _walk(self, replica: Replica, evaluation: Evaluation, table: bytes) -> bool:
+        """Whether something was locked, at either end."""
+        prefix = keys.table_prefix(replica.group, table)
+        after, locked = prefix, False
+        while page := self._page(after, keys.after(prefix)):
+            after = page[-1] + keys.ALL_VERSIONS
+            found = self._look(evaluation, page)
+            there = [half for half, one in found.items() if one is _Found.THERE]
+            found.update(await self._ask_all(there, table))
+            gone = [half for half, one in found.items() if one is _Found.GONE]
+            if gone:
+                found.update(await self._delete(replica, evaluation, table, gone))
+            locked |= _Found.LOCKED in found.values()
+            await asyncio.sleep(PAUSE_S)
+        return locked
+
+    def _page(self, begin: bytes, end: bytes) -> list[bytes]:
+        """The next entries, live or not: a look of its own each time, since an open scan would keep
+        the store from letting go of what is overwritten."""
+        found = mvcc.scan_newest(self._engine, begin, end, dead=True)
+        return [user_key for user_key, _, _ in islice(found, PAGE_ENTRIES)]
+
+    def _look(self, evaluation: Evaluation, page: Sequence[bytes]) -> dict[_Half, _Found]:
+        """Of a page those that live, and have another half elsewhere."""
+        now, found = self._clock.latest, {}
+        for user_key in page:
+            entry = evaluation.newest(user_key)
+            if entry is None or not entry[1]:
+                continue
+            label, far, edge = keys.split_adjacency(user_key)
+            near = user_key[3 : keys.ADJACENCY_PREFIX]
+            if self._group_of(far) == evaluation.group:
+                continue
+            if user_key[2:3] == keys.OUT:
+                half = _Half(label, near, far, edge, now)
+                found[half] = _edge(evaluation, half)
+            else:
+                half = _Half(label, far, near, edge, entry[0])
+                found[half] = _target(evaluation, half)
+        return found
+
+    def _group_of(self, vertex: EntityId) -> GroupId:
+        return group_of(partition_of(vertex, self._partition_count))
+
+    # The other halves.
+
+    async def _ask_all(self, halves: Sequence[_Half], table: bytes) -> dict[_Half, _Found]:
+        """What the leaders of the other halves say."""
+        asked: dict[GroupId, list[_Half]] = {}
+        for half in halves:
+            far = half.target if table == keys.OUT else half.source
+            asked.setdefault(self._group_of(far), []).append(half)
+        questions = [_Question(group, some) for group, some in sorted(asked.items())]
+        answers = await asyncio.gather(*(self._ask(one, table) for one in questions))
+        return {
+            half: found
+            for question, answer in zip(questions, answers, strict=True)
+            for half, found in zip(question.halves, answer, strict=True)
+        }
+
+    async def _ask(self, question: _Question, table: bytes) -> list[_Found]:
+        is_edge = table == keys.OUT
+        method = "mend.entries" if is_edge else "mend.edges"
+        serve = self._serve_entries if is_edge else self._serve_edges
+        body, deadline = _encode(question), self._deadline()
+
+        async def ask(node: NodeId) -> bytes:
+            if node == self._router.node_id:
+                return await serve(node, body)
+            return await self._router.mesh.request(node, method, body, deadline=deadline)
+
+        return _decode_answer(await self._router.at_leader(question.group, deadline, ask))
+
+    async def _serve_edges(self, peer: NodeId, body: bytes) -> bytes:
+        """Say which edges are here."""
+        question = _decode_question(body)
+        replica, evaluation = self._router.leading(question.group)
+        answer = [_edge(evaluation, half) for half in question.halves]
+        await confirm(replica)
+        return _encode(answer)
+
+    async def _serve_entries(self, peer: NodeId, body: bytes) -> bytes:
+        """Enter what is missing here of these edges, and say which have no target."""
+        question = _decode_question(body)
+        replica, evaluation = self._router.leading(question.group)
+        answer = [_target(evaluation, half) for half in question.halves]
+        draft = self._draft(replica, evaluation)
+        for half, found in zip(question.halves, answer, strict=True):
+            if found is _Found.THERE:
+                key = _entry_key(evaluation, half)
+                entry = evaluation.newest(key)
+                if entry is None or (not entry[1] and entry[0] <= half.seen):
+                    draft.write(key, PRESENT, draft.timestamp)
+        if draft:
+            await replica.propose(draft, self._deadline())
+        else:
+            await confirm(replica)
+        return _encode(answer)
+
+    async def _delete(
+        self, replica: Replica, evaluation: Evaluation, table: bytes, gone: Sequence[_Half]
+    ) -> dict[_Half, _Found]:
+        """Delete what has no other half, but for what was locked meanwhile."""
+        locked = {half: _Found.LOCKED for half in gone if _is_locked(evaluation, half)}
+        draft = self._draft(replica, evaluation)
+        for half in gone:
+            if half in locked:
+                continue
+            if table == keys.OUT:
+                self._delete_edge(draft, evaluation, half)
+            elif evaluation.newest(key := _entry_key(evaluation, half)) == (half.seen, PRESENT):
+                draft.write(key, b"", draft.timestamp)
+        if draft:
+            await replica.propose(draft, self._deadline())
+        return locked
+
+    def _delete_edge(self, draft: Draft, evaluation: Evaluation, half: _Half) -> None:
+        part = DropEdge(half.edge, half.label, half.source, half.target, detached=True)
+        try:
+            outcome = evaluate(part, evaluation, self._limits)
+        except Conflict:
+            return  # somebody else has deleted it
+        for key, value in outcome.writes:
+            draft.write(key, value, draft.timestamp)
+        if outcome.change is not None:
+            draft.change(outcome.change.entity, encode_change(outcome.change), draft.timestamp)
+
+    def _draft(self, replica: Replica, evaluation: Evaluation) -> Draft:
+        if replica.evaluation is not evaluation:
+            raise NoLeader("leadership was lost; the next leader goes on")
+        draft = replica.draft()
+        draft.advance(self._clock.now())
+        return draft
+
+    def _deadline(self) -> float:
+        return in_ms(self._limits.timeout_ms)
+
+
+def _entry_key(evaluation: Evaluation, half: _Half) -> bytes:
+    """Of the entry that leads back from the target."""
+    return keys.in_edge(evaluation.group, half.target, half.label, half.source, half.edge)
+
+
+def _is_locked(evaluation: Evaluation, half: _Half) -> bool:
+    """Whether a transaction may yet change the half here, or has, and not there."""
+    locks = [
+        (half.edge, LockKind.EXCLUSIVE),
+        (half.source, LockKind.SHARED),
+        (half.target, LockKind.SHARED),
+    ]
+    return evaluation.locks.conflict(locks, b"") is not None
+
+
+def _edge(evaluation: Evaluation, half: _Half) -> _Found:
+    """Of the edge itself, in the partition of its source."""
+    if _is_locked(evaluation, half):
+        return _Found.LOCKED
+    found = evaluation.newest(keys.entity(evaluation.group, half.edge))
+    if found is None or not found[1] or record_kind(found[1]) != EDGE:
+        return _Found.GONE
+    ends = tuple(map(id_of, edge_ends(found[1])))
+    return _Found.THERE if ends == (half.source, half.target) else _Found.GONE
+
+
+def _target(evaluation: Evaluation, half: _Half) -> _Found:
+    """Of the vertex that the edge leads to, in its partition."""
+    if _is_locked(evaluation, half):
+        return _Found.LOCKED
+    found = evaluation.newest(keys.entity(evaluation.group, half.target))
+    is_there = found is not None and found[1] and record_kind(found[1]) == VERTEX
+    return _Found.THERE if is_there else _Found.GONE

@@ -1,0 +1,130 @@
+"""Who owns a unique key now: asked at the leader of the key's partition.
+
+A key that an undecided transaction moves belongs to nobody who could be named: who takes it may
+have been acknowledged already. So its lock is waited for.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.deadlines import Milliseconds, in_ms, left_ms
+from cluster_core.common.types import Digest, GroupId, NodeId, group_of
+from cluster_core.errors import Conflict, KotobaError, NoLeader, OutcomeUnknown, Unavailable
+from cluster_core.graph.indexes import IndexState
+from cluster_core.graph.key_ownership import owner_of
+from cluster_core.graph.parts import LockKind
+from cluster_core.graph.unique import DROPPED, UniqueKey, index_of, lock_of, partition_of_key
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.router import Router, confirm
+from cluster_core.replication.rpc import decoded
+
+__all__ = ["Owners"]
+
+
+class _Question(msgspec.Struct, array_like=True, frozen=True):
+    group: GroupId
+    keys: list[UniqueKey]
+    timeout_ms: Milliseconds
+
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_question: Final = msgspec.msgpack.Decoder(_Question).decode
+_decode_answer: Final = msgspec.msgpack.Decoder(list[Digest | None]).decode
+"""None where the index of a key is dropped."""
+
+
+class Owners:
+    """See the module."""
+
+    def __init__(self, router: Router, partition_count: int) -> None:
+        self._router = router
+        self._partition_count = partition_count
+        router.mesh.handle("txn.owners", self._serve)
+
+    async def find(self, keys: Iterable[UniqueKey], deadline: float) -> dict[UniqueKey, Digest]:
+        """The owner of each of ``keys``, empty where there is none. Linearizable. Raises NoLeader,
+        Unavailable, also where the index of a key is dropped, and Conflict where a key is not
+        decided in time."""
+        owners: dict[UniqueKey, Digest] = {}
+        for key, found in (await self.each(keys, deadline)).items():
+            if isinstance(found, KotobaError):
+                raise found
+            owners[key] = found
+        return owners
+
+    async def each(
+        self, keys: Iterable[UniqueKey], deadline: float
+    ) -> dict[UniqueKey, Digest | KotobaError]:
+        """As :meth:`find`, each for itself: what it would raise stands in place of an owner."""
+        by_group: dict[GroupId, list[UniqueKey]] = {}
+        for key in sorted(set(keys)):
+            group = group_of(partition_of_key(key, self._partition_count))
+            by_group.setdefault(group, []).append(key)
+        found = await asyncio.gather(
+            *(self._find_at(group, ones, deadline) for group, ones in by_group.items()),
+            return_exceptions=True,
+        )
+        each: dict[UniqueKey, Digest | KotobaError] = {}
+        for ones, owners in zip(by_group.values(), found, strict=True):
+            if isinstance(owners, KotobaError):
+                each.update(dict.fromkeys(ones, owners))
+            elif isinstance(owners, BaseException):
+                raise owners
+            else:
+                for key, owner in zip(ones, owners, strict=True):
+                    each[key] = Unavailable(DROPPED) if owner is None else owner
+        return each
+
+    async def _find_at(
+        self, group: GroupId, keys: list[UniqueKey], deadline: float
+    ) -> Sequence[Digest | None]:
+        async def ask(node: NodeId) -> bytes:
+            if node == self._router.node_id:
+                return _encode(await self._owners(group, keys, deadline))
+            body = _encode(_Question(group, keys, left_ms(deadline)))
+            try:
+                return await self._router.mesh.request(node, "txn.owners", body, deadline=deadline)
+            except OutcomeUnknown as error:
+                raise NoLeader(error.detail) from error  # a question: nothing was executed
+
+        return decoded(await self._router.at_leader(group, deadline, ask), _decode_answer)
+
+    async def _serve(self, peer: NodeId, body: bytes) -> bytes:
+        asked = _decode_question(body)
+        return _encode(await self._owners(asked.group, asked.keys, in_ms(asked.timeout_ms)))
+
+    async def _owners(
+        self, group: GroupId, keys: Sequence[UniqueKey], deadline: float
+    ) -> list[Digest | None]:
+        owners: dict[UniqueKey, Digest | None] = {}
+        while left := [key for key in keys if key not in owners]:
+            replica, evaluation = self._router.leading(group)
+            free = [key for key in left if _holder(evaluation, key) is None]
+            if free:  # those that are held later need not be free at the same time
+                found = {key: _owner(evaluation, key) for key in free}
+                await confirm(replica)
+                owners |= found
+                continue
+            try:
+                async with asyncio.timeout_at(deadline):
+                    await evaluation.locks.released(lock_of(left[0]))
+            except TimeoutError:
+                raise Conflict("another transaction holds what this one needs") from None
+        return [owners[key] for key in keys]
+
+
+def _owner(evaluation: Evaluation, key: UniqueKey) -> Digest | None:
+    index = evaluation.definition(index_of(key))
+    if index is not None and index.state >= IndexState.DROPPING:
+        return None
+    return owner_of(evaluation, key)
+
+
+def _holder(evaluation: Evaluation, key: UniqueKey) -> object | None:
+    """The transaction that moves ``key``."""
+    return evaluation.locks.conflict([(lock_of(key), LockKind.SHARED)], b"")

@@ -1,0 +1,166 @@
+"""A leader keeps premises (``graph/read_set.py``) true, from their snapshot to their decision.
+
+1. **Nothing has touched them.** No version above their snapshot does, applied or in flight. Else
+   they are :class:`~cluster_core.errors.Outdated`, and the statement runs again.
+2. **Nothing is about to.** An undecided intent that would is in their way, as a lock is.
+3. **Nothing will.** They rest in the transaction's intent, so every later leader knows them too,
+   and are in the way of each write that would touch them.
+
+Those who read the same are not in each other's way, and no snapshot waits for them. While nothing
+is held, a write pays one look for all this.
+
+It is done in one turn of the loop, so it is bounded. A sieve costs what was written to the
+partition since the snapshot, and not what it has found; a list costs its length.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import islice
+from typing import Final
+
+from cluster_core.common.types import ID_BYTES, EntityId, id_of
+from cluster_core.errors import Conflict, Outdated
+from cluster_core.graph.indexes import IndexState
+from cluster_core.graph.parts import Part, decode_change
+from cluster_core.graph.read_set import Footprint, Premises
+from cluster_core.graph.records import EDGE, VERTEX, edge_ends
+from cluster_core.graph.unique import index_of
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.intents import Intent
+from cluster_core.storage import keys
+
+__all__ = ["holder_against", "premises_among", "require_untouched", "writer_against"]
+
+WALKED_MAX: Final = 10_000
+"""Entries of lists that are looked at, and as many changes: 1 to 10 µs each."""
+
+Writes = Sequence[tuple[bytes, bytes]]
+
+
+def premises_among(parts: Sequence[Part]) -> Premises | None:
+    return parts[0] if parts and isinstance(parts[0], Premises) else None
+
+
+# 1. Nothing has touched them.
+
+
+def require_untouched(evaluation: Evaluation, premises: Premises) -> None:
+    """Raises Outdated; with ``wide`` where the lists are too long to say."""
+    if premises.since < max(evaluation.horizon, evaluation.mode.begins):
+        raise Outdated("what happened since its snapshot is no longer kept")
+    footprint = Footprint(premises)
+    if (
+        _has_newer_entry(evaluation, premises)
+        or _has_newer_list(evaluation, premises)
+        or _has_newer_change(evaluation, footprint)
+        or _has_newer_in_flight(evaluation, footprint)
+    ):
+        raise Outdated("what it read has changed")
+
+
+def _has_newer_entry(evaluation: Evaluation, premises: Premises) -> bool:
+    for user_key in premises.entries:
+        found = evaluation.newest(user_key)
+        if found is not None and found[0] > premises.since:
+            return True
+        if not keys.is_entity(user_key):
+            index = evaluation.definition(index_of(user_key[3:]))
+            if index is not None and index.state >= IndexState.DROPPING:
+                return True  # its entries no longer follow what is written
+    return False
+
+
+def _has_newer_list(evaluation: Evaluation, premises: Premises) -> bool:
+    walked = 0
+    for prefix in premises.lists:
+        for key, _ in evaluation.stored(prefix, keys.after(prefix)):
+            if keys.split_version(key)[1] > premises.since:
+                return True
+            walked += 1
+            if walked > WALKED_MAX:
+                raise Outdated("it read more edges than can be compared", wide=True)
+    return False
+
+
+def _has_newer_change(evaluation: Evaluation, footprint: Footprint) -> bool:
+    """What an entity was in between does not count: only what was read, and what is now."""
+    premises, group = footprint.premises, evaluation.group
+    if not premises.sieves:
+        return False
+    end = keys.after(keys.table_prefix(group, keys.CHANGE))
+    changes = evaluation.stored(keys.change(group, premises.since + 1, b""), end)
+    suspects: dict[bytes, None] = {}
+    for key, value in islice(changes, WALKED_MAX):
+        change = decode_change(key[-ID_BYTES:], value)
+        kind = EDGE if change.op.endswith("edge") else VERTEX
+        labels = change.labels + change.before
+        if any(sieve.admits(kind, labels) for sieve in premises.sieves):
+            suspects[keys.entity(group, change.entity)] = None
+    if next(changes, None) is not None:
+        raise Outdated("more was written since its snapshot than can be compared")
+    newest = ((user_key, evaluation.record(user_key)) for user_key in suspects)
+    return _differs(evaluation, footprint, newest)
+
+
+def _has_newer_in_flight(evaluation: Evaluation, footprint: Footprint) -> bool:
+    since = footprint.premises.since
+    if footprint.premises.sieves and evaluation.hides_version(since):
+        raise Conflict("this leader has yet to apply what was read")
+    return _differs(evaluation, footprint, evaluation.in_flight(since))
+
+
+def _differs(
+    evaluation: Evaluation, footprint: Footprint, newer: Iterable[tuple[bytes, bytes]]
+) -> bool:
+    def as_read(user_key: bytes) -> bytes:
+        return evaluation.stored_at(user_key, footprint.premises.since)
+
+    return any(footprint.is_touched(user_key, value, as_read) for user_key, value in newer)
+
+
+# 2. and 3. Nothing is about to, and nothing will.
+
+
+def writer_against(evaluation: Evaluation, premises: Premises) -> Intent | None:
+    """The oldest undecided intent that would touch ``premises``."""
+    footprint = Footprint(premises)
+    return _oldest(
+        intent
+        for intent in evaluation.intents()
+        if _would_touch(evaluation, footprint, intent.writes, intent.detach)
+    )
+
+
+def holder_against(evaluation: Evaluation, writes: Writes, detach: EntityId = b"") -> Intent | None:
+    """The oldest undecided intent whose premises ``writes`` would touch, or the deletion of all
+    edges of the vertex ``detach``."""
+    return _oldest(
+        intent
+        for intent, footprint in evaluation.held.values()
+        if _would_touch(evaluation, footprint, writes, detach)
+    )
+
+
+def _oldest(intents: Iterable[Intent]) -> Intent | None:
+    return min(intents, key=lambda intent: (intent.begin, intent.transaction), default=None)
+
+
+def _would_touch(
+    evaluation: Evaluation, footprint: Footprint, writes: Writes, detach: EntityId
+) -> bool:
+    if detach and _has_edge_of(evaluation, footprint.premises, detach):
+        return True
+    return any(footprint.is_touched(key, value, evaluation.record) for key, value in writes)
+
+
+def _has_edge_of(evaluation: Evaluation, premises: Premises, vertex: EntityId) -> bool:
+    """A deletion in chunks lists no edges in its intents: it stands for all of ``vertex``."""
+    if premises.sifts_edges:
+        return True
+    for prefix in premises.lists:
+        for user_key in evaluation.edges(prefix, WALKED_MAX):
+            if vertex in (keys.entity_id(user_key), keys.split_adjacency(user_key)[1]):
+                return True
+    entities = filter(keys.is_entity, premises.entries)
+    return any(vertex in map(id_of, edge_ends(evaluation.record(one))) for one in entities)

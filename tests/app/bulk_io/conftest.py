@@ -1,0 +1,13 @@
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.app.bulk_io.fake_node import FakeNode
+
+
+@pytest.fixture
+def node() -> Iterator[FakeNode]:
+    with FakeNode() as one:
+        yield one

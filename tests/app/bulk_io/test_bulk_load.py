@@ -1,0 +1,104 @@
+"""A first load makes the same of rows by columns as it does one by one."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextlib import closing
+from itertools import product
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock, patch
+
+import pytest
+
+from kotoba_server.cli.bulk_io import sources
+from kotoba_server.cli.bulk_io.bulk_load import FirstLoad
+from kotoba_server.cli.bulk_io.ledger import Counts, Ledger
+from kotoba_server.cli.bulk_io.rows import Names
+from kotoba_server.cli.bulk_io.sources import Source
+
+VALUES = [
+    *(1, -0.0, 2.5, True, "", "é", None, 1 << 63, [1, -0.0], [[1]], [None], [1] * 10_001, {"a": 1}),
+    *({"/": {"date": "2020-01-31"}}, {"/": {"date": "never"}}, [{"/": {"bytes": "AA"}}]),
+]
+NAMES = ["a", "bb", "é", "", "/", "n" * 257]
+LABELS = [[], ["A"], ["B", "A", "B"], [""], [1], ["L" * 257]]
+
+
+def csv(header: str, *fields: list[str]) -> str:
+    return "\n".join([header, *map(",".join, product(*fields)), ""])
+
+
+def ndjson(documents: Sequence[object]) -> str:
+    return "".join(json.dumps(document) + "\n" for document in documents)
+
+
+PROPERTIES = [{"k": 1, name: value} for name, value, _ in product(NAMES, VALUES, range(3))]
+FILES = {
+    "nodes.csv": csv(
+        ":LABEL,f:float,s", ["", "A;B", "A;"], ["", "-0.0", "1", "x"], ["", "%b", "é"]
+    ),
+    "named nodes.csv": csv("n:int,:ID(p)", ["1", ""], [f"p{number}" for number in range(9)]),
+    "nodes.ndjson": ndjson(
+        [{"labels": labels, "properties": one} for labels, one in product(LABELS, PROPERTIES)]
+    ),
+    "named nodes.ndjson": ndjson(
+        [{":ID(p)": "q0"}, {":ID(q)": "q0"}, {"n": 1}, *({":ID": n // 2 * 7 % 9} for n in range(9))]
+        + [{":ID": f"r{number}", "n": number} for number in range(9)]
+    ),
+    "edges.csv": csv(
+        ":END_ID(p),:TYPE,:START_ID(p),n:int", ["p0", "no"], ["A", "%", ""], ["p1", "p2"], ["", "1"]
+    ),
+    "edges.ndjson": ndjson(
+        [
+            {"label": label, "source_cid": "r1", "target_cid": "r2", "properties": one}
+            for label, one in product(["A", 1, "a\0"], PROPERTIES)
+        ]
+    ),
+}
+
+
+def loaded(folder: Path, chunk_rows: int) -> list[object]:
+    """The pages, errors and sums of all files."""
+    made: list[object] = []
+    folder.mkdir()
+    with closing(Ledger(folder / "state")) as ledger:
+        first = FirstLoad(Mock(), ledger, Mock())
+        for name, text in FILES.items():
+            (path := folder / name).write_text(text)
+            kind: Any = "edges" if "edges" in name else "nodes"
+            format_: Any = path.suffix[1:]
+            file = ledger.open_file(name.encode(), name, chunk_rows).file
+            with closing(Source(path=path, kind=kind, format=format_).rows()) as reading:
+                for number, chunk in enumerate(reading.chunks(chunk_rows, 1 << 20)):
+                    pages, arrived = first._pages_of(file, name, chunk)
+                    ledger.finish_chunk(file, number, Counts(), arrived.nodes, [])
+                    made += (pages, arrived.errors, arrived.total)
+        return [*made, sorted(ledger.keyed_nodes())]
+
+
+@pytest.mark.parametrize("chunk_rows", [1, 3, 7, 50])
+def test_by_columns_as_row_by_row(tmp_path: Path, chunk_rows: int) -> None:
+    by_columns, taken = FirstLoad._by_columns, []
+
+    def noting(*arguments: Any) -> object:
+        taken.append(made := by_columns(*arguments))
+        return made
+
+    with patch.object(sources, "_AHEAD_BYTES", 64):
+        with patch.object(FirstLoad, "_by_columns", noting):
+            quickly = loaded(tmp_path / "quickly", chunk_rows)
+        with patch.object(FirstLoad, "_by_columns", return_value=None):
+            assert loaded(tmp_path / "slowly", chunk_rows) == quickly
+    assert any(taken)
+    assert not all(taken)
+
+
+def test_names_are_entered_all_or_none(tmp_path: Path) -> None:
+    with closing(Ledger(tmp_path / "state")) as ledger:
+        assert ledger.enter_all(Names("p", ["a", "b"]), 1, [2, 3], [b"A", b"B"])
+        for names in (["c", "b"], ["c", "c"]):
+            assert not ledger.enter_all(Names("p", names), 1, [4, 5], [b"C", b"D"])
+        assert ledger.digests(Names("p", ["b", "c", "a"])) == [b"B", None, b"A"]
+        assert ledger.digests(Names("q", ["a"])) == [None]

@@ -1,0 +1,55 @@
+from __future__ import annotations
+
+import time
+
+import pytest
+
+from kotoba_server.cli.bulk_io.progress import Meter
+
+
+def test_what_is_waited_for_is_not_said_with_every_request(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    meter = Meter(None)
+    for _ in range(3):
+        meter.waiting("storage_full: no room")
+    assert capsys.readouterr().err == "waiting for the cluster: storage_full: no room\n"
+
+
+def test_who_compares_huge_files_says_how_far_it_is(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    now = [0.0]
+    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    meter = Meter(None)
+    meter.comparing(3_000)
+    for _ in range(2):
+        now[0] += 9.0
+        meter.compared(1_000)
+    assert capsys.readouterr().err == "comparing: 0:09 left\n"
+
+
+def test_a_chunk_that_comes_late_does_not_put_off_the_end(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    now = [0.0]
+    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    meter = Meter(None)
+    meter.begin("edges.csv", 1_000.0)
+    now[0] += 9.0
+    meter.advance(900.0, 9)
+    now[0] += 9.0
+    meter.advance(100.0, 9)
+    assert capsys.readouterr().err == "edges.csv: 18 rows, 1 rows/s, 0:02 left\n"
+
+
+def test_nothing_is_said_of_what_has_not_begun(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    now = [0.0]
+    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    meter = Meter(None)
+    meter.begin("backup", 64.0)
+    now[0] += 9.0
+    meter.advance(0.0, 0)
+    assert capsys.readouterr().err == ""

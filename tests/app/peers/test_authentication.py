@@ -1,0 +1,61 @@
+"""A proof is good for one request, at one node, and nothing else can be made of it."""
+
+from __future__ import annotations
+
+from kotoba_server.peers import authentication
+from kotoba_server.peers.authentication import ClusterSecret, Door
+
+SECRET = ClusterSecret("known to all of us")
+PATH = "/internal/v1/call/x"
+
+
+def test_a_proof_is_admitted_once() -> None:
+    door = Door(SECRET)
+    proof = SECRET.ask(door.challenge, PATH, b"body")
+    asked = door.admit(proof, PATH)
+    assert asked is not None
+    assert asked.is_for(b"body")
+    assert not asked.is_for(b"another")
+    assert door.admit(proof, PATH) is None
+
+
+def test_a_proof_is_for_its_path_its_node_and_its_secret() -> None:
+    door, other = Door(SECRET), Door(SECRET)
+    assert door.admit(SECRET.ask(door.challenge, PATH, b""), PATH + "y") is None
+    assert door.admit(SECRET.ask(other.challenge, PATH, b""), PATH) is None
+    assert door.admit(SECRET.ask(b"", PATH, b""), PATH) is None
+    assert door.admit(ClusterSecret("").ask(door.challenge, PATH, b""), PATH) is None
+
+
+def test_no_part_of_a_proof_can_be_changed() -> None:
+    door = Door(SECRET)
+    proof = SECRET.ask(door.challenge, PATH, b"")
+    for place in range(len(proof)):
+        changed = proof[:place] + bytes([proof[place] ^ 1]) + proof[place + 1 :]
+        assert door.admit(changed, PATH) is None
+    for garbage in (b"", b".", b"...", b"\xff" * 100, proof + b".", b"." + proof):
+        assert door.admit(garbage, PATH) is None
+    assert door.admit(proof, PATH) is not None
+
+
+def test_what_is_remembered_is_bounded_and_nothing_under_way_is_refused() -> None:
+    door = Door(SECRET)
+    first = door.challenge
+    late, too_late = SECRET.ask(first, PATH, b""), SECRET.ask(first, PATH, b"")
+    for _ in range(authentication.CALLS_PER_CHALLENGE):
+        assert door.admit(SECRET.ask(door.challenge, PATH, b""), PATH)
+    assert door.challenge != first
+    assert door.admit(late, PATH)
+    assert door.admit(late, PATH) is None
+    for _ in range(authentication.CALLS_PER_CHALLENGE):
+        assert door.admit(SECRET.ask(door.challenge, PATH, b""), PATH)
+    assert door.admit(too_late, PATH) is None
+    assert len(door._seen) == 2
+
+
+def test_an_answer_is_for_its_request_and_whole() -> None:
+    proof = SECRET.ask(b"challenge", PATH, b"")
+    expected = SECRET.answer(proof, 200, b"yes")
+    assert expected != SECRET.answer(proof, 200, b"no")
+    assert expected != SECRET.answer(proof, 409, b"yes")
+    assert expected != SECRET.answer(SECRET.ask(b"challenge", PATH, b""), 200, b"yes")

@@ -1,0 +1,60 @@
+from __future__ import annotations
+
+import io
+from typing import Any
+
+from rich.console import Console
+
+from kotoba_server.cli.shell.formatting import literal, pointer, print_answer
+
+ADA = {"cid": "a", "labels": ["Person", "odd one"], "properties": {"name": "Ada"}}
+OTHER = {"cid": "b", "labels": [], "properties": {}}
+KNOWS = {"label": "KNOWS", "target_cid": "b", "properties": {"on": {"/": {"date": "2026-01-02"}}}}
+
+
+def shown(**answer: Any) -> list[str]:
+    out = io.StringIO()
+    statistics = {"elapsed_ms": 1.0, "scanned": 3, **answer.pop("changes", {})}
+    whole = {"columns": [], "rows": [], "truncated": False, "statistics": statistics, **answer}
+    print_answer(Console(file=out, width=80), whole)
+    return [line.rstrip() for line in out.getvalue().splitlines()]
+
+
+def step(name: str, *children: Any, rows: int | None = None) -> dict[str, Any]:
+    measures = {"estimated_rows": None, "rows": rows, "scanned": None}
+    return {"name": name, "details": name.lower(), "children": children, **measures}
+
+
+def test_values_are_written_as_in_cypher() -> None:
+    path = {"/": {"path": {"nodes": [ADA, OTHER, ADA], "edges": [KNOWS, KNOWS]}}}
+    ada, knows = '(:Person:`odd one` {name: "Ada"})', "[:KNOWS {on: 2026-01-02}]"
+    assert literal(path) == f"{ada}-{knows}->()<-{knows}-{ada}"
+    assert literal([None, 1.0, {"/": {"float": "NaN"}}, {"a": []}]) == "[null, 1.0, NaN, {a: []}]"
+
+
+def test_the_last_line_says_what_was_changed() -> None:
+    assert shown() == ["nothing changed, 1.0 ms"]
+    changes = {"nodes_created": 2, "properties_set": 1, "labels_added": 0}
+    assert shown(columns=["n"], rows=[["a\x1b"]], changes=changes) == [
+        "n",
+        '"a\\u001b"',
+        "",
+        "1 row, 2 nodes created, 1 property set, 1.0 ms",
+    ]
+
+
+def test_a_plan_is_a_tree_whose_first_input_stands_below() -> None:
+    plan = step("Apply", step("Scan", rows=1_000), step("Expand", step("Argument")), rows=2)
+    assert shown(plan=plan)[:5] == [
+        "operator     details    rows",
+        "Apply        apply         2",
+        "├─ Expand    expand",
+        "│  Argument  argument",
+        "Scan         scan      1,000",
+    ]
+
+
+def test_a_mistake_is_pointed_at_also_behind_wide_letters_and_in_long_lines() -> None:
+    assert pointer("WITH 1\n'言葉' + m", 2, 8) == "  '言葉' + m\n           ^"
+    text, mark = pointer("a" * 500 + "m" + "a" * 500, 1, 501).splitlines()
+    assert text[mark.index("^")] == "m"

@@ -1,0 +1,111 @@
+"""``kotoba cypher`` and its prompt, before a node that says what it is told."""
+
+from __future__ import annotations
+
+import io
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+import respx
+from prompt_toolkit.application import create_app_session
+from prompt_toolkit.completion import CompleteEvent
+from prompt_toolkit.document import Document
+from prompt_toolkit.input import create_pipe_input
+from prompt_toolkit.output import DummyOutput
+
+from kotoba_client import Client
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+from kotoba_server.cli.shell.prompt import HISTORY, Names, converse
+from kotoba_server.cli.shell.runner import Runner
+
+URL = "http://127.0.0.1:8080"
+NAMES = {"labels": ["Person", "Pet shop"], "relationshipTypes": ["PAID"], "propertyKeys": ["price"]}
+MISTAKE = {
+    "type": "",
+    "title": "",
+    "status": 422,
+    "code": "invalid_request",
+    "detail": "no\x1b m",
+    "cypher": {"type": "SyntaxError", "phase": "", "detail": "", "line": 2, "column": 3},
+}
+
+
+@pytest.fixture
+def asked() -> Iterator[list[dict[str, Any]]]:
+    bodies: list[dict[str, Any]] = []
+
+    def answer(request: httpx.Request) -> httpx.Response:
+        bodies.append(json.loads(request.content))
+        statement = bodies[-1]["statement"]
+        if "wrong" in statement:
+            return httpx.Response(422, json=MISTAKE)
+        rows = [[name] for name in NAMES.get(statement[len("CALL db.") : -2], ["one"])]
+        rest = {"truncated": False, "statistics": {"elapsed_ms": 1.0}}
+        return httpx.Response(200, json={"columns": ["n"], "rows": rows, **rest})
+
+    with respx.mock(assert_all_called=False) as node:
+        node.post(f"{URL}/v1/cypher").mock(side_effect=answer)
+        yield bodies
+
+
+@pytest.fixture
+def runner(asked: object) -> Iterator[Runner]:
+    with Client(URL, timeout_s=0) as node:
+        yield Runner(node, {}, as_json=False)
+
+
+def test_a_script_ends_at_its_first_mistake_and_points_at_it(
+    asked: list[Any], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.StringIO("RETURN 1;\n\nRETURN\n  wrong;\nRETURN 3"))
+    assert run(client_app, "kotoba", ["cypher"]) == 2
+    assert len(asked) == 2
+    assert capsys.readouterr().err == "kotoba: SyntaxError: no m (line 4)\n    wrong\n    ^\n"
+
+
+def test_a_parameter_is_json_or_else_a_string(asked: list[Any]) -> None:
+    given = ["a=1", "b=Ada = 1", 'c=[1.0, "2"]', "d="]
+    assert (
+        run(client_app, "kotoba", ["cypher", "RETURN", *(f"--param={one}" for one in given)]) == 0
+    )
+    assert asked[0]["parameters"] == {"a": 1, "b": "Ada = 1", "c": [1.0, "2"], "d": ""}
+    for wrong in ("a", "a=[1,", f"a={1 << 63}"):
+        assert run(client_app, "kotoba", ["cypher", "RETURN", "--param", wrong]) == 2
+    assert len(asked) == 1
+
+
+def test_the_prompt_waits_for_a_semicolon_goes_on_after_a_mistake_and_remembers(
+    runner: Runner, asked: list[Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    with create_pipe_input() as keys, create_app_session(keys, DummyOutput()):
+        keys.send_text(":param a=1\rRETURN\rwrong;\rRETURN $a\r\r:exit\r")
+        assert converse(runner, URL) == 0
+    assert [(one["statement"], one["parameters"]) for one in asked] == [
+        ("RETURN\nwrong", {"a": 1}),
+        ("RETURN $a", {"a": 1}),
+    ]
+    assert "RETURN $a" in (tmp_path / HISTORY).read_text()
+    assert (tmp_path / HISTORY).stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.parametrize(
+    ("typed", "offered"),
+    [
+        ("MATCH (n:pe", ["Person", "`Pet shop`"]),
+        ("MATCH (n)-[:A|P", ["PAID"]),
+        ("MATCH (n {p", ["price"]),
+        ("MATCH (n) RETURN n.", ["price"]),
+        ("MATCH (n) ret", ["RETURN"]),
+    ],
+)
+def test_what_is_completed_follows_from_its_place(
+    runner: Runner, typed: str, offered: list[str]
+) -> None:
+    found = Names(runner).get_completions(Document(typed), CompleteEvent())
+    assert [one.text for one in found] == offered

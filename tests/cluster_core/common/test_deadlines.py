@@ -1,0 +1,86 @@
+"""Moments at which a node looks after things, under virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from typing import Any
+
+import pytest
+
+from cluster_core.common.deadlines import EXPIRY_S, Expiry, Looks
+from tests.simulation.harness.loop import SimLoop
+
+
+def run(scenario: Coroutine[Any, Any, None]) -> None:
+    with asyncio.Runner(loop_factory=SimLoop) as runner:
+        runner.run(scenario)
+
+
+def test_looks_that_begin_together_fall_together() -> None:
+    async def scenario() -> None:
+        clock = asyncio.get_running_loop().time
+        seen: dict[float, list[float]] = {0.1: [], 0.2: [], 0.5: []}
+
+        async def look(every_s: float) -> None:
+            looks = Looks(every_s)
+            while True:
+                await looks.next()
+                seen[every_s].append(round(clock(), 6))
+
+        began = clock()
+        tasks = [asyncio.ensure_future(look(every_s)) for every_s in seen]
+        await asyncio.sleep(10.05)
+        for task in tasks:
+            task.cancel()
+        assert {every_s: len(moments) for every_s, moments in seen.items()} == {
+            0.1: 100,
+            0.2: 50,
+            0.5: 20,
+        }
+        assert set(seen[0.1]).issuperset(seen[0.2] + seen[0.5])
+        assert seen[0.1][0] == pytest.approx(began + 0.1)
+
+    run(scenario())
+
+
+def test_what_was_missed_is_not_made_up_for() -> None:
+    async def scenario() -> None:
+        clock = asyncio.get_running_loop().time
+        looks, began = Looks(0.1), clock()
+        await asyncio.sleep(0.75)
+        await looks.next()
+        assert clock() == pytest.approx(began + 0.8)
+        await looks.next()
+        assert clock() == pytest.approx(began + 0.9)
+
+    run(scenario())
+
+
+def test_a_timer_that_is_early_does_not_look_twice() -> None:
+    async def scenario() -> None:
+        clock = asyncio.get_running_loop().time
+        looks, began = Looks(0.1), clock()
+        await asyncio.sleep(0.0999)
+        await looks.next()
+        assert clock() == pytest.approx(began + 0.2)
+
+    run(scenario())
+
+
+def test_each_future_expires_at_its_own_deadline_unless_it_is_done() -> None:
+    async def scenario() -> None:
+        loop, expiry = asyncio.get_running_loop(), Expiry(TimeoutError)
+        for _ in range(2):  # it begins again after it had nothing to watch
+            began = loop.time()
+            late, early, done = (
+                expiry.watch(loop.create_future(), began + wait_s) for wait_s in (1.0, 0.1, 0.1)
+            )
+            done.set_result("in time")
+            for future, wait_s in ((early, 0.1), (late, 1.0)):
+                with pytest.raises(TimeoutError):
+                    await future
+                assert began + wait_s <= loop.time() < began + wait_s + 2 * EXPIRY_S
+            assert done.result() == "in time"
+
+    run(scenario())

@@ -1,0 +1,63 @@
+"""Equality, comparability, equivalence and order agree wherever they have an answer."""
+
+from __future__ import annotations
+
+import itertools
+import math
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cluster_core.cypher.comparison import (
+    equal,
+    equivalence_key,
+    greater,
+    is_in,
+    less,
+    less_or_equal,
+    sort_key,
+)
+from cluster_core.cypher.values import Datum
+from tests.cluster_core.cypher.data import EDGES, data
+
+
+def _agree(one: Datum, other: Datum) -> None:
+    same = equivalence_key(one) == equivalence_key(other)
+    assert same == (sort_key(one) == sort_key(other))
+    assert same or (sort_key(one) < sort_key(other)) != (sort_key(other) < sort_key(one))
+    assert equal(one, other) is equal(other, one) is is_in(one, [other])
+    assert less(one, other) is greater(other, one)
+    assert same or not equal(one, other)
+    assert sort_key(one) < sort_key(other) or not less(one, other)
+
+
+def test_they_agree_at_the_edges() -> None:
+    values = [*EDGES, *([each] for each in EDGES), *({"a": each} for each in EDGES)]
+    for one, other in itertools.product(values, repeat=2):
+        _agree(one, other)
+
+
+@given(st.tuples(data, data))
+def test_they_agree_everywhere(pair: tuple[Datum, Datum]) -> None:
+    _agree(*pair)
+
+
+def test_one_is_not_true_though_python_says_so() -> None:
+    assert equal([1], [True]) is False
+    assert is_in(1, [True]) is False
+    assert len({equivalence_key(each) for each in (1, 1.0, True, [1], [True])}) == 4
+
+
+def test_null_is_unknown_unless_something_else_decides() -> None:
+    assert equal([1, None], [1, 2]) is None
+    assert equal([None, 1], [2, 3]) is False
+    assert is_in("a", ["b", None]) is None
+    assert is_in(None, []) is False
+    assert less([1, None], [2]) is True
+    assert less_or_equal([None], [None]) is None
+
+
+def test_nan_equals_nothing_and_is_one_group() -> None:
+    assert equal(math.nan, math.nan) is False
+    assert equivalence_key([math.nan]) == equivalence_key([float("nan")])
+    assert sort_key(math.inf) < sort_key(math.nan) < sort_key(None)

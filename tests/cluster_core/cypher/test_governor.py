@@ -1,0 +1,63 @@
+"""However many statements run, they leave the node its event loop and its memory."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from cluster_core.common.config import ClusterConfig, LimitConfig
+from cluster_core.cypher.governor import TURN_WORK, Turns
+from cluster_core.cypher.runtime.context import Run
+from cluster_core.errors import Overloaded
+from tests.cluster_core.single_node import single_node
+
+HEAVY = "RETURN range(1, 40000) = range(1, 40000)"
+
+
+async def test_heavy_pieces_of_many_statements_do_not_add_up(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    of_turns, charge = [0], Run.charge
+
+    def counted(self: Run, work: int) -> None:
+        of_turns[-1] += work
+        charge(self, work)
+
+    monkeypatch.setattr(Run, "charge", counted)
+    async with single_node(ClusterConfig(partition_count=2)) as node:
+        await node.execute_cypher(HEAVY)
+        of_one = of_turns.pop()
+        assert of_one > TURN_WORK
+        asking = asyncio.gather(*(node.execute_cypher(HEAVY, timeout_ms=60_000) for _ in range(6)))
+        while not asking.done():
+            of_turns.append(0)
+            await asyncio.sleep(0)
+    assert [result.rows for result in asking.result()] == [[[True]]] * 6
+    assert max(of_turns) < 2 * of_one
+
+
+async def test_who_has_waited_longest_goes_first() -> None:
+    turns, order = Turns(), []
+
+    async def work(name: str) -> None:
+        for _ in range(2):
+            await turns.next()
+            order.append(name)
+            turns.count(TURN_WORK + 1)
+
+    await asyncio.gather(*map(work, "abc"))
+    assert order == [*"abcabc"]
+
+
+async def test_all_together_hold_no_more_than_a_few_of_the_largest() -> None:
+    sorting = "UNWIND range(1, 12000) AS x WITH x ORDER BY -x RETURN count(x)"
+    limits = LimitConfig(cypher_memory_bytes_max=4 << 20)
+    async with single_node(ClusterConfig(partition_count=2, limits=limits)) as node:
+        asking = (node.execute_cypher(sorting, timeout_ms=60_000) for _ in range(24))
+        outcomes = await asyncio.gather(*asking, return_exceptions=True)
+        refused = [one for one in outcomes if isinstance(one, BaseException)]
+        assert 0 < len(refused) < len(outcomes)
+        assert all(isinstance(one, Overloaded) for one in refused)
+        for _ in range(8):  # nothing stays claimed
+            assert (await node.execute_cypher(sorting, timeout_ms=60_000)).rows == [[12000]]

@@ -1,0 +1,73 @@
+"""What touches premises, and which cannot be read."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cluster_core.coordinator.statements.read_tracker import Notes
+from cluster_core.graph.operations import CreateNode, create
+from cluster_core.graph.read_set import Footprint, Premises
+from cluster_core.graph.records import VERTEX, first_record
+from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where
+from cluster_core.scan.predicates import compile_where
+from cluster_core.storage import keys
+
+HUB, FAR, EDGE = b"h" * 8, b"f" * 8, b"e" * 8
+
+names = st.sampled_from("abcd")
+values = st.sampled_from([0, 1, 1.5, True, "", "x", "x" * 600, "x" * 600 + "y", b"x", [1]])
+comparisons = st.one_of(
+    st.builds(Comparison, names, st.sampled_from(["eq", "ne", "lt", "ge", "contains"]), values),
+    st.builds(Comparison, names, st.just("exists"), st.booleans()),
+    st.builds(Comparison, names, st.just("in"), st.sampled_from([[], [None, 1], [0, "x"]])),
+)
+conditions: st.SearchStrategy[Where] = st.recursive(
+    comparisons,
+    lambda inner: st.one_of(
+        st.builds(Negation, inner),
+        st.builds(AllOf, st.tuples(inner, inner)),
+        st.builds(AnyOf, st.tuples(inner, inner)),
+    ),
+    max_leaves=4,
+)
+
+
+@given(st.lists(conditions, min_size=1, max_size=3), st.dictionaries(names, values))
+def test_whatever_a_search_finds_touches_its_premises(searches: list[Where], found: Any) -> None:
+    notes = Notes(1)
+    for where in searches:
+        notes.search(VERTEX, ("A",), where)
+    footprint = Footprint(notes.premises(1)[0][1])
+    made = create(CreateNode(("A", "B"), found), bytes(16), 1)
+    key, record = keys.entity(1, made.digest), first_record(VERTEX, made.digest, made.block)
+    if any(compile_where(where)(found) for where in searches):
+        assert footprint.is_touched(key, record, lambda _: b""), "it comes"
+        assert footprint.is_touched(key, b"", lambda _: record), "it goes"
+
+
+@pytest.mark.parametrize(
+    ("prefix", "is_touched"),
+    [
+        (keys.out_prefix(1, HUB), True),
+        (keys.out_prefix(1, HUB, "T"), True),
+        (keys.between(1, HUB, "T", FAR), True),
+        (keys.in_prefix(1, HUB), False),
+        (keys.out_prefix(1, HUB, "TT"), False),
+        (keys.between(1, HUB, "T", HUB), False),
+    ],
+)
+def test_an_edge_touches_the_lists_that_it_is_in(prefix: bytes, is_touched: bool) -> None:
+    footprint = Footprint(Premises(1, lists=[prefix]))
+    written = keys.out_edge(1, HUB, "T", FAR, EDGE)
+    assert footprint.is_touched(written, b"\1", lambda _: b"") == is_touched
+
+
+@pytest.mark.parametrize("fields", [[2**64 - 1], [1, [b""]], [1, [], [b""]], [1, [], [bytes(20)]]])
+def test_what_no_node_would_say_cannot_be_read(fields: list[Any]) -> None:
+    with pytest.raises(msgspec.ValidationError):
+        msgspec.msgpack.decode(msgspec.msgpack.encode([13, *fields]), type=Premises)

@@ -1,0 +1,118 @@
+"""Backups in a target, of memory and in a real folder; and which targets are allowed."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.errors import BackupDamaged, InvalidRequest, TargetFailed
+from cluster_core.jobs.archive.manifests import (
+    ArchivedIndex,
+    Span,
+    decode_manifest,
+    encode_manifest,
+)
+from cluster_core.jobs.archive.memory import MemoryTarget
+from cluster_core.jobs.archive.repository import Shelf, time_of
+from cluster_core.jobs.archive.targets import Targets, open_store
+from tests.cluster_core.jobs.archive.examples import listed, shelve, vertex
+
+
+@pytest.fixture(params=["memory", "folder"])
+def shelf(request: pytest.FixtureRequest, tmp_path: Path) -> Shelf:
+    return Shelf(MemoryTarget() if request.param == "memory" else open_store(str(tmp_path)))
+
+
+async def test_a_backup_is_one_once_it_is_finished(shelf: Shelf) -> None:
+    full = await shelve(shelf, None, 10, [vertex("Ada", 1)])
+    begun = Span("c1", 10, 20)
+    await shelf.begin(begun)
+    await shelf.require_shared(begun)
+    await shelf.finish(full)
+    await shelf.target.put("c1/notes/readme", b"not ours")
+    assert await shelf.catalogue() == ([full], [begun.folder], {})
+    assert time_of(begun.folder) == 20
+    assert (await shelf.page(full.span, full.pages[0])).rows == [vertex("Ada", 1)]
+    await shelf.remove(full.span.folder)
+    assert await shelf.catalogue() == ([], [begun.folder], {})
+
+
+async def test_a_backup_is_never_replaced_nor_finished_without_its_pages(shelf: Shelf) -> None:
+    full = await shelve(shelf, None, 10, [])
+    with pytest.raises(BackupDamaged, match="has another"):
+        await shelf.finish(replace(full, rows=1))
+    with pytest.raises(BackupDamaged, match="are gone"):
+        await shelf.finish(replace(full, pages=(bytes(32),)))
+
+
+async def test_a_chain_is_found_beyond_a_full_backup_that_was_given_up(shelf: Shelf) -> None:
+    spans = ((None, 10), (10, 20), (20, 30))
+    first, *rest = [await shelve(shelf, after, upto, []) for after, upto in spans]
+    await shelf.begin(Span("c1", None, 20))
+    last = await shelve(shelf, None, 30, [])
+    assert (await shelf.chain()).backups == (last,)
+    assert (await shelf.chain(as_of=25)).backups == (first, *rest)
+
+
+async def test_a_page_with_times_above_its_backup_is_refused(shelf: Shelf) -> None:
+    full = await shelve(shelf, None, 10, [vertex("Ada", 11)])
+    with pytest.raises(BackupDamaged, match="times that are not of its backup"):
+        await shelf.page(full.span, full.pages[0])
+
+
+async def test_another_place_of_the_same_name_is_noticed(shelf: Shelf) -> None:
+    with pytest.raises(TargetFailed, match="all nodes must see the same"):
+        await shelf.require_shared(Span("c1", None, 10))
+
+
+async def test_a_folder_that_is_gone_is_not_made_again(tmp_path: Path) -> None:
+    target = open_store(str(tmp_path))
+    await target.put("a/b", b"")
+    shutil.rmtree(tmp_path)
+    with pytest.raises(TargetFailed, match="cannot be written: there is no such folder"):
+        await target.put("a/c", b"")
+
+
+def test_no_flipped_bit_of_a_manifest_changes_what_it_says() -> None:
+    manifest = replace(listed(10, 20), pages=(bytes(32),), indexes=(ArchivedIndex("A", "b"),))
+    content = encode_manifest(manifest)
+    assert decode_manifest(content) == manifest
+    for at in range(len(content)):
+        with pytest.raises(BackupDamaged):
+            decode_manifest(content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :])
+
+
+def test_a_relationship_index_keeps_the_manifest_readable_by_earlier_releases():
+    index = ArchivedIndex("A", "b", for_relationships=True)
+    manifest = replace(listed(10, 20), pages=(bytes(32),), indexes=(index,))
+    content = encode_manifest(manifest)
+    assert decode_manifest(content) == manifest
+    with_unknown_field = content.replace(b"for_relationships", b"unknown")
+    assert decode_manifest(with_unknown_field).indexes == (ArchivedIndex("A", "b"),)
+
+
+TARGETS = Targets(["/var/backups/", "s3://bucket/graph"], MemoryTarget)
+
+
+@pytest.mark.parametrize(
+    ("url", "opened"),
+    [("file:///var//backups/a/", "/var/backups/a"), ("s3://bucket/graph", "s3://bucket/graph")],
+)
+def test_what_lies_below_an_allowed_target_is_opened(url: str, opened: str) -> None:
+    assert TARGETS.open(url).url == opened
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        *("/var/backups2", "/var/backups/../lib", "/var/backups/%2e%2e", "var/backups", ""),
+        *("s3://bucket", "s3://bucket/graph?x=1", "s3://a:b@bucket/graph", "http://bucket/graph"),
+        "/var/backups/a\n",
+    ],
+)
+def test_nothing_else_is(url: str) -> None:
+    with pytest.raises(InvalidRequest):
+        TARGETS.open(url)

@@ -1,0 +1,126 @@
+"""Buckets with good and malformed settings, against a stub on loopback."""
+
+from __future__ import annotations
+
+import os
+import threading
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from obstore.exceptions import BaseError, UnknownConfigurationKeyError
+from obstore.store import from_url
+
+from cluster_core.errors import TargetFailed
+from cluster_core.jobs.archive import stores
+from cluster_core.jobs.archive.store_settings import _CLIENT_OPTIONS, malformed_setting
+from cluster_core.jobs.archive.stores import Bucket
+from cluster_core.jobs.backup.copier import STEP_S_MAX
+from kotoba_server.cli import run
+from kotoba_server.cli.client import client_app
+
+
+@pytest.fixture(autouse=True)
+def endpoint(monkeypatch):
+    """An empty bucket that never answers below ``hanging``. The endpoint and the credentials are
+    explicit, so the library asks no other host."""
+    ended = threading.Event()
+
+    class Stub(BaseHTTPRequestHandler):
+        def do_GET(self):
+            if "hanging" in self.path:
+                ended.wait()
+            body = b"<ListBucketResult></ListBucketResult>"
+            with suppress(OSError):
+                self.send_response(200)
+                self.send_header("Content-Length", str(len(body)))
+                self.end_headers()
+                self.wfile.write(body)
+
+        def log_message(self, *_):
+            pass
+
+    for name in list(os.environ):
+        if name.startswith("AWS_") or name.lower().endswith("_proxy"):
+            monkeypatch.delenv(name)
+    with ThreadingHTTPServer(("127.0.0.1", 0), Stub) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        address = f"127.0.0.1:{server.server_port}"
+        monkeypatch.setenv("AWS_ENDPOINT", f"http://{address}")
+        monkeypatch.setenv("AWS_ALLOW_HTTP", "true")
+        monkeypatch.setenv("AWS_REGION", "us-east-1")
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", "id")
+        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "hunter2")
+        yield address
+        ended.set()
+        server.shutdown()
+
+
+async def test_our_timeout_leaves_the_settings_of_the_environment_in_force():
+    assert await Bucket("s3://bucket/graph").folders("") == []
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "said"),
+    [
+        ("AWS_ENDPOINT", "{}", "must be a URL"),
+        ("AWS_ENDPOINT", "http://{}/a b", "must be a URL"),
+        ("AWS_ENDPOINT", "http://127.0.0.1:99999", "must be a URL"),
+        ("AWS_ENDPOINT", "http://{}\n", "contains a line break"),
+        ("AWS_ENDPOINT_URL_S3", "{}", "must be a URL"),
+        ("AWS_ACCESS_KEY_ID", "hunter2\n", "contains a line break"),
+        ("AWS_SECRET_ACCESS_KEY", "hunter2\r\n", "contains a line break"),
+        ("AWS_SECRET_ACCESS_KEY", "hunter2 ", "contains a control character, or starts or ends"),
+        ("AWS_SESSION_TOKEN", "hunter2\n", "contains a line break"),
+        ("AWS_REGION", "us-east-1\x1b", "contains a control character"),
+        ("AWS_ALLOW_HTTP", "maybe", "is not a valid boolean"),
+        ("AWS_ALLOW_HTTP", "true\n", "is not a valid boolean"),
+        ("AWS_TIMEOUT", "soon", "is not a valid Duration"),
+    ],
+)
+def test_a_malformed_setting_is_named_in_one_line(name, value, said, endpoint, monkeypatch, capfd):
+    monkeypatch.setenv(name, value.format(endpoint))
+    assert run(client_app, "kotoba", ["backups", "s3://bucket/graph"]) == 1
+    (line,) = capfd.readouterr().err.splitlines()
+    assert f"{name} {said}" in line
+    assert "hunter2" not in line
+
+
+@pytest.mark.parametrize("option", _CLIENT_OPTIONS)
+def test_the_library_knows_each_client_option_that_we_pass_on(option):
+    try:
+        from_url("s3://bucket", client_options={option: "?"})
+    except UnknownConfigurationKeyError:
+        pytest.fail(f"obstore has no option {option}")
+    except BaseError:
+        pass  # it knows the option, and rejects the value
+
+
+def test_only_the_settings_of_the_store_in_use_are_checked():
+    environment = {
+        "AZURE_STORAGE_ACCOUNT_KEY": "key\n",
+        "GOOGLE_SERVICE_ACCOUNT_KEY": "{\n}\n",
+        "AWS_PAGER": " less\n",
+    }
+    assert malformed_setting("AWS_", environment) is None
+    assert malformed_setting("GOOGLE_", environment) is None
+    assert "AZURE_STORAGE_ACCOUNT_KEY" in malformed_setting("AZURE_", environment)
+
+
+async def test_a_panic_that_no_check_foresaw_is_a_failure_of_the_target(endpoint, monkeypatch):
+    monkeypatch.setattr(stores, "malformed_setting", lambda *_: None)
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "id\n")
+    with pytest.raises(TargetFailed, match=r"panicked; check the AWS_\* variables"):
+        await Bucket("s3://bucket/graph").folders("")
+
+
+@pytest.mark.parametrize("by_environment", [False, True])
+async def test_a_request_that_times_out_says_so(by_environment, monkeypatch):
+    assert stores.REQUEST_S >= STEP_S_MAX
+    monkeypatch.setattr(stores, "RETRY_S", 0)
+    if by_environment:
+        monkeypatch.setenv("AWS_TIMEOUT", "100ms")
+    else:
+        monkeypatch.setattr(stores, "REQUEST_S", 1)
+    with pytest.raises(TargetFailed, match="the request timed out"):
+        await Bucket("s3://bucket/hanging").folders("")

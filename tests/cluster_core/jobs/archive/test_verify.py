@@ -1,0 +1,57 @@
+"""What is wrong with backups whose every file has its hash."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.errors import BackupDamaged
+from cluster_core.graph.cid import cid_text
+from cluster_core.jobs.archive.chains import Chain
+from cluster_core.jobs.archive.memory import MemoryTarget
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.rows import Row
+from cluster_core.jobs.archive.verify import verify
+from tests.cluster_core.jobs.archive.examples import deleted, edge, listed, shelve, updated, vertex
+
+ADA, BOB = vertex("Ada", 1), vertex("Bob", 2)
+
+
+@pytest.mark.parametrize(
+    ("changes", "told"),
+    [
+        ([updated(updated(ADA, 11), 12)], "is missing, or there twice"),
+        ([vertex("Ada", 11)], "is missing, or there twice"),
+        ([deleted(BOB, 11)], "lacks its node"),
+    ],
+)
+async def test_links_are_checked(changes: list[Row], told: str) -> None:
+    shelf = Shelf(MemoryTarget())
+    full = await shelve(shelf, None, 10, [ADA, BOB, edge(ADA, BOB, 3)])
+    with pytest.raises(BackupDamaged, match=told):
+        await verify(shelf, Chain((full, await shelve(shelf, 10, 20, changes)), 20))
+
+
+async def test_a_page_that_no_manifest_names_is_missed() -> None:
+    shelf = Shelf(MemoryTarget())
+    full = await shelve(shelf, None, 10, [ADA, BOB])
+    with pytest.raises(BackupDamaged, match="do not add up"):
+        await verify(shelf, Chain((replace(full, pages=full.pages[1:]),), 10))
+
+
+async def test_no_read_is_left_under_way_when_a_page_is_damaged() -> None:
+    """With a real target, ``kotoba verify`` then ended by SIGABRT instead of with 1."""
+    answered: list[str] = []
+
+    class Damaged(MemoryTarget):
+        async def get(self, name: str, bytes_max: int) -> bytes:
+            await asyncio.sleep(0 if cid_text(full.pages[0]) in name else 0.01)
+            answered.append(name)
+            return b"no page"
+
+    full = replace(listed(None, 10), pages=(b"1" * 32, b"2" * 32))
+    with pytest.raises(BackupDamaged, match="is damaged"):
+        await verify(Shelf(Damaged()), Chain((full,), 10))
+    assert len(answered) == 2

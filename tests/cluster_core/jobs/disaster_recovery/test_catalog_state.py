@@ -1,0 +1,88 @@
+"""What the meta group of a recovered cluster begins with."""
+
+from __future__ import annotations
+
+import msgspec
+
+from cluster_core.catalog.indexes import LAST_INDEX_STATE
+from cluster_core.catalog.initial_placement import FOUNDING
+from cluster_core.catalog.members import MEMBERS
+from cluster_core.common.types import META_GROUP
+from cluster_core.graph.indexes import (
+    IndexDefinition,
+    IndexState,
+    decode_definition,
+    encode_definition,
+)
+from cluster_core.jobs.disaster_recovery.catalog_state import carried_over
+from cluster_core.storage import keys
+from cluster_core.topology.membership.bootstrap import Founding, Profile
+from tests.cluster_core.jobs.disaster_recovery.stores import CONFIG
+
+BUILDING, READY, DROPPING, GONE = IndexState
+
+NEW = Founding.of([Profile("node1", "store", "node1:1")], CONFIG)
+
+
+def index(id: int, state: IndexState, name: str = "age") -> IndexDefinition:
+    return IndexDefinition(id, "Person", name, state, 1)
+
+
+def carried(declared: list[IndexDefinition], built: list[IndexDefinition]) -> dict[int, IndexState]:
+    before = [
+        (keys.index_definition(META_GROUP, one.id), encode_definition(one)) for one in declared
+    ]
+    after = carried_over(before, NEW, built)
+    found = [decode_definition(value) for key, value in after if key[2:3] == keys.INDEX]
+    return {one.id: one.state for one in found}
+
+
+def test_members_and_tables_are_those_of_the_founding_and_all_else_goes_along() -> None:
+    other = keys.state(META_GROUP, b"api-keys")
+    before = [
+        (other, b"as they are"),
+        (keys.state(META_GROUP, MEMBERS), b"an old list"),
+        (keys.state(META_GROUP, FOUNDING), b"the old one"),
+        (keys.placement(META_GROUP, 1), b"an old table"),
+    ]
+    after = dict(carried_over(before, NEW, []))
+    assert after == {
+        other: b"as they are",
+        keys.state(META_GROUP, FOUNDING): msgspec.msgpack.encode(NEW),
+        keys.state(META_GROUP, LAST_INDEX_STATE): bytes(4),
+    }
+
+
+def test_an_index_is_looked_at_anew() -> None:
+    """A partition that begins empty lacks it."""
+    assert carried([index(1, READY)], [index(1, READY), index(1, BUILDING)]) == {1: BUILDING}
+
+
+def test_an_index_that_only_partitions_know_was_declared() -> None:
+    assert carried([], [index(3, READY)]) == {3: BUILDING}
+
+
+def test_an_index_that_anybody_saw_dropped_goes() -> None:
+    assert carried([index(1, READY)], [index(1, READY), index(1, GONE)]) == {1: DROPPING}
+    assert carried([index(1, DROPPING)], [index(1, READY)]) == {1: DROPPING}
+    assert carried([], [index(1, GONE)]) == {}
+
+
+def test_of_two_on_the_same_property_the_later_stays() -> None:
+    found = carried([index(1, READY)], [index(1, READY), index(2, BUILDING), index(3, READY, "x")])
+    assert found == {1: DROPPING, 2: BUILDING, 3: BUILDING}
+
+
+def test_no_index_gets_an_id_that_a_partition_remembers() -> None:
+    after = dict(carried_over([], NEW, [index(7, GONE)]))
+    assert after[keys.state(META_GROUP, LAST_INDEX_STATE)] == (7).to_bytes(4, "big")
+
+
+def test_a_unique_index_is_built_anew_under_another_id() -> None:
+    """Partitions may have gone back to different moments: some vertex may lack its key."""
+    unique = msgspec.structs.replace(index(2, READY), unique=("age",))
+    assert carried([index(1, READY), unique], [index(5, GONE, "x")]) == {
+        1: BUILDING,
+        2: DROPPING,
+        6: BUILDING,
+    }

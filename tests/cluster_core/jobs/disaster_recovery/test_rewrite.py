@@ -1,0 +1,105 @@
+"""A survivor's store becomes that of a founder."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.errors import HistoryLost, InvalidRequest
+from cluster_core.graph.operations import CreateNode
+from cluster_core.jobs.disaster_recovery import Refounding, inspect, plan, rewrite
+from cluster_core.scan.plan import Count
+from tests.cluster_core.jobs.disaster_recovery.stores import CONFIG, Store, found
+
+
+async def planned(store: Store) -> Refounding:
+    engine = store.open()
+    remains = await inspect(engine, now=100)
+    engine.close()
+    return plan([remains])
+
+
+async def carry_out(store: Store, refounding: Refounding) -> bool:
+    engine = store.open()
+    try:
+        return await rewrite(engine, refounding)
+    finally:
+        engine.close()
+
+
+async def test_a_node_goes_on_alone_and_takes_writes() -> None:
+    one, *_ = await found("node1", "node2", "node3")
+    one.write(1, 1)
+    refounding = await planned(one)
+    assert await carry_out(one, refounding)
+    node = KotobaCluster("node1", CONFIG, open_engine=one.open)
+    await node.start("node1:1")
+    await node.ready()
+    for _ in range(9):
+        await node.execute_operation(CreateNode())
+    status = await node.get_status()
+    assert status.cluster_id == refounding.founding.cluster_id
+    assert [member.node_id for member in status.membership.nodes] == ["node1"]
+    await node.stop()
+
+
+async def test_who_has_seen_what_may_be_lost_begins_anew() -> None:
+    one, *_ = await found("node1", "node2", "node3")
+    one.write(1, 1, at=50)
+    one.write(2, 1, at=60)
+    one.write(3, 1, at=70)
+    await carry_out(one, await planned(one))
+    node = KotobaCluster("node1", CONFIG, open_engine=one.open)
+    await node.start("node1:1")
+    await node.ready()
+    for seen in (51, 100):
+        with pytest.raises(HistoryLost, match="this session"):
+            await node.execute_query(Count(of="nodes"), consistency="eventual", session=seen)
+        with pytest.raises(HistoryLost, match="this reader"):
+            node.subscribe_events(["Change"], since=seen)
+    await node.execute_query(Count(of="nodes"), consistency="strong", session=100)
+    for seen in (50, node.now()):
+        await node.execute_query(Count(of="nodes"), consistency="eventual", session=seen)
+    await node.stop()
+
+
+async def test_once_is_enough() -> None:
+    one, *_ = await found("node1", "node2", "node3")
+    refounding = await planned(one)
+    assert [await carry_out(one, refounding) for _ in range(3)] == [True, False, False]
+
+
+async def test_a_plan_is_for_the_stores_that_it_was_made_of_as_they_were() -> None:
+    one, two, _ = await found("node1", "node2", "node3")
+    refounding = await planned(one)
+    newer = msgspec.structs.replace(refounding, format=99)
+    for store, given, why in (
+        (two, refounding, "for other nodes"),
+        (one, newer, "another version"),
+        (Store("node1"), refounding, "for other nodes"),
+    ):
+        with pytest.raises(InvalidRequest, match=why):
+            await carry_out(store, given)
+    one.write(1, 1)
+    with pytest.raises(InvalidRequest, match="node1 has run since it was inspected"):
+        await carry_out(one, refounding)
+    assert await carry_out(one, await planned(one))
+
+
+async def test_a_plan_that_was_changed_on_its_way_changes_nothing() -> None:
+    one, *_ = await found("node1", "node2", "node3")
+    refounding = await planned(one)
+    written = msgspec.json.encode(refounding)
+    for before, after in ((b'"ceiling":', b'"ceiling":1'), (b'"terms":{"0":', b'"terms":{"0":1')):
+        damaged = msgspec.json.decode(written.replace(before, after), type=Refounding)
+        with pytest.raises(InvalidRequest, match="damaged, or was changed since it was made"):
+            await carry_out(one, damaged)
+    assert await carry_out(one, msgspec.json.decode(written, type=Refounding))
+
+
+async def test_a_node_without_a_cluster_has_nothing_to_recover() -> None:
+    store = Store("node1")
+    await store.identify()
+    with pytest.raises(InvalidRequest, match="never belonged to a cluster"):
+        await planned(store)

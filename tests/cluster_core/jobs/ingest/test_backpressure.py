@@ -1,0 +1,32 @@
+"""No more is under way than is allowed, and one."""
+
+from __future__ import annotations
+
+import asyncio
+
+from cluster_core.jobs.ingest.backpressure import Allowance
+
+
+async def test_who_learns_his_size_late_is_the_only_one_beyond_the_bound() -> None:
+    allowance, under_way, most = Allowance(10), [], 0
+
+    async def work(size: int) -> None:
+        nonlocal most
+        await allowance.room()
+        with allowance.taken(size):
+            under_way.append(size)
+            most = max(most, sum(under_way))
+            await asyncio.sleep(0)
+            under_way.remove(size)
+
+    await asyncio.gather(*map(work, [4] * 20))
+    assert most == 12
+
+
+async def test_one_that_is_too_large_goes_alone() -> None:
+    allowance = Allowance(10)
+    with allowance.taken(1):
+        waiting = asyncio.ensure_future(allowance.room(99))
+        await asyncio.sleep(0)
+        assert not waiting.done()
+    await waiting

@@ -1,0 +1,242 @@
+"""From rows to entries of logs: the short ways lead where the long ones do."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from itertools import chain
+from types import SimpleNamespace
+from typing import Any
+
+import numpy as np
+import pytest
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import GroupId
+from cluster_core.errors import Conflict, StorageFailed
+from cluster_core.graph.blocks import (
+    encode_columns,
+    encode_label,
+    encode_labels,
+    first_edge_block,
+    first_node_block,
+    link_of,
+)
+from cluster_core.graph.derived import Pair
+from cluster_core.graph.records import VERTEX, edge_form, record_kind, vertex_form
+from cluster_core.graph.temporal import from_text
+from cluster_core.graph.values import are_all_scalar, are_simple
+from cluster_core.jobs.archive.rows import Row
+from cluster_core.jobs.archive.segments import Firsts
+from cluster_core.jobs.ingest import key_buffer, partitions, verifier
+from cluster_core.jobs.ingest.batch_encoder import Packing
+from cluster_core.jobs.ingest.job import Tally
+from cluster_core.jobs.ingest.key_buffer import LINGER_S, PAGES_GATHERED, Gathering
+from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.segment_loader import pairs_of
+from cluster_core.jobs.ingest.tally import Asked, Records, count_entries
+from cluster_core.storage import keys
+from tests.cluster_core.jobs.archive.examples import created, vertex
+from tests.simulation.harness.world import World, play
+
+ADA, BOB = vertex("Ada", 1).entity, vertex("Bob", 1).entity
+SIMPLE: dict[str, Any] = {"a": 1, "b": "x", "cc": 0.5, "d": True}
+OTHERS: dict[str, Any] = {
+    "list": [1, from_text("duration", "P1D")],
+    "day": from_text("date", "2020-01-31"),
+    "raw": b"\0",
+    "link": link_of(ADA),
+}
+LIMITS = LimitConfig()
+
+USUAL = [
+    first_edge_block("A", ADA, BOB, SIMPLE, bytes(16)),
+    first_node_block(["A", "B"], SIMPLE, bytes(16)),
+    first_node_block([], {}, bytes(16)),
+    first_node_block(["A"], {"text": "x" * 900}, bytes(16)),
+    *(first_edge_block(label, BOB, ADA, {}, bytes(16)) for label in ("é" * 12, "100%b", "L" * 250)),
+    *(first_edge_block(letter * 23, ADA, ADA, {"é" * 128: 1}, bytes(16)) for letter in "AB"),
+    first_edge_block("B", BOB, BOB, OTHERS, bytes(16)),
+]
+UNUSUAL = [
+    first_edge_block("A", ADA, BOB, {"n" * 257: 1}, bytes(16)),
+    first_edge_block("L" * 257, ADA, BOB, {}, bytes(16)),
+    first_edge_block("A", ADA, BOB, {"list": [1] * 1_100}, bytes(16)),
+    first_node_block(["A"], {"é" * 129: 1}, bytes(16)),
+    first_node_block(["jproperties"], {}, bytes(16)),
+    *(first_node_block(["A"], {name: "x" * 300}, bytes(16)) for name in ("", "a\0b")),
+    first_node_block([chr(letter) for letter in range(1, 102)], {}, bytes(16)),
+]
+
+
+def damaged(block: bytes) -> Iterator[bytes]:
+    yield block + b"\0"
+    for at in range(len(block)):
+        yield block[:at]
+        for bits in (0x01, 0x20, 0x41, 0x80):
+            yield block[:at] + bytes([block[at] ^ bits]) + block[at + 1 :]
+
+
+def sorted_pairs(some: list[Pairs]) -> list[Pair]:
+    return sorted(pair for pairs in some for pair in pairs)
+
+
+def packed(rows: list[Row]) -> tuple[list[Pair], list[Row]]:
+    """The pairs of those that go the short way, and the others."""
+    packing = Packing(7, LIMITS)
+    others = [rows[place] for place in packing.add(Firsts.among(rows)[0])]
+    return sorted_pairs(packing.pairs), others
+
+
+def test_what_goes_the_short_way_has_the_keys_that_the_long_one_gives_it() -> None:
+    blocks = dict.fromkeys((*USUAL, *UNUSUAL, *chain(*(damaged(USUAL[n]) for n in (0, 1, -1)))))
+    rows = [created(block, 255 + number) for number, block in enumerate(blocks)]
+    pairs, others = packed(rows)
+    left = {row.block for row in others}
+    assert left.isdisjoint(USUAL)
+    assert left.issuperset(UNUSUAL)
+    usual = [row for row in rows if row.block not in left]
+    assert pairs == sorted(pair for row in usual for pair in pairs_of(row, 7, LIMITS))
+    for row in rows:  # whatever comes with it
+        alone = ([], [row]) if row.block in left else (sorted(pairs_of(row, 7, LIMITS)), [])
+        assert packed([row]) == alone
+
+
+def stored(table: bytes) -> tuple[list[Pair], list[Pair]]:
+    """All versions in order, and those that live. Of each third key the newest is a deletion, and
+    of each third an older one is."""
+    rows = [created(block, 5) for block in (*USUAL, *UNUSUAL[2:5:2])]
+    pairs = [pair for row in rows for pair in pairs_of(row, 1, LIMITS) if pair[0][2:3] == table]
+    times = [None, 9, 2] * len(pairs)
+    deletions = [
+        (keys.versioned(key[:-8], time), b"")
+        for (key, _), time in zip(pairs, times, strict=False)
+        if time
+    ]
+    living = [pair for pair, time in zip(pairs, times, strict=False) if time != 9]
+    return sorted(pairs + deletions), sorted(living)
+
+
+def columns(pairs: list[Pair]) -> tuple[list[bytes], list[bytes]]:
+    return [key for key, _ in pairs], [value for _, value in pairs]
+
+
+@pytest.mark.parametrize("indexes", [{}, {"A": (("a", 1),)}])
+@pytest.mark.parametrize("is_first_load", [False, True])
+def test_records_count_the_same_either_way(indexes: Any, is_first_load: bool) -> None:
+    versions, living = stored(keys.ENTITY)
+    quickly, slowly = (Records(Asked(1, 1, indexes, {}, 9, is_first_load)) for _ in range(2))
+    tally, vertices = quickly.count(*columns(versions))
+    assert tally == Tally() + slowly._count_each(living)
+    assert sorted_pairs(quickly.pairs) == sorted_pairs(slowly.pairs)
+    ids = [keys.entity_id(key) for key, record in living if record_kind(record) == VERTEX]
+    assert vertices.tolist() == list(map(int.from_bytes, ids))
+    assert (tally.vertices, tally.edges) == (3, 5)
+
+
+def test_an_edge_whose_record_has_changed_is_not_counted() -> None:
+    key, record = pairs_of(created(USUAL[0], 5), 1, LIMITS)[0]
+    with pytest.raises(StorageFailed, match="damaged"):
+        Records(Asked(1, 1, {}, {}, 9, is_first_load=False)).count(
+            [key], [record[:5] + b"x" + record[6:]]
+        )
+
+
+def test_entries_count_while_they_live() -> None:
+    versions, living = stored(keys.OUT)
+    tally, vertices = count_entries(*columns(versions))
+    assert Tally() + tally == sum(
+        (count_entries([key], [b"1"]).tally for key, _ in living), Tally()
+    )
+    assert sorted(vertices.tolist()) == [int.from_bytes(key[3:11]) for key, _ in living]
+
+
+def test_the_checksum_of_entries_tells_of_any_bit_and_of_fields_that_changed_places() -> None:
+    def checksum(*entries: bytes) -> Tally:
+        timed = [keys.versioned(entry, 5) for entry in entries]
+        return Tally() + count_entries(timed, [b"1"] * len(timed)).tally
+
+    entry = keys.out_edge(1, ADA, "KNOWS", BOB, bytes(8))
+    number, size = int.from_bytes(entry), len(entry)
+    flipped = [(number ^ 1 << bit).to_bytes(size) for bit in range(8 * (size - 2))]
+    assert len(set(map(checksum, (entry, *flipped)))) == 1 + len(flipped)
+    other = keys.out_edge(1, BOB, "KNOWS", ADA, b"\1" * 8)
+    crossed = entry[:-8] + other[-8:], other[:-8] + entry[-8:]
+    assert checksum(entry, other) != checksum(*crossed)
+
+
+def test_a_vertex_counts_as_there_only_if_it_was_passed() -> None:
+    ids = np.array([0, 5, 7, 1 << 63, (1 << 63) + 1, (1 << 64) - 1], np.uint64)
+    passed = verifier._Vertices(SimpleNamespace(), 1)  # type: ignore[arg-type]
+    assert passed.lacks(ids).tolist() == ids.tolist()
+    for step in (ids[:2], ids[:0], ids[:2], ids[3:4], ids[1:4]):  # again, and too late
+        passed.add(step)
+    assert passed.lacks(ids).tolist() == ids[[2, 4, 5]].tolist()
+
+
+def test_the_blocks_of_a_first_load_are_those_that_operations_make() -> None:
+    nonce = b"%b" * 8
+    plain: list[dict[str, Any]] = [{}, {"b": "%", "aa": -1, "c": True}]
+    many = {"é" * number: 1e300 for number in range(1, 30)}
+    for properties in (plain[:1], [SIMPLE] * 2, plain, [*plain, SIMPLE, {"a": -0.0}, many, OTHERS]):
+        fields = {name: [one.get(name) for one in properties] for name in chain(*properties)}
+        for one, encoded in zip(properties, encode_columns(fields, len(properties)), strict=True):
+            edge = edge_form(encode_label("100%b")) % (nonce, ADA, BOB, encoded)
+            assert edge == first_edge_block("100%b", ADA, BOB, one, nonce)
+            node = vertex_form(encode_labels(["B", "%s", "B"])) % (nonce, encoded)
+            assert node == first_node_block(["%s", "B"], one, nonce)
+
+
+@pytest.mark.parametrize(
+    "value", ["x", "José", "\ud800", 1 << 63, 0.5, float("nan"), None, [1], b""]
+)
+def test_properties_are_simple_together_if_each_is(value: Any) -> None:
+    assert are_all_scalar([*SIMPLE.values(), value]) == are_simple({"v": value})
+
+
+def test_pieces_are_small_and_have_all_pairs() -> None:
+    sizes = [10, 1 << 20, *[1_000] * 500]
+    pairs = [(keys.entity(1 + n % 2, n.to_bytes(8)), bytes(s)) for n, s in enumerate(sizes)]
+    pairs.append((keys.unique(1, b"key"), ADA))
+    found: list[Pair] = []
+    for piece in partitions.pieces_of([Pairs.of(pairs), Pairs.of([])], 1, lingers=False):
+        run = list(Pairs.decode(piece.run))
+        assert len(run) == 1 or len(piece.run) <= partitions.PIECE_BYTES
+        assert {key[:2] for key, _ in run} == {keys.group_prefix(piece.group)}
+        assert piece.is_contested == (run == pairs[-1:])
+        found += run
+    assert sorted(found) == sorted(pairs)
+
+
+async def test_what_waits_is_gathered_by_turn_and_shares_its_fate() -> None:
+    loaded: list[tuple[int, list[bytes]]] = []
+    large = bytes(key_buffer.ENTRY_BYTES)
+
+    async def load(group: GroupId, turn: int, runs: list[bytes]) -> None:
+        loaded.append((turn, runs))
+        if turn == 1:
+            raise Conflict("this restore is over")
+
+    add = Gathering(load).add
+    brought = [(1, b"x"), (2, b"b"), (1, b"y"), (2, large), (2, b"c")]
+    adding = (add(1, turn, run, lingers=False) for turn, run in brought)
+    errors = await asyncio.gather(*adding, return_exceptions=True)
+    assert [bool(error) for error in errors] == [True, False, True, False, False]
+    assert loaded == [(1, [b"x", b"y"]), (2, [b"b", large]), (2, [b"c"])]
+
+
+def test_pages_wait_for_each_other_as_long_as_they_keep_coming() -> None:
+    loaded: list[int] = []
+
+    async def load(group: GroupId, turn: int, runs: list[bytes]) -> None:
+        loaded.append(len(runs))
+
+    async def bring(_: World) -> None:
+        add, adding = Gathering(load).add, []
+        for pause_s in (*[LINGER_S / 2] * (PAGES_GATHERED + 1), 2 * LINGER_S, 0):
+            adding.append(asyncio.ensure_future(add(1, 1, b"run", lingers=True)))
+            await asyncio.sleep(pause_s)
+        await asyncio.gather(*adding)
+
+    play(0, bring, nodes=1)
+    assert loaded == [PAGES_GATHERED, 2, 1]

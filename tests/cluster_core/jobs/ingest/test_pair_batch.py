@@ -1,0 +1,58 @@
+"""Pairs do what a list of them would."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from itertools import groupby
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cluster_core.graph.derived import Pair
+from cluster_core.jobs.ingest.pair_batch import Pairs
+
+HARD = st.sampled_from([b"\0", b"\1", b" ", b"E", b"\x80", b"\xff"])
+"""What strings of numpy take for filling, the mark, and bytes with a sign."""
+
+
+@st.composite
+def pairs(draw: st.DrawFn) -> Pair:
+    """Keys say how long they are, so none begins another."""
+    head, rest = draw(st.lists(HARD, min_size=3, max_size=3)), draw(st.lists(HARD, max_size=3))
+    key = b"".join((*head, bytes([len(rest)]), *rest))
+    return key, key[3:] * len(rest)
+
+
+@given(st.lists(st.lists(pairs(), max_size=12), min_size=1, max_size=4), pairs(), st.integers(0, 7))
+def test_they_are_sorted_and_searched_by_their_keys(
+    lists: list[list[Pair]], other: Pair, size: int
+) -> None:
+    merged = Pairs.merged(list(map(Pairs.of, lists)))
+    expected = sorted(pair for some in lists for pair in some)
+    assert list(merged) == list(merged.narrowed()) == expected
+    assert list(merged.distinct()) == sorted(set(expected))
+    assert [pair for part in merged.cut(3) for pair in part] == expected
+    keys = [key for key, _ in expected]
+    for bound in (other[0][:size], *(key[:size] for key in keys)):
+        assert merged.below(bound) == bisect_left(keys, bound)
+        assert merged.up_to(bound) == bisect_right(keys, bound)
+    by_group = [(group, list(own)) for group, own in groupby(expected, lambda pair: pair[0][:2])]
+    assert [(group, list(own)) for group, own in merged.by_prefix(2)] == by_group
+    assert [list(part) for part in merged.parted_by(b"E\xff")] == [
+        [pair for pair in expected if (pair[0][2] in b"E\xff") == is_of] for is_of in (True, False)
+    ]
+
+
+@given(st.lists(pairs(), min_size=1))
+def test_they_travel(some: list[Pair]) -> None:
+    assert list(Pairs.decode(Pairs.of(some).encode())) == some
+
+
+@pytest.mark.parametrize(
+    "sent", [(5, b"", []), (5, b"abcd\1", [b"", b""]), (0, b"", [b""]), (5, b"abcd\1", [1]), 7]
+)
+def test_what_is_no_pairs_is_refused(sent: object) -> None:
+    with pytest.raises((ValueError, msgspec.MsgspecError)):
+        Pairs.decode(msgspec.msgpack.encode(sent))

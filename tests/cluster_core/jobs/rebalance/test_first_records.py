@@ -1,0 +1,37 @@
+"""A store has the replicas that are recorded in it, and no others."""
+
+from __future__ import annotations
+
+import random
+from functools import partial
+
+import pytest
+
+from cluster_core.catalog.identity import Identity
+from cluster_core.catalog.member_directory import Known
+from cluster_core.cluster import KotobaCluster
+from cluster_core.common.config import ClusterConfig
+from cluster_core.jobs.rebalance.local_replicas import first_records
+from cluster_core.storage import MemoryDisk, MemoryEngine
+from cluster_core.topology.membership.bootstrap import Founding, Profile
+from cluster_core.topology.membership.members import founding_members
+
+CONFIG = ClusterConfig(partition_count=2)
+
+
+@pytest.mark.parametrize("founder", [True, False])
+async def test_only_a_founder_begins_with_replicas(founder: bool) -> None:
+    """Another store may get the name of one, and would vote again without remembering."""
+    disk = MemoryDisk()
+    engine = MemoryEngine(disk)
+    identity = await Identity.load(engine, "node1", random.Random(1))
+    founding = Founding.of([Profile("node1", identity.store_id, "node1:1")], CONFIG)
+    records = first_records(founding, "node1") if founder else ()
+    await identity.enter(founding, Known(founding_members(founding)), records)
+    engine.close()
+    node = KotobaCluster("node1", CONFIG, open_engine=partial(MemoryEngine, disk))
+    await node.start("node1:1")
+    try:
+        assert sorted(node.node.host.replicas) == ([0, 1, 2] if founder else [])
+    finally:
+        await node.stop()

@@ -1,0 +1,21 @@
+"""Tasks that another node sends: what makes no sense is not read."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from cluster_core.graph.records import EDGE
+from cluster_core.scan.host import ReadPoint
+from cluster_core.scan.tasks import Budget, CountTask, TaskRequest, decode_request, encode_request
+
+
+def request(kind: int) -> bytes:
+    task = CountTask([0], kind, [], b"", None, 10)
+    return encode_request(TaskRequest(task, ReadPoint(1), Budget(10, 10), 100))
+
+
+def test_there_are_two_kinds_of_entities() -> None:
+    assert isinstance(decode_request(request(EDGE)).task, CountTask)
+    with pytest.raises(msgspec.ValidationError):
+        decode_request(request(7))

@@ -1,0 +1,76 @@
+from __future__ import annotations
+
+from cluster_core.server.member_events import member_news
+from cluster_core.topology.membership.bootstrap import Profile
+from cluster_core.topology.membership.members import Member, MemberList
+
+
+def profile(name: str, disk: int = 1) -> Profile:
+    return Profile(node_id=name, store_id=f"{name}/{disk}", address=f"{name}:1")
+
+
+MEMBERS = MemberList(
+    0, tuple(Member(f"node{n}", n, profile(f"node{n}"), "active") for n in (1, 2)), (1,), 3
+)
+
+
+def news(before: MemberList, after: MemberList) -> list[tuple[str, str, str | None]]:
+    return [(str(one.type), one.node, one.detail) for one in member_news(before, after)]
+
+
+def test_who_asks_to_join_is_news_when_it_has_come() -> None:
+    asked = MEMBERS.admit(profile("node3"), heard=())
+    assert news(MEMBERS, asked) == []
+    assert news(asked, asked.activate("node3")) == [("NodeJoined", "node3", None)]
+    assert news(MEMBERS, asked.activate("node3")) == [("NodeJoined", "node3", None)]
+    assert news(asked, asked.remove(["node3"])) == []
+
+
+def test_it_is_logged_as_a_sentence() -> None:
+    left = MEMBERS.drain("node2").remove(["node2"])
+    came = MEMBERS.admit(profile("node3"), heard=()).activate("node3")
+    lines = [
+        str(one)
+        for after in (came, MEMBERS.lose("node2"), left)
+        for one in member_news(MEMBERS, after)
+    ]
+    assert lines == [
+        "node3 has joined",
+        "node2: it was forced out; others replace it",
+        "node2 has left",
+    ]
+
+
+def test_who_leaves_is_told_of_when_it_is_decided_and_when_it_is_gone() -> None:
+    drained = MEMBERS.drain("node2")
+    ((type_, node, detail),) = news(MEMBERS, drained)
+    assert (type_, node) == ("ConfigChanged", "node2")
+    assert detail == "it is to leave, when all that it has is elsewhere"
+    assert news(drained, drained.keep("node2")) == [("ConfigChanged", "node2", "it stays")]
+    assert news(drained, drained.remove(["node2"])) == [("NodeLeft", "node2", None)]
+
+
+def test_one_that_was_replaced_is_told_of_beside_its_successor() -> None:
+    lost = MEMBERS.lose("node2")
+    after = lost.admit(profile("node2", disk=2), heard=()).activate("node2#3")
+    told = [(type_, node) for type_, node, _ in news(MEMBERS, after)]
+    assert told == [("ConfigChanged", "node2"), ("NodeJoined", "node2#3")]
+
+
+def test_where_a_node_stands_is_told() -> None:
+    moved = MEMBERS.describe("node1", zone="eu/1", role="witness")
+    assert news(MEMBERS, moved) == [("ConfigChanged", "node1", "it is a witness in zone eu/1")]
+    back = moved.describe("node1", zone=None, role="voter")
+    assert news(moved, back) == [("ConfigChanged", "node1", "it is a voter in no zone")]
+
+
+def test_who_is_given_up_or_counts_as_another_number_is_told() -> None:
+    known = MEMBERS.describe("node1", zone=None, role="voter", given_up=True)
+    assert news(MEMBERS, known) == [
+        ("ConfigChanged", "node1", "it was given up; others replace it")
+    ]
+    assert news(known, known.hear(["node1", "node2"])) == [
+        ("ConfigChanged", "node1", "it is there after all")
+    ]
+    larger = MEMBERS.describe("node1", zone=None, role="voter", virtual_nodes=200)
+    assert news(MEMBERS, larger) == [("ConfigChanged", "node1", "it counts as 200 virtual nodes")]

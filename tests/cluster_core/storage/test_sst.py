@@ -1,0 +1,154 @@
+"""Table files: made by one store, taken in by another, and there below all else."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from cluster_core.common.ports import DATA, GATHERED, RAFT, Engine
+from cluster_core.errors import StorageFailed
+from cluster_core.storage import MemoryEngine, RocksEngine, compaction, keys, mvcc, rocks
+
+Pairs = list[tuple[bytes, bytes]]
+
+
+def records(group: int, count: int = 50) -> Pairs:
+    return [(keys.versioned(keys.entity(group, n.to_bytes(8)), 7), b"%d" % n) for n in range(count)]
+
+
+def table_of(engine: Engine, pairs: Pairs) -> bytes:
+    with engine.table() as draft:
+        draft.add(pairs[:1])
+        draft.add(iter(pairs[1:]))
+        return draft.finish()
+
+
+def ingest(engine: Engine, pairs: Pairs) -> None:
+    batch = engine.batch()
+    batch.ingest(table_of(engine, pairs))
+    assert len(batch)
+    engine.write(batch)
+
+
+def all_of(engine: Engine) -> Pairs:
+    return list(engine.scan(DATA, b"", b"\xff"))
+
+
+def test_a_damaged_block_is_not_read_as_the_end(tmp_path: Path) -> None:
+    engine, pairs = RocksEngine(tmp_path), records(1, 20_000)
+    ingest(engine, pairs)
+    with next(tmp_path.glob("*.sst")).open("r+b") as file:
+        file.seek(10_000)
+        file.write(b"rot")
+    before, _ = engine.read(DATA, b"", b"\xff", 1 << 30)
+    assert 0 < len(before) < len(pairs)
+    with pytest.raises(StorageFailed, match="a read failed"):
+        engine.read(DATA, before[-1] + b"\0", b"\xff", 1 << 30)
+    engine.close()
+
+
+def test_a_table_stands_in_its_batch_where_it_was_put(engine: Engine) -> None:
+    first, second, third = records(1, 3)
+    before, batch = engine.scan(DATA, b"", b"\xff"), engine.batch()
+    assert mvcc.newest(engine, first[0][:-8]) is None
+    batch.put(DATA, first[0], b"older")
+    batch.delete_range(DATA, second[0], third[0])
+    batch.ingest(table_of(engine, [first, second, third]))
+    batch.delete(DATA, third[0])
+    engine.write(batch)
+    assert all_of(engine) == [first, second]
+    assert mvcc.newest(engine, first[0][:-8]) == (7, first[1])
+    assert not list(before)
+
+
+def test_a_crash_keeps_a_table_and_all_that_was_written_before_it() -> None:
+    engine = MemoryEngine()
+    batch = engine.batch()
+    batch.put(RAFT, b"before", b"")
+    batch.ingest(table_of(engine, records(1)))
+    batch.put(RAFT, b"behind", b"")
+    engine.write(batch)
+    again = MemoryEngine(engine.crash())
+    assert all_of(again) == records(1)
+    assert list(again.scan(RAFT, b"", b"\xff")) == [(b"before", b"")]
+
+
+@pytest.fixture
+def store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RocksEngine]:
+    ticks = iter(range(10**6))
+    monkeypatch.setattr(rocks, "monotonic", lambda: next(ticks) * compaction.LOOK_EVERY_S)
+    engine = RocksEngine(tmp_path)
+    yield engine
+    engine.close()
+
+
+def tidy(engine: RocksEngine) -> None:
+    engine.tidy()
+    while engine._tidying.is_at_work:
+        time.sleep(0.01)
+
+
+def gather(engine: RocksEngine) -> None:
+    batch = engine.batch()
+    batch.put_all(GATHERED, [keys.gathered(1, b"..E", 1, 0)], [b"chunk"])
+    engine.write(batch)
+
+
+def test_tables_go_below_all_else_also_where_a_load_was_given_up(store: RocksEngine) -> None:
+    for _ in ("given up", "next"):
+        batch = store.batch()
+        for group in range(1, 21):
+            batch.put(DATA, keys.state(group, b"mode"), b"restoring")
+            prefix = keys.table_prefix(group, keys.ENTITY)
+            batch.delete_range(DATA, prefix, keys.after(prefix))
+        store.write(batch)
+        gather(store)
+        tidy(store)
+        for group in range(1, 21):
+            ingest(store, records(group))
+        deep = [one for one in store._families[DATA].live_files() if one["level"] > 4]
+        assert sum(one["num_entries"] == 50 for one in deep) == 20
+        assert not store.is_crowded()
+
+
+def test_tables_that_overlap_crowd_a_store(store: RocksEngine) -> None:
+    store._families[DATA].set_options({"disable_auto_compactions": "true"})
+    for _ in range(rocks._CROWDED_FILES + 6):
+        assert not store.is_crowded()
+        ingest(store, records(1))
+    assert store.is_crowded()
+
+
+def test_what_was_gathered_leaves_a_full_disk_when_it_is_deleted(
+    store: RocksEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(store._reserve.reserve, "has_room", False)
+    assert store.state == "full"
+    gather(store)
+    store.flush()
+    tidy(store)
+    assert store.table_bytes(GATHERED)
+    batch = store.batch()
+    batch.delete_range(GATHERED, keys.group_prefix(1), keys.group_prefix(2))
+    store.write(batch)
+    tidy(store)
+    assert not store.table_bytes(GATHERED)
+
+
+def test_no_file_is_left_of_a_table_that_failed_or_was_under_way(tmp_path: Path) -> None:
+    RocksEngine(tmp_path).close()
+    (tmp_path / "7.table").write_bytes(b"of a crash")
+    engine = RocksEngine(tmp_path)
+    with pytest.raises(StorageFailed, match="table file"):
+        table_of(engine, records(1)[::-1])
+    ingest(engine, records(1))
+    batch = engine.batch()
+    batch.ingest(table_of(engine, records(2))[:-1])
+    with pytest.raises(StorageFailed):
+        engine.write(batch)
+    assert (engine.state, all_of(engine)) == ("failed", records(1))
+    engine.close()
+    assert not list(tmp_path.glob("*.table"))

@@ -1,0 +1,42 @@
+"""Forming under random schedules (``forming_schedules.py``).
+
+Whatever happens, no store is ever in two founded clusters; and once it stops happening, nodes with
+equal lists found one.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cluster_core.topology.membership.forming_schedules import World
+
+
+@pytest.mark.parametrize("wipes", [False, True])
+@pytest.mark.parametrize("size", [2, 3, 4])
+def test_no_store_is_ever_in_two_clusters(size: int, wipes: bool) -> None:
+    foundings = 0
+    for seed in range(400):
+        world = World(seed, size, wipes=wipes)
+        try:
+            for _ in range(150):
+                world.step()
+            world.check()
+            world.settle()
+            world.check()
+        except AssertionError as error:
+            raise AssertionError(f"seed {seed}: {error}") from error
+        foundings += len(world.founded)
+    assert foundings > 400, "the schedules found something at all"
+
+
+@pytest.mark.parametrize("size", [2, 3, 5])
+def test_nodes_with_equal_lists_found_one_cluster_after_any_crashes(size: int) -> None:
+    for seed in range(200):
+        world = World(seed, size, wipes=False)
+        world.some_peers = lambda: world.names  # type: ignore[method-assign] # noqa: B023
+        for _ in range(seed % 60):
+            world.step()
+        world.settle()
+        founded = {disk.founded for disk in world.disks.values()}
+        assert len(founded) == 1, f"seed {seed}"
+        assert None not in founded, f"seed {seed}"

@@ -1,0 +1,84 @@
+"""A hello is judged by what the cluster knows, and a refusal tells nobody any ids."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from cluster_core.common.ports import Hello, Protocols
+from cluster_core.errors import Refused
+from cluster_core.topology.membership.handshake import SESSION_BYTES, Welcome, judge
+
+OURS = Hello(Protocols(3, 4), "cluster 7", "a", "store of a")
+THEIRS = Hello(Protocols(3, 4), "cluster 7", "b", "store of b")
+
+
+def test_a_peer_with_its_store_is_accepted() -> None:
+    judge(THEIRS, OURS, "store of b")
+    judge(THEIRS, OURS, "store of b", certified="b")
+
+
+@pytest.mark.parametrize(
+    ("said", "known", "certified", "why"),
+    [
+        ({"cluster_id": "another"}, "store of b", None, "another cluster"),
+        ({"node_id": "a", "store_id": "store of a"}, "store of a", None, "called a itself"),
+        ({}, None, None, "no member"),
+        ({"store_id": "wiped"}, "store of b", None, "another store"),
+        ({}, "store of b", "c", "certificate"),
+    ],
+)
+def test_anybody_else_is_refused_and_learns_nothing(
+    said: dict[str, object], known: str | None, certified: str | None, why: str
+) -> None:
+    with pytest.raises(Refused, match=why) as refused:
+        judge(msgspec.structs.replace(THEIRS, **said), OURS, known, certified=certified)
+    for secret in ("cluster 7", "store of"):
+        assert secret not in str(refused.value.fields())
+
+
+@pytest.mark.parametrize(
+    ("theirs", "agreed"), [((3, 4), 4), ((4, 9), 4), ((1, 3), 3), ((3, 3), 3), ((1, 9), 4)]
+)
+def test_two_nodes_speak_the_newest_protocol_that_both_know(
+    theirs: tuple[int, int], agreed: int
+) -> None:
+    said = msgspec.structs.replace(THEIRS, protocols=Protocols(*theirs))
+    assert judge(said, OURS, "store of b") == agreed
+    assert judge(OURS, said, "store of a") == agreed
+
+
+@pytest.mark.parametrize(
+    ("theirs", "sentence"),
+    [
+        (
+            (1, 2),
+            "the program of b is too old for that of a: it speaks no protocol after 2, and a none "
+            "before 3; upgrade b",
+        ),
+        (
+            (5, 1 << 63),
+            "the program of a is too old for that of b: it speaks no protocol after 4, and b none "
+            "before 5; upgrade a",
+        ),
+    ],
+)
+def test_both_say_which_of_two_is_too_old(theirs: tuple[int, int], sentence: str) -> None:
+    said = msgspec.structs.replace(THEIRS, protocols=Protocols(*theirs))
+    for one, other, store in ((said, OURS, "store of b"), (OURS, said, "store of a")):
+        with pytest.raises(Refused) as refused:
+            judge(one, other, store)
+        assert refused.value.detail == sentence
+
+
+def test_the_hello_of_a_later_version_can_be_read() -> None:
+    later = msgspec.msgpack.encode(
+        ((3, 9, "?"), "cluster 7", "b", "store of b", "b:1", None, 7, 3, "a", None, {"more": 1})
+    )
+    assert judge(msgspec.msgpack.decode(later, type=Hello), OURS, "store of b") == 4
+
+
+def test_a_session_of_another_length_is_none() -> None:
+    short = msgspec.msgpack.encode((THEIRS, bytes(SESSION_BYTES - 1)))
+    with pytest.raises(msgspec.ValidationError):
+        msgspec.msgpack.decode(short, type=Welcome)

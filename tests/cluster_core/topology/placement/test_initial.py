@@ -1,0 +1,48 @@
+"""A new cluster is placed so that its balancer has nothing to do."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.topology.placement.initial import first_places
+from cluster_core.topology.placement.layout import Holder
+from cluster_core.topology.placement.meta_voters import next_voters
+from tests.cluster_core.topology.placement.paper_cluster import PaperCluster, named, zoned
+
+
+@pytest.mark.parametrize("zones", [0, 2, 3, 4])
+@pytest.mark.parametrize("size", range(1, 13))
+def test_nothing_moves_in_a_new_cluster(size: int, zones: int) -> None:
+    founders = [
+        Holder(node=f"node{number}", zone=f"zone{number % zones}" if zones else None)
+        for number in range(size)
+    ]
+    for partitions in (1, 2, 3, 4, 7, 16, 64):
+        assert PaperCluster(founders, partitions=partitions).look() == []
+    assert PaperCluster(founders, partitions=16, factor=5).look() == []
+
+
+def test_nor_where_founders_count_as_different_numbers_of_nodes() -> None:
+    founders = [Holder(node=f"node{number}", weight=100 * number) for number in range(1, 6)]
+    cluster = PaperCluster(founders, partitions=64)
+    assert cluster.look() == []
+    assert cluster.replicas()["node5"] > 3 * cluster.replicas()["node1"]
+
+
+def test_nor_do_the_voters_of_its_meta_group_change() -> None:
+    for size in range(1, 10):
+        meta = first_places(named(size), 4, 3)[0]
+        voters = [f"node{number + 1}" for number in meta.nodes[: meta.voters]]
+        assert next_voters(named(size), voters) == voters
+
+
+def test_four_founders_have_three_replicas_of_five() -> None:
+    """A fourth voter would let nobody more fail."""
+    assert all(len(table.voters) == 3 for table in PaperCluster(named(4), factor=5).tables.values())
+
+
+def test_a_witness_comes_last_and_votes_nowhere() -> None:
+    members = [*zoned(a=1, b=1, c=1), Holder(node="w", witness=True)]
+    for places in first_places(members, 8, 3):
+        assert places.nodes[-1] == 3
+        assert places.voters == 3

@@ -1,0 +1,68 @@
+"""The nodes of a machine are a zone (``--processes``): what that promises."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+import pytest
+
+from cluster_core.topology.placement.layout import Holder
+from cluster_core.topology.placement.meta_voters import first_voters, next_voters
+from tests.cluster_core.topology.placement.paper_cluster import PaperCluster, zoned
+
+LAYOUTS = [
+    pytest.param(3, zoned(a=4, b=4, c=4), id="three alike"),
+    pytest.param(3, zoned(a=8, b=2, c=1), id="three of unequal sizes"),
+    pytest.param(3, zoned(a=2, b=2, c=2, d=6), id="four"),
+    pytest.param(3, [*zoned(a=4), Holder(node="b"), Holder(node="c")], id="beside single nodes"),
+    pytest.param(5, zoned(a=4, b=4, c=4, d=4, e=4), id="five replicas"),
+    pytest.param(5, zoned(a=4, b=2, c=2, d=2, e=1), id="five replicas, unequal sizes"),
+]
+
+
+def most_on_one_machine(nodes: Iterable[str]) -> int:
+    return max(Counter(node[0] for node in nodes).values())
+
+
+def assert_apart(cluster: PaperCluster, factor: int) -> None:
+    for table in cluster.tables.values():
+        assert (len(table.voters), most_on_one_machine(table.nodes)) == (factor, 1)
+
+
+@pytest.mark.parametrize(("factor", "holders"), LAYOUTS)
+def test_no_two_replicas_share_a_machine_of_founders(factor: int, holders: list[Holder]) -> None:
+    cluster = PaperCluster(holders, partitions=64, factor=factor)
+    assert_apart(cluster, factor)
+    assert cluster.look() == []
+    meta = first_voters(holders)
+    assert 2 * most_on_one_machine(meta) < len(meta)
+
+
+@pytest.mark.parametrize(("factor", "holders"), LAYOUTS)
+def test_nor_where_the_machines_came_one_by_one(factor: int, holders: list[Holder]) -> None:
+    founders = [one for one in holders if one.zone == "a"]
+    cluster, meta = PaperCluster(founders, partitions=16, factor=factor), first_voters(founders)
+    for machine in "bcde":
+        cluster.join(*(one for one in holders if one.node[0] == machine))
+        cluster.rest()
+        while (better := next_voters(cluster.holders.values(), meta)) != meta:
+            meta = better
+    assert_apart(cluster, factor)
+    assert 2 * most_on_one_machine(meta) < len(meta)
+
+
+def test_nor_when_a_machine_is_back_that_was_replaced_by_the_other_two() -> None:
+    cluster = PaperCluster(zoned(a=2, b=2, c=2), partitions=16)
+    cluster.turn("silent", "a1", "a2")
+    cluster.rest()
+    cluster.turn("place", "a1", "a2")
+    cluster.rest()
+    assert_apart(cluster, 3)
+
+
+def test_what_a_process_had_that_leaves_stays_on_its_machine() -> None:
+    cluster = PaperCluster(zoned(a=2, b=2, c=2), partitions=16)
+    cluster.turn("lost", "a2")
+    cluster.rest()
+    assert_apart(cluster, 3)

@@ -1,0 +1,211 @@
+"""What a partition gets as members come, fall silent and leave."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.topology.placement.layout import Holder
+from cluster_core.topology.placement.table import GroupTable
+from tests.cluster_core.topology.placement.paper_cluster import PaperCluster, named, zoned
+
+
+def only(cluster: PaperCluster) -> GroupTable:
+    (table,) = cluster.tables.values()
+    return table
+
+
+def learners(table: GroupTable) -> set[str]:
+    return {table.members[one] for one in table.learners}
+
+
+def alone(nodes: int, factor: int = 3) -> PaperCluster:
+    """A single partition."""
+    return PaperCluster(named(nodes), partitions=1, factor=factor)
+
+
+def test_voters_go_from_one_to_three_to_five_in_one_change_each() -> None:
+    cluster = alone(1, factor=5)
+    voters = [1]
+    for number in range(2, 7):
+        cluster.join(Holder(node=f"node{number}"))
+        while cluster.look():
+            cluster.arrive()
+            voters.append(len(only(cluster).voters))
+    assert list(dict.fromkeys(voters)) == [1, 3, 5]
+
+
+def test_many_nodes_that_join_at_once_make_no_even_number_either() -> None:
+    cluster = alone(1, factor=5)
+    cluster.join(*named(6)[1:])
+    widths = []
+    while cluster.look():
+        cluster.arrive()
+        widths.append(len(only(cluster).voters))
+    assert list(dict.fromkeys(widths)) == [3, 5]
+
+
+def test_the_second_node_has_a_copy_and_no_vote() -> None:
+    cluster = alone(1)
+    cluster.join(Holder(node="node2"))
+    cluster.rest()
+    assert only(cluster).voter_nodes == ["node1"]
+    assert learners(only(cluster)) == {"node2"}
+
+
+def test_two_that_found_a_cluster_both_vote() -> None:
+    cluster = alone(2)
+    cluster.rest()
+    assert len(only(cluster).voters) == 2
+
+
+def test_with_one_replica_there_is_no_second() -> None:
+    cluster = alone(1, factor=1)
+    cluster.join(Holder(node="node2"))
+    cluster.rest()
+    assert only(cluster).nodes == ["node1"]
+
+
+def test_an_even_number_of_replicas_is_had_by_who_asks_for_it() -> None:
+    cluster = alone(5, factor=4)
+    cluster.rest()
+    assert len(only(cluster).voters) == 4
+
+
+@pytest.mark.parametrize("standing", ["silent", "lost", "draining"])
+def test_who_leaves_keeps_its_place_until_there_is_another_for_it(standing: str) -> None:
+    cluster = alone(3)
+    before = only(cluster).voter_nodes
+    cluster.turn(standing, "node2")  # type: ignore[arg-type]
+    cluster.rest()
+    assert only(cluster).voter_nodes == before
+    cluster.join(Holder(node="node4"))
+    cluster.rest()
+    assert only(cluster).voter_nodes == ["node4" if one == "node2" else one for one in before]
+
+
+def test_a_silent_node_that_returns_in_time_has_lost_nothing() -> None:
+    cluster = PaperCluster(named(3))
+    before = dict(cluster.tables)
+    cluster.turn("silent", "node1")
+    cluster.rest()
+    cluster.turn("place", "node1")
+    cluster.rest()
+    assert cluster.tables == before
+
+
+def test_a_silent_learner_beside_a_lone_voter_keeps_its_place_too_and_a_lost_one_does_not() -> None:
+    cluster = alone(1)
+    cluster.join(Holder(node="node2"))
+    cluster.rest()
+    cluster.turn("silent", "node2")
+    cluster.rest()
+    assert learners(only(cluster)) == {"node2"}
+    cluster.turn("lost", "node2")
+    cluster.rest()
+    assert not only(cluster).learners
+
+
+def test_a_node_that_has_not_come_yet_gets_nothing() -> None:
+    cluster = alone(1)
+    cluster.join(Holder(node="node2", standing="keeps"), Holder(node="node3", standing="keeps"))
+    assert cluster.look() == []
+
+
+def test_voters_do_not_become_two_when_one_of_the_newcomers_is_not_heard() -> None:
+    cluster = alone(1)
+    cluster.join(Holder(node="node2"))
+    cluster.rest()
+    cluster.join(Holder(node="node3"))
+    cluster.turn("keeps", "node2")
+    cluster.rest()
+    assert len(only(cluster).voters) in (1, 3)
+
+
+def test_no_partition_waits_for_the_vote_of_a_node_that_is_not_heard() -> None:
+    cluster = alone(1)
+    cluster.join(Holder(node="node2"))
+    cluster.rest()
+    cluster.turn("keeps", "node2")
+    cluster.join(Holder(node="node3"), Holder(node="node4"))
+    cluster.rest()
+    assert set(only(cluster).voter_nodes) == {"node1", "node3", "node4"}
+
+
+def test_where_the_successor_dies_on_the_way_the_node_that_drains_is_kept() -> None:
+    cluster = alone(4)
+    (left,) = set(cluster.holders).difference(only(cluster).nodes)
+    before = only(cluster).voter_nodes
+    cluster.turn("draining", before[0])
+    assert cluster.look()
+    cluster.turn("lost", left)
+    cluster.rest()
+    assert only(cluster).voter_nodes == before
+    assert left not in only(cluster).members.values()
+
+
+def test_partitions_in_danger_come_first() -> None:
+    cluster = PaperCluster(named(6), partitions=64, factor=5, moves_max=4)
+    cluster.turn("draining", "node1")
+    cluster.turn("silent", "node2", "node3")
+    cluster.join(*(Holder(node=f"new{number}") for number in range(3)))
+    for wanted in cluster.look():
+        assert {"node2", "node3"} <= set(cluster.groups[wanted.group].nodes)
+
+
+def test_a_witness_is_a_learner_of_all_and_no_voter_of_any() -> None:
+    cluster = PaperCluster([*named(3), Holder(node="w1", witness=True)])
+    cluster.join(Holder(node="w2", witness=True), Holder(node="node4"))
+    cluster.rest()
+    for table in cluster.tables.values():
+        assert learners(table) == {"w1", "w2"}
+        assert len(table.voters) == 3
+    cluster.turn("draining", "w1")
+    cluster.rest()
+    assert {"w2"} == set.union(*map(learners, cluster.tables.values()))
+
+
+def test_a_voter_that_becomes_a_witness_votes_until_there_is_another() -> None:
+    cluster = alone(3)
+    cluster.join(Holder(node="node1", witness=True))
+    cluster.rest()
+    assert "node1" in only(cluster).voter_nodes
+    cluster.join(Holder(node="node4"))
+    cluster.rest()
+    assert learners(only(cluster)) == {"node1"}
+
+
+# Zones.
+
+
+def test_of_three_zones_none_ever_has_a_majority_while_each_has_a_place() -> None:
+    cluster = PaperCluster(zoned(a=3, b=2, c=4), partitions=16)
+    for node in ("a1", "b1", "c4", "a2"):
+        cluster.turn("silent", node)
+        for _ in range(20):
+            cluster.look()
+            cluster.arrive()
+            assert all(max(cluster.zones(group).values()) == 1 for group in cluster.tables)
+        cluster.turn("place", node)
+
+
+def test_a_third_zone_gets_a_replica_of_everything() -> None:
+    cluster = PaperCluster(zoned(a=2, b=2))
+    cluster.join(*zoned(c=1))
+    cluster.rest()
+    assert all(cluster.zones(group) == {"a": 1, "b": 1, "c": 1} for group in cluster.tables)
+
+
+def test_five_voters_wait_for_zones_that_have_room_for_them() -> None:
+    cluster = PaperCluster(zoned(a=3, b=1, c=1), partitions=8, factor=5)
+    assert cluster.look() == []
+    assert all(len(table.voters) == 3 for table in cluster.tables.values())
+    cluster.join(Holder(node="b2", zone="b"))
+    cluster.rest()
+    assert all(cluster.zones(group) == {"a": 2, "b": 2, "c": 1} for group in cluster.tables)
+
+
+def test_of_two_zones_both_are_used() -> None:
+    cluster = PaperCluster(zoned(a=3, b=3))
+    cluster.turn("draining", "a1")
+    cluster.rest()
+    assert all(len(cluster.zones(group)) == 2 for group in cluster.tables)

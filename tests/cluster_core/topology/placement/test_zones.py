@@ -1,0 +1,72 @@
+"""Which nodes must not have a majority together."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.topology.placement.zones import Zone, Zones, is_within, most_in_one
+
+
+def zones_of(**zones: Zone) -> Zones:
+    return Zones(zones, zones)
+
+
+def test_a_place_is_a_zone_or_a_region() -> None:
+    assert is_within("west/1", "west/1")
+    assert is_within("west/1", "west")
+    assert is_within("west", "west")
+    assert not is_within("west", "west/1")
+    assert not is_within("western/1", "west")
+    assert not is_within(None, "west")
+
+
+@pytest.mark.parametrize(("voters", "most"), [(1, 1), (2, 1), (3, 1), (4, 2), (5, 2), (7, 3)])
+def test_a_quorum_outlives_any_zone(voters: int, most: int) -> None:
+    assert most_in_one(voters) == most
+
+
+def test_two_zones_promise_nothing() -> None:
+    zones = zones_of(a="x", b="x", c="y")
+    assert zones.crowded(["a", "b", "c"]) == []
+    assert zones.open_beside(["a"], 3) == {"a", "b", "c"}
+
+
+def test_of_three_zones_none_gets_a_majority() -> None:
+    zones = zones_of(a="x", b="x", c="y", d="z")
+    assert zones.crowded(["a", "b", "c"]) == ["a", "b"]
+    assert zones.crowded(["a", "c", "d"]) == []
+    assert zones.open_beside(["a", "c"], 3) == {"d"}
+
+
+def test_three_regions_come_before_their_zones() -> None:
+    zones = zones_of(a="x/1", b="x/2", c="y/1", d="z/1")
+    assert zones.crowded(["a", "b", "c"]) == ["a", "b"]
+
+
+def test_with_two_regions_zones_count() -> None:
+    zones = zones_of(a="x/1", b="x/2", c="y/1")
+    assert zones.crowded(["a", "b", "c"]) == []
+    assert zones.open_beside(["a"], 3) == {"b", "c"}
+
+
+def test_a_zone_that_nobody_stays_in_is_none() -> None:
+    zones = Zones({"a": "x", "b": "x", "c": "y", "d": "z"}, staying=["a", "b", "c"])
+    assert zones.crowded(["a", "b", "c"]) == []
+
+
+def test_a_node_without_a_zone_shares_the_fate_of_no_other() -> None:
+    zones = zones_of(a="x", b="y", c="z", d=None, e=None)
+    assert zones.crowded(["a", "d", "e"]) == []
+    assert zones.open_beside(["a", "d"], 3) == {"b", "c", "d", "e"}
+    assert zones.nearness("d", ["e"]) == 0
+
+
+def test_there_is_room_for_five_where_no_zone_needs_three() -> None:
+    assert not zones_of(a="x", b="x", c="x", d="y", e="z").have_room("abcde", 5)
+    assert zones_of(a="x", b="x", c="x", d="y", e="y", f="z").have_room("abcdef", 5)
+    assert zones_of(a=None, b=None, c=None).have_room("abc", 3)
+
+
+def test_a_zone_in_common_is_nearer_than_a_region() -> None:
+    zones = zones_of(a="x/1", b="x/1", c="x/2", d="y/1")
+    assert [zones.nearness("a", [other]) for other in "bcd"] == [2, 1, 0]

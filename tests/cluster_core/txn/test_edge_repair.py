@@ -1,0 +1,136 @@
+"""Edges of which one half is gone, in a cluster that was recovered."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Final
+
+import msgspec
+import pytest
+
+from cluster_core.catalog.identity import Identity, founded_records
+from cluster_core.cluster import KotobaCluster
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.ports import DATA, RAFT, Engine
+from cluster_core.common.types import Digest, EntityId, id_of, partition_of
+from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode
+from cluster_core.replication.replica import Replica
+from cluster_core.storage import MemoryDisk, MemoryEngine, keys, mvcc
+from cluster_core.txn import edge_repair
+from cluster_core.txn.resolution import Decided, Settlement
+from tests.cluster_core.single_node import execute
+
+CONFIG: Final = ClusterConfig(partition_count=2)
+SOURCE: Final = 1
+TARGET: Final = 2
+"""The groups of the ends."""
+
+TRIES: Final = 2_000
+"""Far more than it takes."""
+
+
+@asynccontextmanager
+async def running(disk: MemoryDisk) -> AsyncIterator[KotobaCluster]:
+    node = KotobaCluster("node1", CONFIG, open_engine=partial(MemoryEngine, disk))
+    await node.start("node1:1")
+    try:
+        await node.ready()
+        yield node
+    finally:
+        await node.stop()
+
+
+async def an_edge(node: KotobaCluster) -> tuple[Digest, Digest, Digest]:
+    """Between two partitions: its source, its target, and itself."""
+    made = await execute(node, [CreateNode() for _ in range(40)])
+    source = next(one for one in made if partition_of(one, 2) == SOURCE - 1)
+    target = next(one for one in made if partition_of(one, 2) == TARGET - 1)
+    (edge,) = await execute(node, [CreateEdge("LINK", source, target)])
+    return source, target, edge
+
+
+def lose(disk: MemoryDisk, *lost: bytes) -> None:
+    """What begins so is gone, and the cluster was recovered."""
+    engine = MemoryEngine(disk)
+    _, identity = Identity.find(engine) or pytest.fail("this is nobody's store")
+    assert identity.founding is not None
+    assert identity.known is not None
+    founding = msgspec.structs.replace(identity.founding, lost=((1, 2),))
+    batch = engine.batch()
+    for key, value in founded_records(founding, identity.known):
+        batch.put(RAFT, key, value)
+    for prefix in lost:
+        batch.delete_range(DATA, prefix, keys.after(prefix))
+    engine.write(batch)
+    engine.close()
+
+
+def halves(engine: Engine) -> tuple[set[EntityId], set[EntityId]]:
+    """The edges that have a half at their source, and those that have one at their target."""
+    source, target = (
+        {
+            keys.split_adjacency(user_key)[2]
+            for user_key, _, _ in mvcc.scan_newest(engine, prefix, keys.after(prefix))
+        }
+        for prefix in (keys.table_prefix(SOURCE, keys.OUT), keys.table_prefix(TARGET, keys.IN))
+    )
+    return source, target
+
+
+async def until(node: KotobaCluster, holds: Callable[[Replica], bool]) -> None:
+    """Of both partitions."""
+    for _ in range(TRIES):
+        if all(holds(node.node.host.replicas[group]) for group in (SOURCE, TARGET)):
+            return
+        await asyncio.sleep(0.01)
+    pytest.fail("it never came to that")
+
+
+async def test_a_half_that_is_still_an_intent_is_mended_too() -> None:
+    resolve, disk = Settlement.resolve, MemoryDisk()
+
+    async def at_the_source_alone(self: Settlement, decided: Sequence[Decided]) -> None:
+        await resolve(self, [one for one in decided if one[0] == SOURCE])
+        await asyncio.Future()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Settlement, "resolve", at_the_source_alone)
+        async with running(disk) as node:
+            source, target, edge = await an_edge(node)
+            await until(node, lambda replica: bool(replica.intents) == (replica.group == TARGET))
+    lose(disk, keys.entity(SOURCE, edge), keys.out_edge(SOURCE, source, "LINK", target, edge))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(edge_repair, "LOOK_EVERY_S", 0.01)  # ahead of the sweep
+        async with running(disk) as node:
+            await until(node, lambda one: node.node.mending.is_done(one) and not one.intents)
+            assert node.engine is not None
+            assert halves(node.engine) == (set(), set())
+
+
+@pytest.mark.parametrize("half", ["entry", "edge", "target"])
+async def test_the_half_at_the_source_decides_while_there_is_a_target(half: str) -> None:
+    disk = MemoryDisk()
+    async with running(disk) as node:
+        source, target, edge = await an_edge(node)
+        await until(node, lambda replica: not replica.intents)
+    entry = keys.in_edge(TARGET, target, "LINK", source, edge)
+    lose(
+        disk,
+        *{
+            "entry": [entry],
+            "edge": [
+                keys.entity(SOURCE, edge),
+                keys.out_edge(SOURCE, source, "LINK", target, edge),
+            ],
+            "target": [keys.entity(TARGET, target), entry],
+        }[half],
+    )
+    async with running(disk) as node:
+        assert node.engine is not None
+        await until(node, node.node.mending.is_done)
+        left = {id_of(edge)} if half == "entry" else set()
+        assert halves(node.engine) == (left, left)
+        await execute(node, [DeleteNode(source, detach=half == "entry")])

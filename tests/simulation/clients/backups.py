@@ -1,0 +1,58 @@
+"""An administrator who has backups made while everything goes wrong: by a schedule, and by hand."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.status import BackupJobStatus
+from cluster_core.errors import AlreadyExists
+from cluster_core.jobs.backup.copier import STEP_S_MAX
+from tests.simulation.checks.backups import Versions, compare_backups
+from tests.simulation.clients.workload import Client, NotExecuted, Unsure
+
+__all__ = ["Archivist"]
+
+
+class Archivist(Client):
+    """:meth:`audit` looks at all that came of it."""
+
+    async def _do_something(self) -> None:
+        with suppress(Unsure, AlreadyExists):
+            await self._ask_for_one(full=self.random.random() < 0.2, every_s=1)
+        await asyncio.sleep(self.random.uniform(0.5, 3))
+
+    async def _ask_for_one(self, *, full: bool, every_s: int) -> BackupJobStatus:
+        url = self.world.target.url
+        job, _ = await self._attempt(
+            lambda cluster, _: cluster.back_up(url, full=full, every_s=every_s)
+        )
+        self.world.note(f"{self.name} asks for backup {job.backups[0].number}")
+        return job
+
+    async def audit(self, versions: Versions) -> None:
+        """Without faults one more is made, which has all that was acknowledged; and no increments
+        have failed to add up."""
+        acknowledged = max(result.timestamp for _, result in self.history.acknowledged)
+        job = await self._last_one()
+        assert job.upto is not None
+        assert parse_timestamp(job.upto) >= acknowledged, "a backup lacks what was acknowledged"
+        assert job.doubt is None, job.doubt
+        await compare_backups(self.world.target, versions)
+
+    async def _last_one(self) -> BackupJobStatus:
+        """A step whose frame was lost at the end of the faults may take its time."""
+        number, deadline = None, within(STEP_S_MAX + 30)
+        while within(0) < deadline:
+            with suppress(Unsure, NotExecuted, AlreadyExists):
+                if number is None:
+                    number = (await self._ask_for_one(full=True, every_s=3_600)).backups[0].number
+                (job,), _note = await self._attempt(lambda cluster, _: cluster.backup_jobs())
+                if all(one.ended_at for one in job.backups):
+                    assert not job.has_failed, job.backups[0].detail
+                    return job
+            await asyncio.sleep(0.1)
+        jobs, _note = await self._attempt(lambda cluster, _: cluster.backup_jobs())
+        raise AssertionError(f"no backup comes to an end, though nothing is wrong any more: {jobs}")

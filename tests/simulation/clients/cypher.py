@@ -1,0 +1,302 @@
+"""A client that speaks Cypher: it merges with and without a unique key, reads here and writes
+there, counts what others create, alone and in transactions of several statements; and it writes
+between all that by plain operations, which read nothing.
+
+What is asked under an Idempotency-Key is asked again in the end, until there is an answer. All else
+that writes leaves a *receipt*, which tells whether it happened, how often, and when.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.common.types import Digest, Timestamp
+from cluster_core.cypher.statements import CypherResult, Effects
+from cluster_core.errors import Conflict, TooLarge
+from cluster_core.graph.cid import cid_text
+from cluster_core.graph.operations import CreateEdge, CreateNode, Operation, UpdateNode
+from tests.simulation.checks.replay import Happened, replay
+from tests.simulation.clients.workload import Client, History, NotExecuted, Unsure
+from tests.simulation.harness.world import SimNode, World
+
+__all__ = ["Desk", "Scribe"]
+
+CELLS: Final = 3
+NAMES: Final = ("red", "green")
+LABELS: Final = ("Tag", "Badge")
+"""The names of badges are unique."""
+
+_RECEIPT: Final = "CREATE (:Receipt {of: $receipt})"
+
+_Outcome = tuple[list[Any], Timestamp, bool]
+"""The answer of each step, the timestamp, and whether anything was written."""
+_Request = Callable[[KotobaCluster, int], Coroutine[Any, Any, _Outcome]]
+
+
+@dataclass
+class _Graph:
+    """The ``n`` of each cell, of the nodes with a label and a name, of the edges of two cells."""
+
+    cells: list[int] = field(default_factory=lambda: [0] * CELLS)
+    things: dict[tuple[Any, Any], list[int]] = field(default_factory=dict)
+
+    def merge(self, key: tuple[Any, Any], n: int) -> list[int]:
+        return sorted(self.things.setdefault(key, [n]))
+
+    def add(self, key: tuple[Any, Any], n: int) -> list[int]:
+        self.things.setdefault(key, []).append(n)
+        return []
+
+    def delete(self, key: tuple[Any, Any]) -> list[int]:
+        return sorted(self.things.pop(key, []))
+
+    def put(self, cell: int, n: int) -> list[int]:
+        self.cells[cell] = n
+        return [n]
+
+    def all_of(self, side: int, value: Any) -> list[int]:
+        return sorted(n for key, some in self.things.items() if key[side] == value for n in some)
+
+
+@dataclass(frozen=True)
+class _Step:
+    """A statement up to its RETURN, the one column that it returns, and what it means."""
+
+    text: str
+    column: str
+    parameters: dict[str, Any] = field(repr=False)
+    means: Callable[[_Graph], list[int]] = field(repr=False)
+    writes: bool = True
+
+    def __call__(self, graph: _Graph) -> list[int]:
+        return self.means(graph)
+
+    def asked(self, receipt: str | None) -> tuple[str, dict[str, Any]]:
+        text = f"{self.text} WITH collect({self.column}) AS found {_RECEIPT if receipt else ''}"
+        return f"{text} RETURN found", self.parameters | {"receipt": receipt}
+
+
+@dataclass
+class Desk:
+    """What the scribes know together."""
+
+    history: History = field(default_factory=History)
+    cells: list[Digest] = field(default_factory=list)
+    happened: list[Happened[_Graph]] = field(default_factory=list)
+    unanswered: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
+    receipts: dict[str, Happened[_Graph] | bool] = field(default_factory=dict)
+    """Whether there has to be one; or what has happened if there is."""
+
+
+class Scribe(Client):
+    """See the module."""
+
+    def __init__(self, desk: Desk, world: World, name: str, *, home: SimNode | None = None) -> None:
+        super().__init__(world, desk.history, name, home=home)
+        self.desk = desk
+
+    async def open(self) -> None:
+        """Before the others begin."""
+        self.attempts = 30
+        for number in range(CELLS):
+            made, _ = await self._attempt(
+                lambda cluster, timeout_ms, number=number: cluster.execute_operation(  # type: ignore[misc]
+                    CreateNode(("Cell",), {"name": number, "n": 0}),
+                    idempotency_key=f"cell{number}",
+                    timeout_ms=timeout_ms,
+                )
+            )
+            self.desk.cells.append(made.digest)
+        await self._ask("CREATE CONSTRAINT IF NOT EXISTS FOR (b:Badge) REQUIRE b.name IS UNIQUE")
+
+    async def _ask(self, statement: str) -> CypherResult:
+        result, _ = await self._attempt(
+            lambda cluster, timeout_ms: cluster.execute_cypher(statement, timeout_ms=timeout_ms)
+        )
+        return result
+
+    async def _do_something(self) -> None:
+        self._requests += 1
+        name, kind = f"{self.name}-{self._requests}", self.random.random()
+        if kind < 0.15:
+            await self._operate(name)
+        elif kind < 0.35:
+            await self._transact(name, [self._some_step() for _ in range(2)])
+        else:
+            await self._state(name, self._some_step(), is_keyed=kind < 0.8)
+
+    # What there is to say.
+
+    def _cell(self, variable: str, number: int) -> str:
+        """Found by its CID, or by a search."""
+        if self.random.random() < 0.3:
+            return f"MATCH ({variable}:Cell {{name: {number}}})"
+        cid = cid_text(self.desk.cells[number])
+        return f"MATCH ({variable}) WHERE elementId({variable}) = '{cid}'"
+
+    def _some_step(self) -> _Step:
+        random, n = self.random, self.history.value()
+        one, other = random.randrange(CELLS), random.randrange(CELLS)
+        a, b = self._cell("a", one), self._cell("b", other)
+        label, name = named = random.choice(LABELS), random.choice(NAMES)
+        thing, edge = f"(t:{label} {{name: '{name}'}})", "(a)-[t:NEAR]->(b)"
+        create, delete = "ON CREATE SET t.n = $n", "WITH t, t.n AS n DELETE t"
+        counted = "WITH a, count(t) AS c SET a.n = c"
+        steps: list[tuple[str, str, Callable[[_Graph], list[int]]]] = [
+            (f"{a} {b} SET a.n = b.n + 1", "a.n", lambda g: g.put(one, g.cells[other] + 1)),
+            (f"{a} {b} SET a.n = b.n + $n", "a.n", lambda g: g.put(one, g.cells[other] + n)),
+            (f"MERGE {thing} {create}", "t.n", lambda g: g.merge(named, n)),
+            (f"MERGE {thing} {create}", "t.n", lambda g: g.merge(named, n)),
+            (f"MATCH {thing} {delete}", "n", lambda g: g.delete(named)),
+            (f"{a} {b} MERGE {edge} {create}", "t.n", lambda g: g.merge((one, other), n)),
+            (f"{a} {b} MATCH {edge} {delete}", "n", lambda g: g.delete((one, other))),
+            (
+                f"{a} OPTIONAL MATCH (a)<-[t:NEAR]-() {counted}",
+                "c",
+                lambda g: g.put(one, len(g.all_of(1, one))),
+            ),
+            (
+                f"{a} OPTIONAL MATCH (t:{label}) {counted}",
+                "c",
+                lambda g: g.put(one, len(g.all_of(0, label))),
+            ),
+        ]
+        looks: list[tuple[str, str, Callable[[_Graph], list[int]]]] = [
+            ("MATCH (t:Cell)", "t.n", lambda g: sorted(g.cells)),
+            (f"MATCH (t:{label})", "t.n", lambda g: g.all_of(0, label)),
+            (f"{a} MATCH (a)-[t:NEAR]->()", "t.n", lambda g: g.all_of(0, one)),
+        ]
+        text, column, means = chosen = random.choice(steps + looks)
+        return _Step(text, column, {"n": n}, means, writes=chosen in steps)
+
+    # How it is said.
+
+    async def _state(self, name: str, step: _Step, *, is_keyed: bool) -> None:
+        """Under a key some leave no receipt, and may change nothing."""
+        has_receipt = step.writes and (not is_keyed or self.random.random() < 0.5)
+        text, parameters = step.asked(name if has_receipt else None)
+
+        async def request(cluster: KotobaCluster, timeout_ms: int) -> _Outcome:
+            result = await cluster.execute_cypher(
+                text, parameters, idempotency_key=name if is_keyed else None, timeout_ms=timeout_ms
+            )
+            return [sorted(result.rows[0][0])], result.timestamp, result.effects != Effects()
+
+        happened = self._begun(name, [step])
+        await self._record(happened, request, is_keyed=is_keyed, has_receipt=has_receipt)
+
+    async def _transact(self, name: str, steps: list[_Step]) -> None:
+        writes, think_s = any(step.writes for step in steps), self.random.uniform(0, 0.03)
+
+        async def request(cluster: KotobaCluster, timeout_ms: int) -> _Outcome:
+            transaction = cluster.begin_cypher(read_only=not writes, timeout_ms=timeout_ms)
+            answers = []
+            try:
+                for step in steps:
+                    answers.append(sorted((await transaction.run(*step.asked(None))).rows[0][0]))
+                    await asyncio.sleep(think_s)
+                if writes:
+                    await transaction.run(_RECEIPT, {"receipt": name})
+                return answers, await transaction.commit(), writes
+            except TooLarge as error:
+                raise Conflict(error.detail) from None  # its time was over: it did not happen
+
+        await self._record(self._begun(name, steps), request, is_keyed=False, has_receipt=writes)
+
+    async def _operate(self, name: str) -> None:
+        random, n, cells = self.random, self.history.value(), self.desk.cells
+        one, other, tag = random.randrange(CELLS), random.randrange(CELLS), random.choice(NAMES)
+        kinds: list[tuple[Operation, Callable[[_Graph], list[int]]]] = [
+            (UpdateNode(cells[one], {"n": -n}), lambda g: g.put(one, -n)[:0]),
+            (CreateNode(("Tag",), {"name": tag, "n": n}), lambda g: g.add(("Tag", tag), n)),
+            (
+                CreateEdge("NEAR", cells[one], cells[other], {"n": n}),
+                lambda g: g.add((one, other), n),
+            ),
+        ]
+        operation, means = random.choice(kinds)
+
+        async def request(cluster: KotobaCluster, timeout_ms: int) -> _Outcome:
+            done = await cluster.execute_operation(
+                operation, idempotency_key=name, timeout_ms=timeout_ms
+            )
+            return [[]], done.timestamp, True
+
+        happened = self._begun(name, [_Step(f"{operation!r:.200}", "", {}, means)])
+        happened.is_blind = True
+        await self._record(happened, request, is_keyed=True, has_receipt=False)
+
+    def _begun(self, name: str, steps: list[_Step]) -> Happened[_Graph]:
+        call = self.history.position()
+        return Happened(
+            name=name, steps=steps, answers=None, timestamp=0, wrote=True, call=call, returned=None
+        )
+
+    async def _record(
+        self, happened: Happened[_Graph], request: _Request, *, is_keyed: bool, has_receipt: bool
+    ) -> None:
+        receipts = self.desk.receipts if has_receipt else {}
+        receipts[happened.name] = False
+        try:
+            outcome, note = await self._attempt(request, attempts=None if is_keyed else 1)
+        except Unsure:
+            receipts[happened.name] = happened
+            if is_keyed:
+                again = partial(self._record, is_keyed=True, has_receipt=has_receipt)
+                self.desk.unanswered.append(
+                    partial(self._insist, partial(again, happened, request))
+                )
+            return
+        happened.answers, happened.timestamp, happened.wrote = outcome
+        happened.returned = self.history.position()
+        receipts[happened.name] = True
+        self.desk.happened.append(happened)
+        self.world.note(f"{happened.name} at {happened.timestamp}: {happened.answers} [{note}]")
+
+    async def _insist(self, record: Callable[[], Awaitable[None]]) -> None:
+        self.attempts = 30
+        await record()
+
+    # The end.
+
+    async def conclude(self) -> None:
+        """Without faults: ask again what has no answer."""
+        unanswered, self.desk.unanswered = self.desk.unanswered, []
+        for ask_again in unanswered:
+            with suppress(NotExecuted):
+                await ask_again()
+                continue
+            raise AssertionError("a statement is refused without any fault")
+        assert not self.desk.unanswered, "a statement gets no answer without any fault"
+
+    async def audit(self) -> None:
+        """When nothing is undecided any more."""
+        desk = self.desk
+        rows = (await self._ask("MATCH (r:Receipt) RETURN r.of, r")).rows
+        written = {name: receipt.record.created_at for name, receipt in rows}
+        assert len(written) == len(rows), "a statement was executed twice"
+        for name, expected in desk.receipts.items():
+            if isinstance(expected, bool):
+                assert expected == (name in written), (
+                    f"{name} was told {expected}, and it is not so"
+                )
+            elif name in written:
+                expected.timestamp = written[name]
+                desk.happened.append(expected)
+        everything = _Step(
+            "MATCH (t) WHERE t:Cell OR t:Tag OR t:Badge WITH collect(t) AS nodes "
+            "OPTIONAL MATCH ()-[e:NEAR]->() WITH nodes, collect(e) AS edges "
+            "UNWIND nodes + edges AS t",
+            "t.n",
+            {},
+            lambda g: sorted(g.cells + [n for some in g.things.values() for n in some]),
+            writes=False,
+        )
+        await self._state("audit", everything, is_keyed=True)
+        replay(desk.happened, _Graph())

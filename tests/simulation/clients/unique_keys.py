@@ -1,0 +1,262 @@
+"""A client that works with vertices by their unique keys: a few names, and each vertex has one.
+
+It merges, creates, renames, swaps and deletes. To a name all of that is about who owns it, so the
+history of each name is one of an owner, and checked as that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cluster_core.errors import AlreadyExists, HasEdges, NotFound
+from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode, NodeKey
+from cluster_core.graph.operations import CreateNode, DeleteNode, UpdateNode
+from cluster_core.graph.values import Value
+from tests.simulation.checks.invariants.unique_ownership import ONLY
+from tests.simulation.checks.linearizability import REJECTED, UNKNOWN, Rejected
+from tests.simulation.clients.workload import Client, Unsure
+
+__all__ = ["OwnerModel", "Registrar"]
+
+LABEL: Final = "Member"
+FICKLE: Final = "Fickle"
+"""All have this label too; its unique index comes and goes."""
+NAMES: Final = [f"name{number}" for number in range(5)]
+
+SOMEBODY: Final = b"?"
+"""An owner of whom nobody was told."""
+
+
+@dataclass(frozen=True, slots=True)
+class Merge:
+    """Answers the owner, and whether it was made."""
+
+
+@dataclass(frozen=True, slots=True)
+class Arrive:
+    """Answers who has the name from now on, or Held by whom it is."""
+
+
+@dataclass(frozen=True, slots=True)
+class Leave:
+    """Answers who had the name, or None."""
+
+
+@dataclass(frozen=True, slots=True)
+class Exchange:
+    """Answers who had the name, and who has it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Held:
+    by: bytes
+
+
+class OwnerModel:
+    """Who owns one name."""
+
+    def initial(self) -> bytes | None:
+        return None
+
+    def step(self, state: bytes | None, action: Any, output: Any) -> bytes | Rejected | None:
+        if output is UNKNOWN:
+            return self._unknown(state, action)
+        match action, output:
+            case Merge(), (owner, True):
+                return owner if state is None else REJECTED
+            case Merge(), (owner, False):
+                return owner if _may_be(state, owner) else REJECTED
+            case Arrive(), Held(owner):
+                return owner if _may_be(state, owner) else REJECTED
+            case Arrive(), owner:
+                return owner if state is None else REJECTED
+            case Leave(), None:
+                return None if state is None else REJECTED
+            case Leave(), owner:
+                return None if _may_be(state, owner) else REJECTED
+            case Exchange(), (before, after):
+                return after if _may_be(state, before) else REJECTED
+        raise AssertionError(f"{action} does not answer {output}")
+
+    def _unknown(self, state: bytes | None, action: Any) -> bytes | Rejected | None:
+        match action:
+            case Merge():
+                return SOMEBODY if state is None else state
+            case Arrive():
+                return SOMEBODY if state is None else REJECTED
+            case Leave():
+                return REJECTED if state is None else None
+            case Exchange():
+                return REJECTED if state is None else SOMEBODY
+        raise AssertionError(action)
+
+
+def _may_be(state: bytes | None, owner: bytes) -> bool:
+    return state in (owner, SOMEBODY)
+
+
+class Registrar(Client):
+    """See the module. Registrars share a history of their own."""
+
+    async def open(self) -> None:
+        """Before the others begin: some members, and the index on their names."""
+        for name in NAMES[:3]:
+            await self.create(name)
+        await self._attempt(
+            lambda cluster, timeout_ms: cluster.declare_index(
+                LABEL, "name", unique=True, timeout_ms=timeout_ms
+            )
+        )
+        while True:
+            statuses, _ = await self._attempt(
+                lambda cluster, timeout_ms: cluster.indexes(timeout_ms=timeout_ms)
+            )
+            if all(one.state == "ready" for one in statuses if one.unique):
+                break
+            await asyncio.sleep(0.1)
+        for name in NAMES[:3]:
+            await self.merge(name)
+
+    async def _do_something(self) -> None:
+        one, other = self.random.sample(NAMES, 2)
+        kind = self.random.random()
+        if kind < 0.35:
+            await self.merge(one)
+        elif kind < 0.45:
+            await self.create(one)
+        elif kind < 0.6:
+            await self.rename(one, other)
+        elif kind < 0.72:
+            await self.delete_named(one)
+        elif kind < 0.82:
+            await self.swap(one, other)
+        elif kind < 0.95:
+            await self.link(one, other)
+        else:
+            await self.change_mind()
+
+    async def merge(self, name: str) -> None:
+        changes: dict[str, Value] = {"value": self.history.value()}
+        merge = MergeNode(label=LABEL, key={"name": name}, labels=(FICKLE,), properties=changes)
+        await self._record(
+            self._write(FindingOperation(merge)),
+            {name: Merge()},
+            lambda result: {name: (result.digest, result.created)},
+        )
+
+    async def create(self, name: str) -> None:
+        await self._record(
+            self._write(CreateNode((LABEL, FICKLE), {"name": name})),
+            {name: Arrive()},
+            lambda result: {name: result.digest},
+            held=name,
+        )
+
+    async def rename(self, one: str, other: str) -> None:
+        await self._record(
+            self._write(_named(UpdateNode(b"", {"name": other}), one)),
+            {one: Leave(), other: Arrive()},
+            lambda result: {one: result.digest, other: result.digest},
+            held=other,
+            missing=(one,),
+        )
+
+    async def delete_named(self, name: str) -> None:
+        detach = self.random.random() < 0.7
+        await self._record(
+            self._write(_named(DeleteNode(b"", detach=detach), name)),
+            {name: Leave()},
+            lambda result: {name: result.digest},
+            missing=(name,),
+        )
+
+    async def swap(self, one: str, other: str) -> None:
+        both = [
+            _named(UpdateNode(b"", {"name": other}), one),
+            _named(UpdateNode(b"", {"name": one}), other),
+        ]
+        self._requests += 1
+        key = f"{self.name}-{self._requests}"
+        await self._record(
+            self._attempt(
+                lambda cluster, timeout_ms: cluster.execute_transaction(
+                    both, idempotency_key=key, timeout_ms=timeout_ms
+                )
+            ),
+            {one: Exchange(), other: Exchange()},
+            lambda result: {
+                one: tuple(answer.digest for answer in result.results),
+                other: tuple(answer.digest for answer in reversed(result.results)),
+            },
+            missing=(one, other),
+        )
+
+    async def link(self, one: str, other: str) -> None:
+        """No name changes its owner; that there is one edge at most is seen in the end."""
+        ends = {"source_cid": _key(one), "target_cid": _key(other)}
+        merge = MergeEdge(label=ONLY, properties={"value": self.history.value()})
+        with suppress(NotFound, Unsure):
+            await self._write(FindingOperation(merge, ends))
+
+    async def change_mind(self) -> None:
+        """Of the other unique index: whatever it does is seen in the end."""
+        is_declared = self.random.random() < 0.6
+        with suppress(NotFound, Unsure):
+            await self._attempt(
+                lambda cluster, timeout_ms: (
+                    cluster.declare_index(FICKLE, "name", unique=True, timeout_ms=timeout_ms)
+                    if is_declared
+                    else cluster.drop_index(FICKLE, "name", unique=True, timeout_ms=timeout_ms)
+                )
+            )
+
+    async def _record(
+        self,
+        asking: Coroutine[Any, Any, tuple[Any, str]],
+        actions: Mapping[str, Any],
+        outputs: Callable[[Any], Mapping[str, Any]],
+        *,
+        held: str = "",
+        missing: Sequence[str] = (),
+    ) -> None:
+        """One event for each name that the answer tells of. ``held``: the name that somebody else
+        may have; ``missing``: those that nobody may have, by the index of the operation."""
+        call, began, note = self.history.position(), self.world.loop.time(), ""
+        try:
+            result, note = await asking
+        except Unsure:
+            told: Mapping[str, Any] = dict.fromkeys(actions, UNKNOWN)
+        except HasEdges:
+            return
+        except NotFound as error:
+            name = missing[error.extra.get("index", 0)]
+            actions, told = {name: Leave()}, {name: None}
+        except AlreadyExists as error:
+            if error.extra.get("label") == FICKLE and not held:
+                return  # a dropped index may refuse until all partitions have heard of it
+            if not held:
+                self.world.failures.append(f"{self.name} was refused: {error!r}")
+                return
+            told = {held: Held(parse_cid(error.extra["existing"]))}
+        else:
+            told = outputs(result)
+        for name, output in told.items():
+            self.history.add(self.name, name, actions[name], output, call, note or f"t={began:.3f}")
+            self._note(began, note, f"{actions[name]} {name} -> {_some(output)}")
+
+
+def _key(name: str) -> NodeKey:
+    return NodeKey(LABEL, {"name": name})
+
+
+def _named(operation: UpdateNode | DeleteNode, name: str) -> FindingOperation:
+    return FindingOperation(operation, {"cid": _key(name)})
+
+
+def _some(output: Any) -> str:
+    return output[:4].hex() if isinstance(output, bytes) else str(output)

@@ -1,0 +1,108 @@
+"""Rules of what nodes keep in memory (``storage/cache.py``), each broken on purpose."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster_core.common.ports import Batch
+from cluster_core.common.types import GroupId, Timestamp
+from cluster_core.replication.replica import Replica
+from cluster_core.storage import cache, keys
+from cluster_core.storage.cache import Warm
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules.cache import IN_CHUNKS, change_what_was_read, replace_what_was_read
+
+__all__ = ["MUTANTS"]
+
+AREA = "Warm vertices"
+CHANGES = Everywhere(change_what_was_read, IN_CHUNKS)
+
+
+def forgets_to_forget(patch: pytest.MonkeyPatch) -> None:
+    """What was read once stays as it was."""
+    patch.setattr(Warm, "forget", lambda *_: None)
+
+
+def keeps_what_a_commit_changes(patch: pytest.MonkeyPatch) -> None:
+    """Only the keys that a command names are forgotten."""
+    carry_out = Replica._carry_out
+
+    def quietly(self: Replica, batch: Batch, transaction: bytes, commit: Timestamp) -> None:
+        with pytest.MonkeyPatch.context() as meanwhile:
+            forgets_to_forget(meanwhile)
+            carry_out(self, batch, transaction, commit)
+
+    patch.setattr(Replica, "_carry_out", quietly)
+
+
+def keeps_incoming_edges(patch: pytest.MonkeyPatch) -> None:
+    """An edge is a change of its source alone."""
+    patch.setattr(cache, "_TABLES", keys.ENTITY + keys.OUT)
+
+
+def tells_the_present_for_the_past(patch: pytest.MonkeyPatch) -> None:
+    """Whatever time is asked for."""
+    patch.setattr(cache, "_serves", lambda *_: True)
+
+
+def dates_lists_by_the_living(patch: pytest.MonkeyPatch) -> None:
+    """A list is taken to be as it is since its last edge came, though one has gone since."""
+    last = cache._last_written
+    patch.setattr(cache, "_last_written", lambda pairs: last([one for one in pairs if one[1]]))
+
+
+def keeps_what_a_snapshot_replaced(patch: pytest.MonkeyPatch) -> None:
+    """All replicas that a process ever has of a group count as one."""
+    begin = Warm.begin
+
+    def once(self: Warm, group: GroupId) -> None:
+        if group not in self._lives:
+            begin(self, group)
+
+    patch.setattr(Warm, "begin", once)
+
+
+MUTANTS = [
+    Mutant(
+        broken=forgets_to_forget,
+        area=AREA,
+        rule="a write makes a node forget what it keeps of that vertex",
+        scenario=CHANGES,
+        within=3,
+    ),
+    Mutant(
+        broken=keeps_what_a_commit_changes,
+        area=AREA,
+        rule="a commit that is carried out from its intent makes it forget too",
+        scenario=CHANGES,
+        within=3,
+    ),
+    Mutant(
+        broken=keeps_incoming_edges,
+        area=AREA,
+        rule="both halves of an edge are forgotten",
+        scenario=CHANGES,
+        within=3,
+    ),
+    Mutant(
+        broken=tells_the_present_for_the_past,
+        area=AREA,
+        rule="what is kept serves no read below its newest version",
+        scenario=CHANGES,
+        within=3,
+    ),
+    Mutant(
+        broken=dates_lists_by_the_living,
+        area=AREA,
+        rule="the deletion of an edge counts as a version of its list",
+        scenario=CHANGES,
+        within=3,
+    ),
+    Mutant(
+        broken=keeps_what_a_snapshot_replaced,
+        area=AREA,
+        rule="a new replica has nothing of what was kept of the one before it",
+        scenario=Everywhere(replace_what_was_read),
+        within=3,
+    ),
+]

@@ -1,0 +1,89 @@
+"""Rules of recovery from the loss of a majority, each broken on purpose, in scenarios of their
+own."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.jobs.disaster_recovery import plan
+from cluster_core.jobs.disaster_recovery.catalog_state import Pairs, carried_over
+from cluster_core.jobs.disaster_recovery.survivors import Group
+from cluster_core.replication.evaluation import Evaluation
+from cluster_core.replication.replica import Replica
+from cluster_core.storage import keys
+from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.txn.edge_repair import Mending
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules.disaster_recovery import lose_a_majority, lose_a_partition
+from tests.simulation.schedules.steps import TWO_PARTITIONS
+
+__all__ = ["MUTANTS"]
+
+
+def keeps_the_cluster_id(patch: pytest.MonkeyPatch) -> None:
+    """The survivors go on as the old cluster, so they hear who was given up."""
+    patch.setattr(plan, "_cluster_id", lambda old, *_: old.cluster_id)
+
+
+def gives_ids_again(patch: pytest.MonkeyPatch) -> None:
+    """The new cluster counts its replicas from 1: logs know others by these ids."""
+    patch.setattr(Group, "next_id", 1)
+
+
+def believes_an_old_table(patch: pytest.MonkeyPatch) -> None:
+    """What the meta group had decided about replicas goes along with all else."""
+
+    def with_tables(before: Pairs, founding: Founding, built: Sequence[IndexDefinition]) -> Pairs:
+        tables = [pair for pair in before if pair[0][2:3] == keys.PLACEMENT]
+        return [*carried_over(before, founding, built), *tables]
+
+    patch.setattr(plan, "carried_over", with_tables)
+
+
+def leaves_edges_torn(patch: pytest.MonkeyPatch) -> None:
+    """Each partition is called whole as it is."""
+
+    async def glance(self: Mending, replica: Replica, evaluation: Evaluation, table: bytes) -> bool:
+        return False
+
+    patch.setattr(Mending, "_walk", glance)
+
+
+MUTANTS = [
+    Mutant(
+        broken=keeps_the_cluster_id,
+        area="Recovery",
+        rule="a recovery founds another cluster, which nobody of the old one can join",
+        scenario=Everywhere(lose_a_majority),
+        within=3,
+        quick=False,
+    ),
+    Mutant(
+        broken=gives_ids_again,
+        area="Recovery",
+        rule="replica ids go on above all that any survivor has seen",
+        scenario=Everywhere(lose_a_partition, config=TWO_PARTITIONS, nodes=5),
+        within=3,
+        quick=False,
+    ),
+    Mutant(
+        broken=believes_an_old_table,
+        area="Recovery",
+        rule="where replicas are wanted is made of what survivors have",
+        scenario=Everywhere(lose_a_majority),
+        within=3,
+        quick=False,
+    ),
+    Mutant(
+        broken=leaves_edges_torn,
+        area="Recovery",
+        rule="an edge of which one half is lost is made whole, or goes",
+        scenario=Everywhere(lose_a_majority, nodes=5),
+        first=1,
+        within=12,
+        quick=False,
+    ),
+]

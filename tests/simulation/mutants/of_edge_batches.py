@@ -1,0 +1,141 @@
+"""Rules of bundles, each broken on purpose: the edges of a batch share a transaction."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.graph.multi_op import evaluate_apart
+from cluster_core.graph.operations import CreateEdge
+from cluster_core.graph.parts import PutEdge
+from cluster_core.txn import edge_batches, participant, two_phase_commit
+from cluster_core.txn.attempt import Transaction
+from cluster_core.txn.edge_batches import Bundled, _Company, _Edge
+from cluster_core.txn.two_phase_commit import Transactions
+from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
+from tests.simulation.runs import Plan
+from tests.simulation.schedules.edge_batches import (
+    bundle_namesakes,
+    bundle_what_fails,
+    lose_a_participant,
+    stage_and_hear_nothing,
+)
+
+__all__ = ["MUTANTS"]
+
+AREA = "Transactions"
+WEAVING = Whole(Plan(seconds=2, clients=0, tellers=0, weavers=4, chaos=False))
+
+
+def bundles_half_edges(patch: pytest.MonkeyPatch) -> None:
+    """A participant prepares what it can, and is silent about the rest."""
+    patch.setattr(participant, "evaluate_apart", lambda *what: (evaluate_apart(*what)[0], []))
+
+
+def bundles_past_locks(patch: pytest.MonkeyPatch) -> None:
+    """No lock is in the way of a bundle."""
+    patch.setattr(participant, "_locked", lambda evaluation, parts, transaction: [])
+
+
+def bundles_namesakes(patch: pytest.MonkeyPatch) -> None:
+    """Two edges with one id each find it free."""
+    patch.setattr(edge_batches, "id_of", lambda digest: digest)
+
+
+def bundles_twin_merges(patch: pytest.MonkeyPatch) -> None:
+    """Two merges of one edge each find none."""
+    admits = _Company.admits
+    patch.setattr(_Company, "admits", lambda self, edge: admits(self, replace(edge, only=False)))
+
+
+def names_bundled_edges_otherwise(patch: pytest.MonkeyPatch) -> None:
+    """An edge has one CID in a bundle, and another one alone."""
+    half = edge_batches._source_half
+
+    def other(edge: CreateEdge, nonce: bytes) -> PutEdge:
+        return half(edge, nonce[::-1])
+
+    patch.setattr(edge_batches, "_source_half", other)
+
+
+def stages_bundles_at_once(patch: pytest.MonkeyPatch) -> None:
+    """A prepare of a bundle counts when it is proposed."""
+    patch.setattr(Transactions, "_until_prepared", lambda self, bundle: asyncio.sleep(0))
+
+
+def waits_for_a_bundle_to_the_end(patch: pytest.MonkeyPatch) -> None:
+    """A partition that does not answer takes the time of all edges."""
+    patch.setattr(two_phase_commit, "BUNDLE_PATIENCE", 1.0)
+
+
+def forgets_staged_bundles(patch: pytest.MonkeyPatch) -> None:
+    """What its edges hear when they go alone is taken for all that became of them."""
+    note = edge_batches._note
+
+    def sure(transaction: Transaction, edges: list[_Edge], done: Bundled) -> None:
+        note(transaction, edges, done)
+        done.unsure.clear()
+
+    patch.setattr(edge_batches, "_note", sure)
+
+
+MUTANTS = [
+    Mutant(
+        broken=bundles_half_edges,
+        area=AREA,
+        rule="a bundle is prepared wholly or not at all",
+        scenario=Everywhere(bundle_what_fails),
+        within=3,
+    ),
+    Mutant(
+        broken=bundles_past_locks,
+        area=AREA,
+        rule="an edge that meets a lock leaves its bundle",
+        scenario=WEAVING,
+        within=10,
+    ),
+    Mutant(
+        broken=bundles_namesakes,
+        area=AREA,
+        rule="no two edges of a bundle have one id",
+        scenario=Everywhere(bundle_namesakes),
+        within=3,
+    ),
+    Mutant(
+        broken=bundles_twin_merges,
+        area=AREA,
+        rule="a merge is in no bundle with an edge like it",
+        scenario=WEAVING,
+        within=10,
+    ),
+    Mutant(
+        broken=names_bundled_edges_otherwise,
+        area=AREA,
+        rule="an edge has the same nonce in a bundle and alone",
+        scenario=WEAVING,
+        within=10,
+    ),
+    Mutant(
+        broken=stages_bundles_at_once,
+        area=AREA,
+        rule="a bundle is staged when its prepares are applied",
+        scenario=Everywhere(lose_a_participant),
+        within=3,
+    ),
+    Mutant(
+        broken=waits_for_a_bundle_to_the_end,
+        area=AREA,
+        rule="a bundle leaves its edges time to go alone",
+        scenario=Everywhere(lose_a_participant),
+        within=3,
+    ),
+    Mutant(
+        broken=forgets_staged_bundles,
+        area=AREA,
+        rule="edges of an undecided bundle have not certainly failed",
+        scenario=Everywhere(stage_and_hear_nothing),
+        within=3,
+    ),
+]

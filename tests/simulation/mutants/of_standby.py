@@ -1,0 +1,237 @@
+"""Rules of following and switching, each broken on purpose, in schedules of their own."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from cluster_core.graph.derived import Pair
+from cluster_core.jobs.standby import driver, partitions, primary, restart_fence
+from cluster_core.jobs.standby.partitions import FollowingPartitions
+from cluster_core.jobs.standby.primary import Source
+from cluster_core.jobs.standby.protocol import Asked
+from cluster_core.jobs.standby.restart_fence import Hearing
+from cluster_core.jobs.standby.state import Tie
+from cluster_core.jobs.standby.windows import Loads
+from cluster_core.replication.mode import Mode
+from cluster_core.storage import keys
+from tests.simulation.harness.pair import in_pair
+from tests.simulation.mutants.hunt import Everywhere, Mutant
+from tests.simulation.schedules import sources, standby
+from tests.simulation.schedules.sources import FORGETFUL
+
+__all__ = ["MUTANTS"]
+
+
+def keeps_half_a_window(patch: pytest.MonkeyPatch) -> None:
+    """A partition opens with what it has."""
+    patch.setattr(partitions, "_decode_undo", lambda undo: {})
+
+
+def closes_while_following(patch: pytest.MonkeyPatch) -> None:
+    """The leaders of a follower close by their own clocks."""
+    patch.setattr(Mode, "closes", lambda self, timestamp: self.name != "restoring")
+
+
+def follows_without_requests(patch: pytest.MonkeyPatch) -> None:
+    """Windows bring only rows."""
+    patch.setattr(Loads, "add_request", lambda *_: None)
+
+
+def promotes_without_a_gap(patch: pytest.MonkeyPatch) -> None:
+    """Who has seen more of the source than the follower has goes on."""
+    promoted = Mode.promoted
+    patch.setattr(Mode, "promoted", lambda self, gap: promoted(self, (gap[1], gap[1])))
+
+
+def builds_at_its_own_time(patch: pytest.MonkeyPatch) -> None:
+    """A follower's index gets its first entries at the present, as in an open cluster."""
+    entries = FollowingPartitions._entries
+
+    def now(self: FollowingPartitions, asked: Any) -> tuple[list[Pair], bytes | None]:
+        pairs, position = entries(self, asked)
+        at = self._clock.latest
+        return [(keys.versioned(key[:-8], at), value) for key, value in pairs], position
+
+    patch.setattr(FollowingPartitions, "_entries", now)
+
+
+def lets_the_giver_win(patch: pytest.MonkeyPatch) -> None:
+    """Of a unique key that is handed on, what comes last is stored."""
+    patch.setattr(partitions, "_is_owed", lambda *_: True)
+
+
+def answers_for_any_cluster(patch: pytest.MonkeyPatch) -> None:
+    """Whoever is at the address is taken for the source."""
+    patch.setattr(Source, "_require_meant", lambda *_: None)
+
+
+def switches_before_it_has_all(patch: pytest.MonkeyPatch) -> None:
+    """The follower takes over as soon as the source is fenced."""
+    entered = driver._entered
+    patch.setattr(driver, "_entered", lambda *seen: replace(entered(*seen), fenced_at=1))
+
+
+def opens_below_its_source(patch: pytest.MonkeyPatch) -> None:
+    """The follower writes at times from which the old source does not ask for anything."""
+    taken_over = driver._taken_over
+    patch.setattr(driver, "_taken_over", lambda goes_on, *seen: taken_over(0, *seen))
+
+
+def hands_over_what_was_taken_back(patch: pytest.MonkeyPatch) -> None:
+    """The source does not look whether it is still fenced."""
+    handed_over = Source._handed_over
+
+    def anyway(self: Source, asked: Asked, tie: Tie, *seen: Any) -> Tie:
+        tie = replace(tie, state="fenced") if tie.state == "open" else tie
+        return handed_over(self, asked, tie, *seen)
+
+    patch.setattr(Source, "_handed_over", anyway)
+
+
+def follows_who_was_promoted(patch: pytest.MonkeyPatch) -> None:
+    """A source that has handed over goes on, though the other one opened without hearing of it."""
+    given_way = primary._given_way
+    patch.setattr(
+        primary, "_given_way", lambda asked, *seen: given_way(replace(asked, switch=0), *seen)
+    )
+
+
+def restarts_without_hearing(patch: pytest.MonkeyPatch) -> None:
+    """A source takes writes as soon as it has leaders."""
+    patch.setattr(restart_fence, "PATIENCE_S", 0.0)
+
+
+def hears_what_is_old(patch: pytest.MonkeyPatch) -> None:
+    """That a follower has asked counts, however long ago."""
+    heard = Hearing._heard
+
+    def just_now(self: Hearing) -> Any:
+        return replace(heard(self), ages_s=dict.fromkeys(heard(self).ages_s, 0.0))
+
+    patch.setattr(Hearing, "_heard", just_now)
+
+
+def survives_without_hearing(patch: pytest.MonkeyPatch) -> None:
+    """Only nodes that have started anew hold their writes."""
+    patch.setattr(restart_fence, "LEADERLESS_S", 1e9)
+
+
+def waits_for_a_dead_follower(patch: pytest.MonkeyPatch) -> None:
+    """A source that restarts takes no write until its follower is heard."""
+    patch.setattr(restart_fence, "PATIENCE_S", 1e9)
+
+
+def promotes_half_a_copy(patch: pytest.MonkeyPatch) -> None:
+    """A follower opens with whatever it has."""
+    patch.setattr("cluster_core.jobs.standby.standby._require_copy", lambda *_: None)
+
+
+def collects_while_fenced(patch: pytest.MonkeyPatch) -> None:
+    """The horizon of a fenced cluster moves on."""
+    patch.setattr(Mode, "collects", property(lambda self: self.name != "restoring"))
+
+
+MUTANTS = [
+    Mutant(
+        broken=broken,
+        area="Following",
+        rule=rule,
+        scenario=Everywhere(in_pair(schedule)),
+        within=3,
+        quick=False,
+    )
+    for broken, rule, schedule in (
+        (
+            keeps_half_a_window,
+            "a partition that stops following undoes the window that was not confirmed",
+            standby.promote_in_half_a_window,
+        ),
+        (
+            closes_while_following,
+            "a follower closes only the ends of whole windows",
+            standby.promote_in_half_a_window,
+        ),
+        (
+            follows_without_requests,
+            "what is remembered of requests follows with their writes",
+            standby.switch_while_behind,
+        ),
+        (
+            promotes_without_a_gap,
+            "who has seen a time that a promotion passed over is told",
+            standby.promote_in_half_a_window,
+        ),
+        (
+            builds_at_its_own_time,
+            "a follower builds an index at the end of its last window",
+            standby.build_indexes_behind,
+        ),
+        (
+            lets_the_giver_win,
+            "of a unique key that one transaction hands on, the taker counts",
+            standby.build_indexes_behind,
+        ),
+        (
+            answers_for_any_cluster,
+            "a cluster answers, and is fenced, only under its own id",
+            standby.lead_elsewhere,
+        ),
+        (
+            switches_before_it_has_all,
+            "a source is asked to hand over when the follower has all up to its fence",
+            standby.switch_while_behind,
+        ),
+        (
+            opens_below_its_source,
+            "after a switch the follower opens above all that its source has closed",
+            standby.switch_while_behind,
+        ),
+        (
+            hands_over_what_was_taken_back,
+            "a switch is taken back or handed over, never both",
+            standby.take_a_switch_back,
+        ),
+        (
+            follows_who_was_promoted,
+            "a source follows back only one that has heard of the handing over",
+            standby.promote_during_a_switch,
+        ),
+        (
+            restarts_without_hearing,
+            "a source that restarts hears its followers before it takes a write",
+            sources.restart_after_a_promotion,
+        ),
+        (
+            hears_what_is_old,
+            "only what a follower has asked since the restart counts",
+            sources.restart_after_a_promotion,
+        ),
+        (
+            survives_without_hearing,
+            "a node that has outlived the majority hears the followers too",
+            sources.restart_after_a_promotion,
+        ),
+        (
+            waits_for_a_dead_follower,
+            "a follower that is not heard holds up its source for some seconds only",
+            sources.restart_with_a_dead_follower,
+        ),
+        (
+            promotes_half_a_copy,
+            "no follower is promoted before it has all of its first copy, indexes too",
+            sources.lose_a_source_before_its_first_window,
+        ),
+    )
+] + [
+    Mutant(
+        broken=collects_while_fenced,
+        area="Following",
+        rule="a fenced cluster collects nothing",
+        scenario=Everywhere(in_pair(sources.fence_for_long), FORGETFUL, nodes=1),
+        within=3,
+        quick=False,
+    )
+]

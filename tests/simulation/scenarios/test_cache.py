@@ -1,0 +1,18 @@
+"""What nodes keep in memory changes no answer."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.simulation.harness.world import play
+from tests.simulation.schedules.cache import IN_CHUNKS, change_what_was_read, replace_what_was_read
+
+pytestmark = pytest.mark.simulation
+
+
+def test_each_kind_of_write_is_seen_and_the_past_stays() -> None:
+    play(1, change_what_was_read, config=IN_CHUNKS)
+
+
+def test_what_a_snapshot_brings_is_seen() -> None:
+    play(1, replace_what_was_read)

@@ -1,0 +1,20 @@
+"""Majorities that are lost for good, and what becomes of the rest."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.simulation.harness.world import play
+from tests.simulation.schedules.disaster_recovery import lose_a_majority, lose_a_partition
+from tests.simulation.schedules.steps import TWO_PARTITIONS
+
+pytestmark = pytest.mark.simulation
+
+
+@pytest.mark.parametrize(("seed", "nodes"), [(0, 3), (1, 5)])
+def test_survivors_go_on_with_all_that_they_have(seed: int, nodes: int) -> None:
+    play(seed, lose_a_majority, nodes=nodes)
+
+
+def test_a_partition_goes_on_at_one_node_alone() -> None:
+    play(0, lose_a_partition, nodes=5, config=TWO_PARTITIONS)

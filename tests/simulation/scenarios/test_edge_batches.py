@@ -1,0 +1,24 @@
+"""Edges in bundles among all faults, and in the orders of events that matter."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.simulation.harness.world import play
+from tests.simulation.runs import run
+from tests.simulation.schedules import edge_batches
+
+pytestmark = pytest.mark.simulation
+
+
+@pytest.mark.parametrize("name", edge_batches.__all__)
+def test_each_edge_of_a_batch_has_its_own_outcome(name: str) -> None:
+    play(1, getattr(edge_batches, name))
+
+
+@pytest.mark.parametrize(("seed", "nodes", "ids"), [(0, 3, 0), (1, 5, 0), (4, 3, 2_000)])
+def test_edges_are_there_as_they_were_answered_whatever_fails(
+    seed: int, nodes: int, ids: int
+) -> None:
+    made = run(seed, nodes=nodes, seconds=5, clients=0, tellers=0, weavers=3, ids=ids)
+    assert made.loom.bundled

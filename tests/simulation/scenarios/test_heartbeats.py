@@ -1,0 +1,233 @@
+"""Beats: whole nodes at rest, which say little, and notice all the same what happens."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+
+import pytest
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.common.types import META_GROUP, NodeId
+from cluster_core.raft.messages import Message
+from cluster_core.replication.rpc import Mesh
+from cluster_core.server.health import replication_lag_ms
+from tests.simulation.harness.world import SimNode, World, play
+from tests.simulation.schedules.quiescence import (
+    all_sleep,
+    give_up_a_leadership_at_rest,
+    lose_a_round_at_rest,
+    rest_on_what_one_disk_has,
+    until_asleep,
+    write_what_nobody_hears,
+)
+from tests.simulation.schedules.steps import (
+    AT_HOME_S,
+    IDLE,
+    at_home,
+    leading,
+    read,
+    replica_of,
+    settle,
+    update,
+)
+
+pytestmark = pytest.mark.simulation
+
+
+async def rest(world: World) -> None:
+    await settle(world, AT_HOME_S)
+    await until_asleep(world)
+
+
+@pytest.fixture
+def raft_messages(monkeypatch: pytest.MonkeyPatch) -> list[Message]:
+    said: list[Message] = []
+    send = Mesh.send_messages
+
+    def note(self: Mesh, peer: NodeId, messages: list[Message]) -> None:
+        said.extend(messages)
+        send(self, peer, messages)
+
+    monkeypatch.setattr(Mesh, "send_messages", note)
+    return said
+
+
+@pytest.fixture
+def beats(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, NodeId]]:
+    """How many each node has sent to each other one."""
+    counted: Counter[tuple[NodeId, NodeId]] = Counter()
+    tell = Mesh.tell
+
+    def count(self: Mesh, peer: NodeId, method: str, body: bytes) -> None:
+        counted[self.node_id, peer] += method == "beat"
+        tell(self, peer, method, body)
+
+    monkeypatch.setattr(Mesh, "tell", count)
+    return counted
+
+
+def test_groups_at_rest_say_nothing_keep_their_leaders_and_close_the_present(
+    raft_messages: list[Message],
+) -> None:
+    async def scenario(world: World) -> None:
+        await rest(world)
+        leaders = {group: leading(world, group) for group in world.groups}
+        raft_messages.clear()
+        await asyncio.sleep(20)
+        assert not raft_messages
+        assert leaders == {group: leading(world, group) for group in world.groups}
+        for node in world.nodes:
+            now, closed = node.cluster.now(), node.cluster.node.closed
+            for group in world.groups:
+                assert (now - closed.of(group).timestamp) >> 16 <= 350
+
+    play(1, scenario, config=IDLE)
+
+
+def test_a_write_wakes_its_group_alone_and_that_goes_to_sleep_again() -> None:
+    async def scenario(world: World) -> None:
+        vertices = await at_home(world)
+        await rest(world)
+        group, vertex = next(iter(vertices.items()))
+        leader, _ = leading(world, group)
+        await update(leader, vertex, n=1)
+        for node in world.nodes:
+            for other, replica in node.cluster.node.host.replicas.items():
+                assert replica.sleeps == (other != group)
+        await world.until(lambda: all_sleep(world), 2, "it sleeps again")
+        for node in world.nodes:
+            replica = replica_of(node, group)
+            assert replica.applied == replica.raft.last_index
+
+    play(1, scenario, config=IDLE)
+
+
+async def stands_still(leader: SimNode) -> None:
+    await leader.pause(10)
+
+
+async def dies(leader: SimNode) -> None:
+    await leader.crash()
+
+
+async def is_cut_off(leader: SimNode) -> None:
+    world = leader.world
+    for other in world.nodes:
+        if other is not leader:
+            world.network.cut(leader.address, other.address)
+
+
+@pytest.mark.parametrize("fails", [stands_still, dies, is_cut_off])
+def test_a_sleeping_group_notices_that_its_leader_is_gone(
+    fails: Callable[[SimNode], asyncio.Future[None]],
+) -> None:
+    async def scenario(world: World) -> None:
+        vertices = await at_home(world)
+        await rest(world)
+        group, vertex = next(iter(vertices.items()))
+        leader, _ = leading(world, group)
+        others = [node for node in world.nodes if node is not leader]
+        failing = asyncio.ensure_future(fails(leader))
+        await world.until(
+            lambda: any(replica_of(node, group).evaluation for node in others), 3, "another leader"
+        )
+        await update(others[0], vertex, n=1)
+        await failing
+
+    play(1, scenario, config=IDLE)
+
+
+def test_a_leadership_that_is_given_up_at_rest_goes_to_another_node() -> None:
+    play(1, give_up_a_leadership_at_rest, config=IDLE)
+
+
+def test_a_group_does_not_rest_on_what_no_quorum_has() -> None:
+    play(1, rest_on_what_one_disk_has, config=IDLE)
+
+
+def test_a_leader_that_cannot_replicate_loses_what_it_would_write() -> None:
+    play(1, write_what_nobody_hears, config=IDLE)
+
+
+def test_nodes_that_share_no_votes_say_less(beats: Counter[tuple[NodeId, NodeId]]) -> None:
+    async def scenario(world: World) -> None:
+        await rest(world)
+        leaders = {group: leading(world, group) for group in world.groups}
+        near = {
+            (leader.name, replica.members[voter])
+            for leader, replica in leaders.values()
+            for voter in replica.raft.voters
+        }
+        near |= {(other, one) for one, other in near}
+        beats.clear()
+        await asyncio.sleep(3)
+        for one in world.nodes:
+            for other in world.nodes:
+                if one is not other:
+                    expected = 30 if (one.name, other.name) in near else 10
+                    assert abs(beats[one.name, other.name] - expected) <= 1
+        assert len(near) < len(world.nodes) ** 2
+
+    play(1, scenario, config=IDLE, nodes=9)
+
+
+def test_beats_may_be_lost() -> None:
+    async def scenario(world: World) -> None:
+        vertices = await at_home(world)
+        leaders = {group: leading(world, group) for group in world.groups}
+        world.network.faults.frame_loss_rate = 0.2
+        for _ in range(20):
+            await asyncio.sleep(1)
+            assert leaders == {group: leading(world, group) for group in world.groups}
+        world.network.faults.frame_loss_rate = 0.0
+        await rest(world)
+        assert await read(world.nodes[0], *vertices.values()) == [0] * len(vertices)
+
+    play(1, scenario, config=IDLE)
+
+
+def test_who_sends_no_beats_is_told_what_is_closed_and_follows_heartbeats() -> None:
+    """A program that knows none, as during an update from it."""
+
+    async def scenario(world: World) -> None:
+        await settle(world, AT_HOME_S)
+        old = world.nodes[2]
+
+        async def forget(cluster: KotobaCluster) -> None:
+            node = cluster.node
+            node.host.on_tick = lambda: None
+            node.host.wake_all()
+            del node.mesh._prompt["beat"]
+
+        leaders = {group: leading(world, group) for group in world.groups}
+        await old.ask(forget)
+        await asyncio.sleep(5)
+        now = world.nodes[0].cluster.now()
+        for group, (leader, replica) in leaders.items():
+            if leader is old or group == META_GROUP:
+                continue
+            assert leading(world, group) == (leader, replica)
+            assert (now - old.cluster.node.closed.of(group).timestamp) >> 16 <= 350
+
+    play(1, scenario, config=IDLE)
+
+
+def test_a_round_that_is_lost_is_asked_again_though_the_group_is_at_rest() -> None:
+    play(1, lose_a_round_at_rest, config=IDLE)
+
+
+def test_who_is_dead_lags_for_as_long_though_its_groups_sleep_now_and_then() -> None:
+    async def scenario(world: World) -> None:
+        vertices = await at_home(world)
+        leader, _ = leading(world, next(iter(vertices)))
+        dead = next(node for node in world.nodes if node is not leader)
+        await dead.crash()
+        for number in range(10):
+            await asyncio.sleep(3)
+            for group, vertex in vertices.items():
+                await update(leading(world, group)[0], vertex, n=number)
+        assert replication_lag_ms(leader.cluster.node)[dead.name] > 25_000
+
+    play(1, scenario, config=IDLE)

@@ -1,0 +1,35 @@
+"""Reads without a task keep all that the others do."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from tests.simulation.harness.point_reads import Promptly
+from tests.simulation.mutants.hunt import Everywhere, Whole
+from tests.simulation.runs import Plan
+from tests.simulation.schedules import strict_reads
+from tests.simulation.schedules.steps import IDLE
+
+pytestmark = pytest.mark.simulation
+
+
+@pytest.mark.parametrize(
+    "seed", [0, *map(partial(pytest.param, marks=pytest.mark.operations), range(1, 4))]
+)
+def test_they_are_linearizable_through_all_faults(seed: int) -> None:
+    assert Promptly(Whole(Plan(seconds=3)))(seed) > 20
+
+
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        Everywhere(strict_reads.read_what_is_being_resolved),
+        Everywhere(strict_reads.read_above_a_snapshot),
+        Everywhere(strict_reads.read_what_was_promised, IDLE),
+    ],
+    ids=lambda scenario: scenario.live.__name__,
+)
+def test_they_keep_the_rules_of_strict_reads(scenario: Everywhere) -> None:
+    Promptly(scenario)(0)

@@ -1,0 +1,222 @@
+"""A cluster that follows another, takes its place, and all that may be in the way."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from hashlib import sha256
+from typing import Any
+
+import pytest
+
+from cluster_core.cluster import KotobaCluster
+from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unavailable
+from cluster_core.graph.operations import BatchOperation, CreateNode, UpdateNode
+from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.ingest.segment_loader import Pages
+from cluster_core.jobs.standby import protocol
+from cluster_core.scan.plan import Get
+from tests.simulation.harness.pair import Pair, in_pair
+from tests.simulation.harness.world import SIM_CONFIG, World, play
+from tests.simulation.schedules import sources, standby
+from tests.simulation.schedules.backups import Archive, answers_in
+from tests.simulation.schedules.standby import caught_up, come_to, insist, tie_of
+from tests.simulation.schedules.steps import ask, create, execute, read, settle, update
+
+pytestmark = pytest.mark.simulation
+
+Schedule = Callable[[Pair], Coroutine[Any, Any, None]]
+
+
+def test_a_promotion_leaves_nothing_of_half_a_window() -> None:
+    play(0, in_pair(standby.promote_in_half_a_window))
+
+
+@pytest.mark.operations
+@pytest.mark.parametrize(
+    "schedule",
+    [
+        standby.follow_and_promote,
+        standby.switch_there_and_back,
+        standby.switch_while_behind,
+        standby.build_indexes_behind,
+        standby.take_a_switch_back,
+        standby.promote_during_a_switch,
+        standby.lead_elsewhere,
+        sources.restart_with_a_dead_follower,
+    ],
+)
+def test_following_keeps_its_rules(schedule: Schedule) -> None:
+    play(0, in_pair(schedule))
+
+
+@pytest.mark.operations
+@pytest.mark.parametrize("seed", range(2))
+def test_an_old_cluster_that_restarts_takes_no_write(seed: int) -> None:
+    play(seed, in_pair(sources.restart_after_a_promotion))
+
+
+@pytest.mark.operations
+def test_two_clusters_change_places_through_all_faults() -> None:
+    play(1, in_pair(sources.switch_through_all_faults), nodes=4)
+
+
+def test_it_says_following_only_when_it_can_be_promoted() -> None:
+    play(0, in_pair(sources.lose_a_source_before_its_first_window), nodes=1)
+
+
+async def _follow(pair: Pair) -> None:
+    await settle(pair.second)
+    await insist(pair.second, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
+    await caught_up(pair.first, pair.second)
+
+
+def test_a_follower_says_what_it_serves_and_waits_for_a_session() -> None:
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        source, follower = pair.first.nodes[0], pair.second.nodes[1]
+        vertex = (await create(source, n=0)).digest
+        await _follow(pair)
+        with pytest.raises(ReadOnly, match="follows https://node1:1"):
+            await update(follower, vertex, n=9)
+        written = (await update(source, vertex, n=1)).timestamp
+        found = await ask(follower, Get(cids=(vertex,)))
+        assert found.statistics.consistency == "follower"
+        assert found.statistics.staleness_ms is not None
+        assert await read(follower, vertex, consistency="eventual", session=written) == [1]
+        pair.cut()
+        await update(source, vertex, n=2)
+        await asyncio.sleep(5.0)  # longer than history is kept
+        with pytest.raises(Unavailable, match="has not come as far"):
+            await read(
+                follower, vertex, consistency="eventual", max_staleness_ms=900, timeout_ms=99
+            )
+        status = await follower.ask(KotobaCluster.following)
+        assert (status.lag_ms or 0) > 4_000
+        assert "cannot be reached" in (status.problem or "")
+        assert await read(follower, vertex) == [1]
+        pair.cut(is_cut=False)
+        await caught_up(pair.first, pair.second)
+        assert await read(follower, vertex) == [2]
+
+    play(0, in_pair(scenario), config=sources.FORGETFUL)
+
+
+def test_a_backup_of_a_follower_says_that_it_waits_for_the_source() -> None:
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        follower = pair.second.nodes[0]
+        await create(pair.first.nodes[0])
+        await _follow(pair)
+        pair.cut()
+        await follower.ask(lambda cluster: cluster.back_up(pair.second.target.url))
+        await asyncio.sleep(10)
+        (job,) = await follower.ask(KotobaCluster.backup_jobs)
+        assert "follows another" in (job.backups[0].detail or "")
+        await follower.ask(KotobaCluster.promote)
+        await asyncio.sleep(5)
+        (job,) = await follower.ask(KotobaCluster.backup_jobs)
+        assert (job.backups[0].state, job.backups[0].rows) == ("done", 1)
+
+    play(0, in_pair(scenario), nodes=1)
+
+
+def test_an_increment_of_a_follower_has_the_requests_of_its_source() -> None:
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        await _follow(pair)
+        archive = Archive(pair.second)
+        await archive.back_up()
+        made = await execute(pair.first.nodes[0], CreateNode(), idempotency_key="k")
+        await asyncio.sleep(0.5)  # the clocks differ
+        await archive.back_up()
+        increment = (await Shelf(archive.target).catalogue()).backups[1]
+        assert await answers_in(archive.target, increment) == [[made]]
+
+    play(0, in_pair(scenario), nodes=1)
+
+
+def test_a_first_copy_that_does_not_get_on_pins_nothing_for_ever(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def load(*_: object, **__: object) -> None:
+        raise Unavailable("the disks are full")
+
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        await settle(pair.second)
+        await insist(pair.second, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
+        await asyncio.sleep(8)
+        assert "disks are full" in tie_of(pair.second).problem
+        assert not await pair.first.nodes[0].ask(KotobaCluster.pins)
+
+    monkeypatch.setattr(Pages, "load", load)
+    monkeypatch.setattr(protocol, "RENEW_EVERY_S", 1.0)
+    config = replace(SIM_CONFIG, backup=replace(SIM_CONFIG.backup, lease_ms=4_000))
+    play(0, in_pair(scenario), nodes=1, config=config)
+
+
+def test_keys_and_the_answers_of_batches_follow() -> None:
+    admin, reader = (sha256(name).digest() for name in (b"admin", b"reader"))
+
+    async def scenario(pair: Pair) -> None:
+        await settle(pair.first)
+        source, follower = pair.first.nodes[0], pair.second.nodes[0]
+        await source.ask(lambda cluster: cluster.create_key("admin", "admin", admin))
+        await _follow(pair)
+        assert follower.cluster.identify(None) is None
+        key = await source.ask(lambda cluster: cluster.create_key("reader", "reader", reader))
+        batch = [BatchOperation(UpdateNode((await create(source)).digest, {"n": 1}))]
+        first = await source.ask(lambda cluster: cluster.execute_batch(batch, idempotency_key="k"))
+        await update(source, batch[0].operation.digest, n=2)  # type: ignore[union-attr]
+        await caught_up(pair.first, pair.second)
+        assert follower.cluster.identify(reader) == key
+        await source.ask(lambda cluster: cluster.revoke_key(key.id))
+        await caught_up(pair.first, pair.second)
+        assert follower.cluster.identify(reader) is None
+        await follower.ask(KotobaCluster.stop_following)
+        await follower.ask(KotobaCluster.promote)
+        await come_to(pair.second, "open")
+        again = await follower.ask(lambda one: one.execute_batch(batch, idempotency_key="k"))
+        assert again == first
+        assert tie_of(pair.first).state == "open", "one that was stopped fences nobody"
+        assert not await source.ask(KotobaCluster.pins)
+
+    play(0, in_pair(scenario))
+
+
+def test_who_cannot_follow_is_told_why_and_stays_as_it_is() -> None:
+    async def scenario(world: World) -> None:
+        pair = Pair(world)
+        other = world.beside("other", replace(SIM_CONFIG, partition_count=2))
+        for one in (other, pair.second, world):
+            one.start_all()
+        await settle(world, 0.5)
+        source, follower, address = world.nodes[0], pair.second.nodes[0], pair.to_first.addresses[0]
+        with pytest.raises(NotFound):
+            await follower.ask(KotobaCluster.following)
+        with pytest.raises(InvalidRequest, match="--follow-sources"):
+            await follower.ask(lambda cluster: cluster.follow("https://elsewhere"))
+        for there, why in ((other, "--partition-count 2"), (pair.second, "itself")):
+            pair.to_first.to = there
+            with pytest.raises(InvalidRequest, match=why):
+                await follower.ask(lambda cluster: cluster.follow(address))
+        pair.to_first.to = world
+        await follower.ask(lambda cluster: cluster.follow(address))
+        with pytest.raises(InvalidRequest, match="first copy is not complete"):
+            await follower.ask(KotobaCluster.promote)
+        await caught_up(world, pair.second)
+        back = pair.to_second.addresses[0]
+        with pytest.raises(InvalidRequest, match="follows the one that asks"):
+            await source.ask(lambda cluster: cluster.follow(back))
+        await create(source)
+        with pytest.raises(AlreadyExists, match="has nodes"):
+            await source.ask(lambda cluster: cluster.follow(back))
+        with pytest.raises(InvalidRequest, match="only one that follows is emptied"):
+            await source.ask(lambda cluster: cluster.stop_following(empty=True))
+        for garbage in (b"", b"\xc1", b"\x91" * 999):
+            with pytest.raises(InvalidRequest):
+                await source.ask(lambda cluster, asked=garbage: cluster.answer_follower(asked))  # type: ignore[misc]
+
+    play(0, scenario)

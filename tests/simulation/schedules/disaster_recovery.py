@@ -1,0 +1,244 @@
+"""Schedules of clusters that lose a majority of their disks for good, and are recovered by hand.
+
+Each plays one run from a seed, and raises an AssertionError where a promise is broken. With the
+rule broken (``mutants/``) they have to say so, and without they have to hold.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from cluster_core.common.deadlines import within
+from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.ports import DATA
+from cluster_core.common.types import META_GROUP, Digest, GroupId, NodeName, group_of
+from cluster_core.errors import KotobaError
+from cluster_core.graph.operations import CreateEdge, UpdateNode
+from cluster_core.jobs.disaster_recovery import Refounding, Remains, inspect, plan, rewrite
+from cluster_core.replication.mvcc_gc import VERSIONED
+from cluster_core.storage import MemoryEngine, keys
+from tests.simulation.checks.watch import Watch
+from tests.simulation.clients.workload import History
+from tests.simulation.harness.loop import ProcessDied
+from tests.simulation.harness.world import SimNode, World
+from tests.simulation.schedules.steps import (
+    at_home,
+    execute,
+    leading,
+    named,
+    one_in_each_partition,
+    read,
+    table_of,
+    update,
+)
+
+__all__ = ["lose_a_majority", "lose_a_partition", "refound"]
+
+REPLICAS: Final = 3
+
+Pairs = dict[GroupId, dict[bytes, bytes]]
+"""Of each partition, what is applied of the graph."""
+
+
+async def lose_a_majority(world: World) -> None:
+    """While clients write, a majority dies for good. The others are recovered, new machines join,
+    and those who were given up come back: nothing that a survivor had applied is missing, and
+    nobody hears the dead."""
+    Watch(world)
+    made = await at_home(world)
+    await _change_all_that_was_founded(world)
+    vertices = list(made.values())
+    writing = [asyncio.ensure_future(_write(world, vertices, one)) for one in vertices]
+    await asyncio.sleep(world.random.uniform(0.5, 2))
+    lost = world.random.sample(world.nodes, len(world.nodes) // 2 + 1)
+    survivors = [node for node in world.nodes if node not in lost]
+    for node in (*lost, *survivors):
+        await node.crash()
+        await asyncio.sleep(world.random.choice((0, 0.001, 0.3)))
+    for task in writing:
+        task.cancel()
+    for node in lost:
+        world.give_up(node)
+    applied = [_applied(node, world.groups[1:]) for node in survivors]
+    partitions = (await refound(world, survivors)).partitions
+    empty = {group_of(fate.partition) for fate in partitions if fate.loss == "everything"}
+    vertices = [vertex for group, vertex in made.items() if group not in empty]
+    watch = Watch(world)
+    for node in survivors:
+        node.start()
+    await world.until_ready()
+    for vertex in vertices:
+        await update(survivors[0], vertex, n=-1)
+    assert await one_in_each_partition(world)
+    for node in lost:
+        node.start()
+    while len(world.nodes) < REPLICAS:
+        world.add(peers=survivors).start()
+    await world.until_ready()
+    await world.until(lambda: _is_whole(world) and watch.moves_are_settled(), 60, "three replicas")
+    await world.until(lambda: _is_mended(world), 30, "edges are whole")
+    await world.until(watch.is_level, 30, "all level, no intent left")
+    watch.at_rest(History())
+    for pairs in applied:
+        _require_all(world, pairs)
+    _require_strangers(world.nodes, lost)
+    for node in world.nodes:
+        assert await read(node, *vertices) == [-1] * len(vertices)
+
+
+async def lose_a_partition(world: World) -> None:
+    """Two of five are lost, and with them the majority of one partition. Another one is whole, at
+    the three who are left, and its log names them as its voters. The plan lets it go on at one of
+    them, who starts last: the others must not go on without him."""
+    watch = Watch(world)
+    vertices = await at_home(world)
+    whole, broken = world.groups[1:]
+    left = [named(world, name) for name in table_of(world.nodes[0], whole).nodes]
+    lost = [node for node in world.nodes if node not in left]
+    await left[0].ask(
+        lambda cluster: cluster.node.rebalancer.change(
+            paused=True, leader_zones=None, deadline=within(2)
+        )
+    )
+    await _place(left[0], broken, [lost[0].name, lost[1].name, left[0].name])
+    await world.until(watch.moves_are_settled, 10, "moved")
+    await lost[0].crash()
+    # One replica of the whole partition is to move to a dead node: it is named in the log.
+    await _place(left[0], whole, [left[0].name, left[1].name, lost[0].name])
+    await world.until(lambda: _has_learner(world, whole), 10, "a new replica")
+    for node in (lost[1], *left):
+        await node.crash()
+    for node in lost:
+        world.give_up(node)
+    refounding = await refound(world, left)
+    heir = named(world, refounding.partitions[whole - 1].node)
+    assert refounding.partitions[whole - 1].loss == "nothing"
+    watch = Watch(world)
+    others = [node for node in left if node is not heir]
+    for node in others:
+        node.start()
+    await world.until(lambda: all(node.founded for node in others), 10, "they are there")
+    try:
+        await update(others[0], vertices[whole], n=1)
+    except KotobaError:
+        heir.start()
+    assert heir.alive, "somebody else leads a partition that is to go on at one node alone"
+    await world.until_ready()
+    await update(heir, vertices[whole], n=2)
+    assert await read(others[1], vertices[whole]) == [2]
+
+
+def _has_learner(world: World, group: GroupId) -> bool:
+    _, replica = leading(world, group)
+    return bool(replica.raft.applied_configuration.learners)
+
+
+async def refound(world: World, survivors: Sequence[SimNode]) -> Refounding:
+    """What an operator does on machines that are off. Files travel from one to the other, and the
+    power may fail once more."""
+    remains = []
+    for node in survivors:
+        engine = MemoryEngine(node.disk)
+        found = msgspec.json.encode(await inspect(engine, first_of_ms(node.clock.wall_ms())))
+        remains.append(msgspec.json.decode(found, type=Remains))
+        engine.close()
+    file = msgspec.json.encode(plan(remains))
+    refounding = msgspec.json.decode(file, type=Refounding)
+    for node in survivors:
+        engine = MemoryEngine(node.disk)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(world.random.choice((0.000_1, 1))):
+                await rewrite(engine, refounding)
+        engine.crash(world.random)
+        engine = MemoryEngine(node.disk)
+        await rewrite(engine, refounding)
+        engine.close()
+        world.note(f"{node.name} founds another cluster")
+    return refounding
+
+
+async def _change_all_that_was_founded(world: World) -> None:
+    """The member list, and the tables."""
+    node = world.nodes[0]
+    await node.ask(
+        lambda cluster: cluster.node.members.describe(
+            node.name, zone="a", role=None, deadline=within(2)
+        )
+    )
+    for group in world.groups[1:]:
+        first, *others = table_of(node, group).voter_nodes
+        await _place(node, group, [*others, first])
+
+
+async def _place(via: SimNode, group: GroupId, nodes: Sequence[NodeName]) -> None:
+    await via.ask(lambda cluster: cluster.change_replicas(group - 1, nodes))
+
+
+async def _write(world: World, vertices: Sequence[Digest], vertex: Digest) -> None:
+    """Change a vertex, and link it to others, for ever."""
+    number = 0
+    while True:
+        number += 1
+        link = CreateEdge("LINK", vertex, world.random.choice(vertices))
+        with suppress(KotobaError, ProcessDied):
+            node = world.random.choice(world.nodes)
+            await execute(node, link if number % 3 == 0 else UpdateNode(vertex, {"n": number}))
+        await asyncio.sleep(world.random.uniform(0, 0.01))
+
+
+def _applied(node: SimNode, groups: Collection[GroupId]) -> Pairs:
+    """What the disk of a node that is off has of the graph."""
+    engine = MemoryEngine(node.disk)
+    found = {
+        group: {
+            key: value
+            for table in VERSIONED
+            for key, value in engine.scan(
+                DATA, keys.table_prefix(group, table), keys.after(keys.table_prefix(group, table))
+            )
+        }
+        for group in groups
+    }
+    engine.close()
+    return found
+
+
+def _is_whole(world: World) -> bool:
+    return all(
+        node.founded is not None
+        and all(len(table.voters) == REPLICAS for table in node.founded.tables.values())
+        for node in world.nodes
+    )
+
+
+def _is_mended(world: World) -> bool:
+    return all(
+        node.cluster.node.mending.is_done(replica)
+        for node in world.nodes
+        for group, replica in node.cluster.node.host.replicas.items()
+        if group != META_GROUP
+    )
+
+
+def _require_all(world: World, pairs: Pairs) -> None:
+    for node in world.nodes:
+        for group in node.cluster.node.host.replicas:
+            for key, value in pairs.get(group, {}).items():
+                assert node.engine.get(DATA, key) == value, (
+                    f"{node.name}, group {group}: what a survivor had applied is lost"
+                )
+
+
+def _require_strangers(members: Sequence[SimNode], ghosts: Sequence[SimNode]) -> None:
+    """Nobody has a stream to somebody of the other cluster."""
+    for ones, others in ((members, ghosts), (ghosts, members)):
+        names = {node.name for node in others}
+        for node in ones:
+            assert node.founded is not None
+            heard = names.intersection(node.founded.peers_up)
+            assert not heard, f"{node.name} hears {heard}, of another cluster"

@@ -1,0 +1,102 @@
+"""Schedules of nodes that do not hear each other, though others hear both.
+
+Each plays one run from a seed with five nodes, and raises an AssertionError where somebody is taken
+for dead who is not. With the rule broken (``mutants/``) they have to say so, and without they have
+to hold.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import Final
+
+from cluster_core.common.types import META_GROUP, GroupId, NodeId
+from cluster_core.server.health import health_of
+from tests.simulation.checks.watch import Watch
+from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
+from tests.simulation.schedules.steps import (
+    AT_HOME_S,
+    Events,
+    at_rest,
+    leading,
+    set_links,
+    settle,
+    table_of,
+)
+
+__all__ = ["HASTY", "be_deaf_to_a_node", "cut_a_pair", "replace_the_dead"]
+
+FAILURE_TIMEOUT_S: Final = 6.0
+
+HASTY: Final = replace(
+    SIM_CONFIG,
+    membership=replace(SIM_CONFIG.membership, failure_timeout_ms=5_000),
+    replication=replace(
+        SIM_CONFIG.replication, node_failure_timeout_ms=int(FAILURE_TIMEOUT_S * 1000)
+    ),
+)
+"""Replicas are replaced soon."""
+
+LONG_S: Final = 2.5 * FAILURE_TIMEOUT_S
+
+
+def _places(world: World) -> dict[GroupId, set[NodeId]]:
+    """Where replicas are wanted, as the leader of the meta group knows it."""
+    leader, _ = leading(world, META_GROUP)
+    return {group: set(table_of(leader, group).nodes) for group in world.groups[1:]}
+
+
+async def _begin(world: World) -> tuple[Watch, SimNode, SimNode]:
+    """The leader of the meta group, and some other node with replicas."""
+    watch = Watch(world)
+    await settle(world, AT_HOME_S)
+    leader, _ = leading(world, META_GROUP)
+    others = [node for node in world.nodes if node is not leader]
+    return watch, leader, world.random.choice(others)
+
+
+async def _miss_nobody(world: World, *, accused: SimNode, by: SimNode) -> None:
+    """For long enough to replace whoever is dead."""
+    before = _places(world)
+    events = [Events(node.cluster, "NodeFailed") for node in world.nodes]
+    await asyncio.sleep(LONG_S)
+    assert _places(world) == before, "replicas of a node that is well are replaced"
+    assert not any(one.seen for one in events), "a node that is well is called failed"
+    assert (
+        f"{by.name} has no connection with {accused.name}" in health_of(by.cluster.observed).reasons
+    )
+
+
+async def cut_a_pair(world: World) -> None:
+    """Nothing passes between the leader of the meta group and another node."""
+    watch, leader, other = await _begin(world)
+    set_links(world, leader, other, cut=True)
+    await _miss_nobody(world, accused=other, by=leader)
+    await at_rest(world, watch)
+
+
+async def be_deaf_to_a_node(world: World) -> None:
+    """What another node says does not reach the leader of the meta group."""
+    watch, leader, other = await _begin(world)
+    world.network.cut(other.address, leader.address)
+    await _miss_nobody(world, accused=other, by=leader)
+    await at_rest(world, watch)
+
+
+async def replace_the_dead(world: World) -> None:
+    """And nobody else, though the leader of the meta group does not hear another one either."""
+    _, leader, dead = await _begin(world)
+    deaf_to = next(node for node in world.nodes if node not in (leader, dead))
+    events = [Events(node.cluster, "NodeFailed") for node in world.nodes if node is not dead]
+    set_links(world, leader, deaf_to, cut=True)
+    await dead.crash()
+
+    def is_replaced() -> bool:
+        places = _places(world).values()
+        return not any(dead.name in nodes for nodes in places)
+
+    await asyncio.sleep(FAILURE_TIMEOUT_S - 0.5)
+    assert not is_replaced(), "it may only have restarted"
+    await world.until(is_replaced, LONG_S, f"{dead.name} is replaced")
+    assert all([name for _, name, _ in one.seen] == [dead.name] for one in events)

@@ -1,0 +1,114 @@
+"""Two clusters of real processes: what docs/following.md has people type, and the way with TLS and
+API keys."""
+
+from __future__ import annotations
+
+import re
+import secrets
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+import httpx
+import pytest
+
+from kotoba_server.daemon.dev_cluster import HOST, LocalCluster, free_ports, free_run
+from tests.documents import ROOT, Shell, blocks_of, commands_of, comparable, typed_in
+from tests.test_operations import port_of
+from tests.test_readme import NODE, wait_until_ready
+
+pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
+
+SHOWN_PORTS: Final = (8080, 8081)
+
+
+def test_every_command_does_what_is_shown(tmp_path: Path) -> None:
+    ports = dict(zip(SHOWN_PORTS, free_ports(len(SHOWN_PORTS)), strict=True))
+    with Shell(tmp_path, ports, partition_count=4, backup_targets=tmp_path) as shell:
+        for block in blocks_of(ROOT / "docs/following.md", "console"):
+            for command in commands_of(block):
+                output = comparable(shell.run(command.text))
+                shown, _, rest = command.shown.partition("...")
+                wanted = comparable(shown)
+                assert (output[: len(wanted)] if _ else output) == wanted, command.text + rest
+                if command.text.startswith(NODE):
+                    wait_until_ready([ports[port_of(command)]])
+        cities = shell.run("east cypher 'MATCH (c:City) RETURN c.name'")
+        assert "Kyoto" in cities
+        assert "Osaka" in cities
+        lose_a_data_centre(shell)
+
+
+def lose_a_data_centre(shell: Shell) -> None:
+    """East is cut off; what only it has is saved when it is back."""
+    (save,) = typed_in(ROOT / "docs/following.md")
+    shell.do("OLD=http://127.0.0.1:8080; mkdir lost")
+    shell.do("kill -STOP %2")
+    shell.do("""east cypher 'CREATE (:City {name: "Nara"})'""")
+    shell.do("kill -STOP %1; kill -CONT %2")
+    shell.do_until("west follow status", "following")
+    (applied,) = re.findall(r"up to\s+([0-9.]+)", shell.do("west follow promote"))
+    shell.do("kill -CONT %1")
+    shell.do_until("east follow status", "fenced")
+    shell.do(f"APPLIED={applied}; {save.replace('s3://backups', '$PWD')}")
+    kept = shell.do("west cypher 'MATCH (c:City) RETURN c.name'; kotoba backups lost --rows last")
+    assert "Nara" in kept
+
+
+def _until(is_so: Callable[[], Any]) -> None:
+    """The test's own time-out ends it."""
+    while not is_so():
+        time.sleep(0.1)
+
+
+def test_a_source_with_tls_and_keys_is_followed_through_a_kill_and_replaced(tmp_path: Path) -> None:
+    key, key_file, certs = secrets.token_hex(32), tmp_path / "key", tmp_path / "certs"
+    key_file.touch(0o600)
+    key_file.write_text(key)
+    program = (sys.executable, "-m", "kotoba_server", "certs")
+    subprocess.run(
+        [*program, f"--out={certs}", f"--node=node1={HOST}"], check=True, capture_output=True
+    )
+    port = free_run(1)
+    url = f"https://{HOST}:{port}"
+    own = {"partition_count": 4, "admin_key_file": key_file}
+    way = {"follow_sources": url, "follow_key_file": key_file, "follow_ca": certs / "ca.crt"}
+    with (
+        LocalCluster(1, port=port, certs=certs, options=own) as first,
+        LocalCluster(1, options={"partition_count": 4, **way}) as second,
+        httpx.Client(
+            verify=first.tls, headers={"authorization": f"Bearer {key}"}, timeout=30
+        ) as http,
+    ):
+        first.wait_ready(120)
+        second.wait_ready(120)
+        there = second.urls[0]
+
+        def create(at: str, number: int) -> httpx.Response:
+            body = {"op": "create_node", "labels": ["City"], "properties": {"n": number}}
+            return http.post(
+                f"{at}/v1/operations", json=body, headers={"idempotency-key": f"k{number}"}
+            )
+
+        made = [create(url, 0)]
+        assert httpx.post(f"{there}/v1/follow", json={"source": url}).status_code == 202
+        _until(lambda: httpx.get(f"{there}/v1/follow").status_code == 401)
+        _until(lambda: http.get(f"{there}/v1/follow").json()["state"] == "following")
+        second.kill("node1")
+        made.append(create(url, 1))
+        second.start("node1")
+        second.wait_ready(120)
+        node = f"{there}/v1/nodes/{made[1].json()['cid']}"
+        _until(lambda: http.get(node).status_code == 200)
+        assert http.get(node, params={"consistency": "strong"}).json()["code"] == "read_only"
+        assert create(there, 2).json()["source"] == url
+        first.kill("node1")
+        assert http.post(f"{there}/v1/follow/promote").json()["unplanned"]
+        _until(lambda: create(there, 2).status_code == 201)
+        assert [create(there, number).json() for number in (0, 1)] == [one.json() for one in made]
+        first.start("node1")
+        _until(lambda: http.get(f"{there}/v1/follow").json()["fenced_at"])
+        assert create(url, 3).json()["code"] == "read_only"
