@@ -5,7 +5,7 @@ BIN := .venv/bin
 READY := .venv/.ready
 CLIENTS := .venv/clients
 CLIENTS_READY := $(CLIENTS)/.ready
-DASHBOARD := app/gateway/page/index.html
+DASHBOARD := app/kotoba_server/gateway/page/index.html
 DASHBOARD_SOURCES := $(shell find clients/dashboard clients/typescript/src -name node_modules -prune -o -type f -print)
 
 # Tests start hundreds of processes: with this set, each would compile the whole project anew.
@@ -83,10 +83,10 @@ lint: $(READY) $(CLIENTS_READY)
 	@PATH="$(CURDIR)/$(CLIENTS)/bin:$$PATH" npm run --prefix clients/dashboard --silent check
 
 sim: $(READY)
-	@$(BIN)/python -m tests.simulation --surveyors 1 --registrars 2 --weavers 1 --scribes 2 --backups --nodes 3 5 --first $(FIRST) --count $(SEEDS)
+	@$(BIN)/python -m tests.simulation --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --backups --nodes 3 5 --first $(FIRST) --count $(SEEDS)
 
 sim-ci: $(READY)
-	@$(BIN)/python -m tests.simulation --regressions --surveyors 1 --registrars 2 --weavers 1 --scribes 2 --nodes 3 5 --first now --for 60
+	@$(BIN)/python -m tests.simulation --regressions --detach-clients 1 --unique-key-clients 2 --edge-batch-clients 1 --cypher-clients 2 --nodes 3 5 --first now --for 60
 
 sim-mutants: $(READY)
 	@$(BIN)/python -m tests.simulation.mutants

@@ -21,15 +21,15 @@ import typer
 from benchmarks.command import say, start
 from benchmarks.usage import core_percent
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import Known
+from cluster_core.catalog.member_directory import KnownMembers
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import Digest
 from cluster_core.graph.operations import CreateNode
 from cluster_core.jobs.rebalance.local_replicas import first_records
 from cluster_core.scan.plan import Count, Get
 from cluster_core.storage.memory import MemoryEngine
-from cluster_core.topology.membership.bootstrap import Founding, Profile
-from cluster_core.topology.membership.members import founding_members
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
+from cluster_core.topology.membership.members import initial_members
 from kotoba_server.daemon.dev_cluster import LocalCluster
 from tests.simulation.harness.world import SimNode, World, play
 
@@ -41,7 +41,7 @@ REQUESTS: Final = 20
 
 _READY_S: Final = 300.0
 _SETTLE_S: Final = 4.0
-_FOUNDING_S: Final = 15.0
+_BOOTSTRAP_S: Final = 15.0
 """Until a new node is idle: it makes a first pass over the history of each partition."""
 """By then leaderships are at home, and groups at rest."""
 _REST_S: Final = 2.0
@@ -84,7 +84,7 @@ def measure_idle(seconds: float, say: Callable[[str], None]) -> Idle:
     with LocalCluster(3) as cluster:
         say("three nodes start")
         cluster.wait_ready(_READY_S)
-        time.sleep(_FOUNDING_S)
+        time.sleep(_BOOTSTRAP_S)
         say(f"three nodes, idle for {seconds:g} s")
         all_there = core_percent(cluster, seconds)
         cluster.kill("node3")
@@ -122,10 +122,10 @@ async def _found(world: World) -> None:
         Profile(node.name, identity.store_id, node.address)
         for node, identity in zip(world.nodes, identities, strict=True)
     ]
-    founding = Founding.of(profiles, world.config)
-    known = Known(founding_members(founding))
+    initial_cluster = InitialCluster.of(profiles, world.config)
+    known = KnownMembers(initial_members(initial_cluster))
     for node, engine, identity in zip(world.nodes, engines, identities, strict=True):
-        await identity.enter(founding, known, first_records(founding, node.name))
+        await identity.enter(initial_cluster, known, first_records(initial_cluster, node.name))
         engine.close()
 
 

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Literal
 from cluster_core.catalog.api_keys import ApiKey, Role
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
-from cluster_core.common.metrics import Measures
+from cluster_core.common.metrics import ServerMetrics
 from cluster_core.common.ports import Clock, Engine, OtherCluster, Random, Target, Transport, Volume
 from cluster_core.common.status import (
     BackupJobStatus,
@@ -56,7 +56,7 @@ from cluster_core.common.types import (
 )
 from cluster_core.coordinator.changefeed.bus import Subscription
 from cluster_core.coordinator.read.follower_reads import Freshness
-from cluster_core.coordinator.read.point_reads import Tell
+from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.statements.delete_all import Cleared
 from cluster_core.errors import (
     InvalidRequest,
@@ -73,14 +73,14 @@ from cluster_core.graph.operations import (
     TransactionResult,
 )
 from cluster_core.jobs.backup.backups import ArchivePage
-from cluster_core.jobs.backup.jobs import Wish
+from cluster_core.jobs.backup.jobs import BackupRequest
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.access_path import Explanation
 from cluster_core.scan.plan import FindEdges, FindNodes, Query
 from cluster_core.scan.results import QueryResult
 from cluster_core.server.diagnostics import Issue, Surroundings, issues_in
 from cluster_core.server.health import (
-    Observed,
+    ServerView,
     cautions_of,
     distribution_of,
     health_of,
@@ -89,9 +89,9 @@ from cluster_core.server.health import (
     readiness_of,
     status_of,
 )
-from cluster_core.server.lifecycle import Life
+from cluster_core.server.lifecycle import Lifecycle
 from cluster_core.server.metrics import measures_of
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.server import Server
 from cluster_core.topology.membership.members import Member
 from cluster_core.topology.placement.distribution import DistributionStats
 from cluster_core.topology.placement.zones import is_within
@@ -146,7 +146,7 @@ class KotobaCluster:
         self.node_id = node_id
         self.config = config or ClusterConfig()
         _check_zone(self.config.zone)
-        self.life = Life(
+        self.lifecycle = Lifecycle(
             node_id,
             self.config,
             data_dir=data_dir,
@@ -173,11 +173,11 @@ class KotobaCluster:
         listens, says so in its status, and goes on when there is room. Raises StorageFailed,
         InvalidRequest, or what the transport raises when it cannot listen.
         """
-        await self.life.start(address)
+        await self.lifecycle.start(address)
 
     async def stop(self) -> None:
         """Hand leaderships over, finish what is in flight, close the store."""
-        await self.life.stop()
+        await self.lifecycle.stop()
 
     async def ready(self, timeout: float = 30.0) -> None:
         """Wait until this node has joined, and most partitions have a leader that it can reach.
@@ -324,7 +324,7 @@ class KotobaCluster:
         what they ask for, else as a strong read: the statistics of the answer say which was given.
         """
         deadline = self._deadline(timeout_ms)
-        return await self.life.retry_read(
+        return await self.lifecycle.retry_read(
             deadline,
             lambda node: node.queries.run(
                 query,
@@ -336,7 +336,7 @@ class KotobaCluster:
             ),
         )
 
-    def read_promptly(self, digest: Digest, timeout_ms: int, tell: Tell) -> bool:
+    def read_promptly(self, digest: Digest, timeout_ms: int, tell: ReadCallback) -> bool:
         """Try a strong read of one vertex without a task. ``tell`` hears of it, or None where
         :meth:`execute_query` has to be asked; after False it hears nothing. Never raises."""
         try:
@@ -354,7 +354,7 @@ class KotobaCluster:
 
     async def cypher_access(self, statement: str) -> Access:
         """What ``statement`` may do, before anything runs. Raises what is wrong with its text."""
-        prepared = await self.life.retry_read(
+        prepared = await self.lifecycle.retry_read(
             self._deadline(None), lambda node: node.statements.prepare(statement, None)
         )
         return prepared.program.access
@@ -381,19 +381,19 @@ class KotobaCluster:
         With ``integer_ids``, ``id()`` returns an integer, as over Bolt, instead of the CID.
         """
         deadline = self._deadline(timeout_ms)
-        prepared = await self.life.retry_read(
+        prepared = await self.lifecycle.retry_read(
             deadline,
             lambda node: node.statements.prepare(statement, parameters, integer_ids=integer_ids),
         )
         freshness = Freshness(consistency or "strong", session, max_staleness_ms)
 
-        def run(node: ClusterNode) -> Awaitable[CypherResult]:
+        def run(node: Server) -> Awaitable[CypherResult]:
             return node.statements.run(
                 prepared, freshness, as_of, idempotency_key, principal, deadline
             )
 
         is_read = prepared.program.access == "read"
-        return await (self.life.retry_read(deadline, run) if is_read else run(self.node))
+        return await (self.lifecycle.retry_read(deadline, run) if is_read else run(self.node))
 
     def begin_cypher(
         self,
@@ -456,7 +456,7 @@ class KotobaCluster:
 
         Before there is a cluster, only the key with which it is to be founded is known.
         """
-        return self.life.identify(digest, may_be_old=may_be_old)
+        return self.lifecycle.identify(digest, may_be_old=may_be_old)
 
     async def create_key(
         self,
@@ -584,11 +584,11 @@ class KotobaCluster:
     def addresses(self) -> list[str]:
         """Where clients reach the members; none while there is no cluster."""
         node = self.founded
-        return [] if node is None else node.acquaintances.addresses()
+        return [] if node is None else node.member_directory.addresses()
 
     def bolt_addresses(self) -> list[str]:
         """Where drivers of Bolt reach the active members that this node hears."""
-        return self.node.acquaintances.bolt_addresses()
+        return self.node.member_directory.bolt_addresses()
 
     async def remove_member(
         self, node_id: NodeName, *, force: bool = False, timeout_ms: int | None = None
@@ -677,7 +677,7 @@ class KotobaCluster:
             return await self.node.progress.status(deadline)
 
     def _require_zone(self, place: str) -> None:
-        zones = {member.zone for member in self.node.acquaintances.members if member.zone}
+        zones = {member.zone for member in self.node.member_directory.members if member.zone}
         if not any(is_within(zone, place) for zone in zones):
             known = ", ".join(sorted(zones)) or "none"
             why = f"there is no node in the zone {place}; zones with nodes: {known}"
@@ -789,7 +789,7 @@ class KotobaCluster:
         InvalidRequest; TargetFailed for a new target that is not there; and AlreadyExists while
         another one that was asked for is not over.
         """
-        wish = Wish(target, full, after, every_s, full_every_s, share)
+        wish = BackupRequest(target, full, after, every_s, full_every_s, share)
         return await self.node.backups.ask(wish, lambda: self._deadline(None))
 
     async def backup_jobs(self) -> list[BackupJobStatus]:
@@ -843,7 +843,7 @@ class KotobaCluster:
 
         All nodes in reach are asked, for two seconds at most.
         """
-        return issues_in(await self.life.examine())
+        return issues_in(await self.lifecycle.examine())
 
     def cautions(self) -> list[str]:
         """What whoever runs this cluster should know while all is well, in sentences."""
@@ -853,12 +853,12 @@ class KotobaCluster:
         """Whether this node has joined, its disk works, and most partitions have a leader."""
         return readiness_of(self.observed)
 
-    async def measure(self) -> Measures:
+    async def measure(self) -> ServerMetrics:
         """What this node has counted and timed. Raises Unavailable while there is no cluster."""
         return measures_of(self.node)
 
     async def partitions(self) -> list[PartitionStatus]:
-        count = self.node.founding.partition_count
+        count = self.node.initial_cluster.partition_count
         return [partition_status(self.node, partition) for partition in range(count)]
 
     async def partition(self, partition: int) -> PartitionStatus:
@@ -867,7 +867,7 @@ class KotobaCluster:
 
     async def partition_of(self, digest: Digest) -> PartitionStatus:
         """The partition that is responsible for the entity with this first digest."""
-        count = self.node.founding.partition_count
+        count = self.node.initial_cluster.partition_count
         return partition_status(self.node, partition_of(digest, count))
 
     def subscribe_events(
@@ -889,7 +889,7 @@ class KotobaCluster:
         when ``since`` is in the future, and HistoryLost where some before it were lost. Ends when
         this node stops, or is removed.
         """
-        bus = self.life.bus()
+        bus = self.lifecycle.bus()
         feed = None if since is None else self.node.feed
         subscription = bus.subscribe(
             types,
@@ -919,28 +919,28 @@ class KotobaCluster:
     @property
     def address(self) -> str:
         """Where others reach this node; empty until it starts."""
-        return self.life.address
+        return self.lifecycle.address
 
     @property
-    def node(self) -> ClusterNode:
+    def node(self) -> Server:
         """The founded node. Raises Unavailable while there is no cluster yet, and StorageFull
         while there is no room to open the store."""
-        return self.life.node
+        return self.lifecycle.node
 
     @property
-    def founded(self) -> ClusterNode | None:
+    def founded(self) -> Server | None:
         """This node as a part of its cluster, also while it joins; None while there is none."""
-        return self.life.founded
+        return self.lifecycle.founded
 
     @property
     def engine(self) -> Engine | None:
         """The store of this node, while it is open."""
-        return self.life.engine
+        return self.lifecycle.engine
 
     @property
-    def observed(self) -> Observed:
+    def observed(self) -> ServerView:
         """What :mod:`cluster_core.server.health` looks at."""
-        return self.life.observed
+        return self.lifecycle.observed
 
 
 def _invalid(where: str, why: str) -> InvalidRequest:

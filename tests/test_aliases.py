@@ -113,7 +113,7 @@ async def test_a_cluster_still_receives_calls_of_peers(cluster):
     with pytest.raises(InvalidRequest):
         await cluster.on_call("unknown", b"")
     for name in ("on_frames", "on_peer_up", "on_peer_down"):
-        assert getattr(cluster, name) == getattr(cluster.life, name)
+        assert getattr(cluster, name) == getattr(cluster.lifecycle, name)
 
 
 def test_retired_functions_give_their_old_results():

@@ -1,4 +1,4 @@
-"""``python -m app``: the same as ``kotoba-cluster``."""
+"""``python -m kotoba_server``: the same as ``kotoba-cluster``."""
 
 from __future__ import annotations
 

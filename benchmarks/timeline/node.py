@@ -21,7 +21,7 @@ from cluster_core.raft.messages import Append, AppendReply, Entry, Message
 from cluster_core.replication.evaluation import Draft
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 from kotoba_server.cli import server
 from kotoba_server.http.protocol import BoundedHttp
 
@@ -44,7 +44,7 @@ class _Notes:
         self.stamps.append(Stamp("received", replica.group, draft.index, _RECEIVED.get()))
         self._note("proposed", replica.group, [draft.index])
 
-    def sent(self, _mesh: Mesh, _peer: str, messages: list[Message]) -> None:
+    def sent(self, _rpc: PeerRpc, _peer: str, messages: list[Message]) -> None:
         self._note_messages(messages, append="sent", reply="synced")
 
     def arrived(self, _host: ReplicationHost, _peer: str, messages: list[Message]) -> None:
@@ -92,7 +92,7 @@ def main() -> None:
     file, notes = Path(sys.argv.pop(1)), _Notes()
     _before(BoundedHttp, "data_received", notes.received)
     _before(Replica, "propose", notes.proposed)
-    _before(Mesh, "send_messages", notes.sent)
+    _before(PeerRpc, "send_messages", notes.sent)
     _before(ReplicationHost, "on_messages", notes.arrived)
     _before(Replica, "finish_turn", notes.flushed)
     _before(BoundedHttp, "on_response_complete", notes.answered)

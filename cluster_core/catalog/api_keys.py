@@ -50,8 +50,8 @@ __all__ = [
     "ApiKey",
     "ApiKeys",
     "Role",
-    "founding_keys",
     "id_of",
+    "initial_keys",
 ]
 
 log = logging.getLogger("kotoba.keys")
@@ -125,7 +125,7 @@ def id_of(digest: Digest) -> str:
     return digest[:8].hex()
 
 
-def founding_keys(digest: Digest) -> tuple[ApiKey, ...]:
+def initial_keys(digest: Digest) -> tuple[ApiKey, ...]:
     """Those with which a cluster begins: the one that its founding nodes were given, if any."""
     return (ApiKey(id_of(digest), "admin", "admin", digest, 0),) if digest else ()
 
@@ -147,7 +147,7 @@ class ApiKeys:
         self._trusted_s = config.trusted_ms / 1000
         self._now = now
         self._age_ms = age_ms
-        self._founded = _Table(0, founding_keys(founded))
+        self._founded = _Table(0, initial_keys(founded))
         self._applied = -1
         """Up to where the meta group's log is in ``_table``."""
         self._table = self._founded

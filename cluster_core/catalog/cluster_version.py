@@ -23,14 +23,14 @@ import logging
 from collections.abc import Callable, Collection
 from typing import Final
 
-from cluster_core.catalog.member_directory import Acquaintances
+from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.status import UpgradeStatus
 from cluster_core.common.types import NodeId
 from cluster_core.errors import KotobaError, Refused
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.topology.membership.members import MemberList
 
 __all__ = ["ClusterVersion"]
@@ -51,28 +51,28 @@ class ClusterVersion:
     def __init__(
         self,
         meta: MetaGroup,
-        mesh: Mesh,
+        rpc: PeerRpc,
         members: Members,
-        acquaintances: Acquaintances,
+        member_directory: MemberDirectory,
         connected: Collection[NodeId],
         raise_format: Callable[[int], None],
     ) -> None:
         self._meta = meta
-        self._mesh = mesh
+        self._rpc = rpc
         self._members = members
-        self._acquaintances = acquaintances
+        self._member_directory = member_directory
         self._connected = connected
         self._raise_format = raise_format
-        self._supported = acquaintances.protocols.newest
-        mesh.handle(PREPARE, self._serve_prepare)
+        self._supported = member_directory.protocols.newest
+        rpc.handle(PREPARE, self._serve_prepare)
 
     @property
     def current(self) -> int:
         """Features of this version and earlier ones may be used. It never falls."""
-        return self._acquaintances.members.cluster_version
+        return self._member_directory.members.cluster_version
 
     def status(self) -> UpgradeStatus:
-        members = self._acquaintances.members
+        members = self._member_directory.members
         behind = [one.name for one in members if self._supported_by(one.node_id) <= self.current]
         return UpgradeStatus(
             cluster_version=self.current,
@@ -82,7 +82,7 @@ class ClusterVersion:
 
     async def run(self) -> None:
         """Raise the version whenever this server leads the meta group and that is possible."""
-        looks = Looks(CHECK_EVERY_S)
+        looks = Ticker(CHECK_EVERY_S)
         while True:
             await looks.next()
             replica = self._meta.replica
@@ -93,7 +93,7 @@ class ClusterVersion:
                     log.warning("the cluster version was not raised yet: %s", error.detail)
 
     async def _upgrade(self) -> None:
-        servers = self._servers(self._acquaintances.members)
+        servers = self._servers(self._member_directory.members)
         version = min(map(self._supported_by, servers))
         if version <= self.current:
             return
@@ -115,21 +115,23 @@ class ClusterVersion:
 
     def _supported_by(self, server: NodeId) -> int:
         """Return the newest version that ``server`` is known to support right now."""
-        if server == self._acquaintances.own:
+        if server == self._member_directory.own:
             return self._supported
-        announced = self._acquaintances.announced.get(server)
+        announced = self._member_directory.announced.get(server)
         return announced.newest if announced and server in self._connected else self.current
 
     async def _prepare(self, server: NodeId, version: int) -> None:
-        if server == self._acquaintances.own:
+        if server == self._member_directory.own:
             self._raise_format(version)
         else:
             deadline = within(PREPARE_TIMEOUT_S)
-            await self._mesh.request(server, PREPARE, version.to_bytes(4), deadline=deadline)
+            await self._rpc.request(server, PREPARE, version.to_bytes(4), deadline=deadline)
 
     async def _serve_prepare(self, peer: NodeId, body: bytes) -> bytes:
         version = int.from_bytes(body)
         if version > self._supported:
-            raise Refused(f"{self._acquaintances.own} does not support cluster version {version}")
+            raise Refused(
+                f"{self._member_directory.own} does not support cluster version {version}"
+            )
         self._raise_format(version)
         return b""

@@ -11,15 +11,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import msgspec
 
-from cluster_core.catalog.member_directory import Known
+from cluster_core.catalog.member_directory import KnownMembers
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import RAFT, Batch, Clock, Engine, Random
 from cluster_core.common.types import NodeName
 from cluster_core.errors import StorageFailed
 from cluster_core.replication.host import CEILING_KEY
 from cluster_core.storage import MemoryEngine, keys
-from cluster_core.topology.membership.bootstrap import Founding
-from cluster_core.topology.membership.members import Member, founding_members
+from cluster_core.topology.membership.bootstrap import InitialCluster
+from cluster_core.topology.membership.members import Member, initial_members
 
 __all__ = ["Identity", "founded_records"]
 
@@ -29,8 +29,8 @@ _PROPOSED = keys.NODE_SCOPE + b"proposed"
 _FOUNDED = keys.NODE_SCOPE + b"founded"
 _KNOWN = keys.NODE_SCOPE + b"members"
 
-_decode_founding = msgspec.msgpack.Decoder(Founding).decode
-_decode_known = msgspec.msgpack.Decoder(Known).decode
+_decode_initial_cluster = msgspec.msgpack.Decoder(InitialCluster).decode
+_decode_known = msgspec.msgpack.Decoder(KnownMembers).decode
 
 
 class _Stored(msgspec.Struct, array_like=True, frozen=True):
@@ -41,9 +41,11 @@ class _Stored(msgspec.Struct, array_like=True, frozen=True):
 _decode_stored = msgspec.msgpack.Decoder(_Stored).decode
 
 
-def founded_records(founding: Founding, known: Known) -> Iterator[tuple[bytes, bytes]]:
+def founded_records(
+    initial_cluster: InitialCluster, known: KnownMembers
+) -> Iterator[tuple[bytes, bytes]]:
     """What a node remembers of the cluster that it belongs to, keys and values of RAFT."""
-    yield _FOUNDED, msgspec.msgpack.encode(founding)
+    yield _FOUNDED, msgspec.msgpack.encode(initial_cluster)
     yield _KNOWN, msgspec.msgpack.encode(known)
 
 
@@ -57,7 +59,7 @@ class Identity:
         """Counts the openings of this store, from 1."""
         self._engine = engine
         self.proposed = self._read(_PROPOSED)
-        self.founding = self._read(_FOUNDED)
+        self.initial_cluster = self._read(_FOUNDED)
         self.known = self._read_known()
         self.on_change: Callable[[], None] = lambda: None
         """Called when ``known`` has changed."""
@@ -79,10 +81,10 @@ class Identity:
 
     def records(self, name: NodeName) -> dict[bytes, bytes]:
         """The records from which :meth:`from_records` restores the identity of a member."""
-        assert self.founding is not None
+        assert self.initial_cluster is not None
         assert self.known is not None
         stored = msgspec.msgpack.encode(_Stored(name, self.store_id))
-        return {_IDENTITY: stored, **dict(founded_records(self.founding, self.known))}
+        return {_IDENTITY: stored, **dict(founded_records(self.initial_cluster, self.known))}
 
     @classmethod
     def from_records(cls, records: Mapping[bytes, bytes], name: NodeName) -> Identity | None:
@@ -114,21 +116,24 @@ class Identity:
         await engine.sync()
         return identity
 
-    async def propose(self, founding: Founding) -> None:
+    async def propose(self, initial_cluster: InitialCluster) -> None:
         """Persist what this node proposes; it will never propose anything else."""
-        assert self.proposed in (None, founding)
-        await self._save([(_PROPOSED, msgspec.msgpack.encode(founding))])
-        self.proposed = founding
+        assert self.proposed in (None, initial_cluster)
+        await self._save([(_PROPOSED, msgspec.msgpack.encode(initial_cluster))])
+        self.proposed = initial_cluster
 
     async def enter(
-        self, founding: Founding, known: Known, residents: Iterable[tuple[bytes, bytes]]
+        self,
+        initial_cluster: InitialCluster,
+        known: KnownMembers,
+        residents: Iterable[tuple[bytes, bytes]],
     ) -> None:
         """Persist the cluster that this node belongs to, and which replicas it begins with."""
-        assert self.founding is None
-        await self._save([*founded_records(founding, known), *residents])
-        self.founding, self.known = founding, known
+        assert self.initial_cluster is None
+        await self._save([*founded_records(initial_cluster, known), *residents])
+        self.initial_cluster, self.known = initial_cluster, known
 
-    def remember(self, known: Known) -> Batch:
+    def remember(self, known: KnownMembers) -> Batch:
         """What is to be written when something else is known of the members."""
         self.known = known
         self.on_change()
@@ -142,15 +147,19 @@ class Identity:
         ceiling = 0 if value is None else int.from_bytes(value, "big")
         return HybridClock(wall, ceiling=ceiling, ahead_ms=ahead_ms)
 
-    def _read_known(self) -> Known | None:
+    def _read_known(self) -> KnownMembers | None:
         value = self._engine.get(RAFT, _KNOWN)
         if value is not None:
             return _decode_known(value)
-        return None if self.founding is None else Known(founding_members(self.founding))
+        return (
+            None
+            if self.initial_cluster is None
+            else KnownMembers(initial_members(self.initial_cluster))
+        )
 
-    def _read(self, key: bytes) -> Founding | None:
+    def _read(self, key: bytes) -> InitialCluster | None:
         value = self._engine.get(RAFT, key)
-        return None if value is None else _decode_founding(value)
+        return None if value is None else _decode_initial_cluster(value)
 
     async def _save(self, records: Iterable[tuple[bytes, bytes]]) -> None:
         batch = self._engine.batch()

@@ -28,9 +28,9 @@ import msgspec
 
 from cluster_core.catalog.duplicates import TWINS_MAX, Twin, decode_twins, encode_twins, twins_key
 from cluster_core.catalog.indexes import IndexTable
-from cluster_core.catalog.unique_backfill import UniqueBuilding
+from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, META_GROUP, EntityId, GroupId, Timestamp, id_of
@@ -56,7 +56,7 @@ from cluster_core.replication.router import Router
 from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["IndexBuilder"]
+__all__ = ["IndexBackfill"]
 
 log = logging.getLogger("kotoba.indexes")
 
@@ -81,7 +81,7 @@ INTENT_WAIT_S: Final = 5.0
 """Longer than the life of an orphan; a partition that decides nothing is left for the next look."""
 
 
-class IndexBuilder:
+class IndexBackfill:
     """See the module."""
 
     def __init__(
@@ -91,7 +91,7 @@ class IndexBuilder:
         engine: Engine,
         clock: HybridClock,
         config: ClusterConfig,
-        unique: UniqueBuilding,
+        unique: UniqueBackfill,
     ) -> None:
         self._table = table
         self._unique = unique
@@ -106,7 +106,7 @@ class IndexBuilder:
 
     async def run(self) -> None:
         """Look until cancelled."""
-        looks = Looks(LOOK_EVERY_S)
+        looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
             await self._follow_all(self._table.known())

@@ -19,7 +19,7 @@ import msgspec
 from cluster_core.catalog.duplicates import Twin, decode_twins, twins_key
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.status import IndexStatus
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.common.wire import UNREADABLE
@@ -96,8 +96,8 @@ class IndexTable:
         self._ready: tuple[IndexDefinition, ...] = ()
         meta.serve("index.change", self._serve_change)
         meta.serve("index.table", self._serve_table)
-        router.mesh.handle("index.progress", self._serve_progress)
-        router.mesh.handle("index.twins", self._serve_twins)
+        router.rpc.handle("index.progress", self._serve_progress)
+        router.rpc.handle("index.twins", self._serve_twins)
 
     # What this node knows.
 
@@ -269,7 +269,7 @@ class IndexTable:
     async def run(self) -> None:
         """Move on what all partitions have done, where this node leads the meta group; until
         cancelled."""
-        looks = Looks(ADVANCE_EVERY_S)
+        looks = Ticker(ADVANCE_EVERY_S)
         while True:
             await looks.next()
             try:
@@ -312,9 +312,9 @@ class IndexTable:
 
     async def _progress(self) -> Progress:
         """What the partitions have done, as their replicas at all nodes in reach have applied."""
-        mesh, soon = self._router.mesh, within(ASK_TIMEOUT_S)
+        rpc, soon = self._router.rpc, within(ASK_TIMEOUT_S)
         asked = [
-            mesh.request(peer, "index.progress", b"", deadline=soon) for peer in sorted(mesh.peers)
+            rpc.request(peer, "index.progress", b"", deadline=soon) for peer in sorted(rpc.peers)
         ]
         answers = await asyncio.gather(*asked, return_exceptions=True)
         found = [self._progress_here()]
@@ -345,10 +345,8 @@ class IndexTable:
         found: dict[int, list[Twin]] = {}
         if not definitions:
             return found
-        mesh, soon = self._router.mesh, within(ASK_TIMEOUT_S)
-        asked = [
-            mesh.request(peer, "index.twins", b"", deadline=soon) for peer in sorted(mesh.peers)
-        ]
+        rpc, soon = self._router.rpc, within(ASK_TIMEOUT_S)
+        asked = [rpc.request(peer, "index.twins", b"", deadline=soon) for peer in sorted(rpc.peers)]
         answers = await asyncio.gather(*asked, return_exceptions=True)
         for answer in [self._twins_here(), *answers]:
             if isinstance(answer, bytes):

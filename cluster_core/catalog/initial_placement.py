@@ -16,28 +16,28 @@ from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.log_store import first_entry
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding
-from cluster_core.topology.placement.table import GroupTable, founding_group
+from cluster_core.topology.membership.bootstrap import InitialCluster
+from cluster_core.topology.placement.table import GroupTable, initial_group
 
-__all__ = ["FOUNDING", "founding_entry", "partition_table"]
+__all__ = ["INITIAL_CLUSTER", "initial_entry", "partition_table"]
 
-FOUNDING: Final = b"founding"
+INITIAL_CLUSTER: Final = b"founding"
 """Name of the meta group's state that holds the founding."""
 
 
-def founding_entry(founding: Founding) -> Iterator[tuple[bytes, bytes]]:
+def initial_entry(initial_cluster: InitialCluster) -> Iterator[tuple[bytes, bytes]]:
     """What each founder has of the meta group's log, keys and values of RAFT."""
-    state = keys.state(META_GROUP, FOUNDING)
-    command = Command(timestamp=1, puts=[state, msgspec.msgpack.encode(founding)])
+    state = keys.state(META_GROUP, INITIAL_CLUSTER)
+    command = Command(timestamp=1, puts=[state, msgspec.msgpack.encode(initial_cluster)])
     return first_entry(META_GROUP, encode_command(command))
 
 
-def partition_table(founding: Founding) -> dict[GroupId, GroupTable]:
+def partition_table(initial_cluster: InitialCluster) -> dict[GroupId, GroupTable]:
     """The groups of the cluster. Replica ids count in the order of preference to lead."""
-    names = [member.node_id for member in founding.members]
+    names = [member.node_id for member in initial_cluster.members]
     return {
-        group: founding_group(
+        group: initial_group(
             [names[number] for number in places.nodes], places.voters, places.first_id
         )
-        for group, places in enumerate(founding.groups)
+        for group, places in enumerate(initial_cluster.groups)
     }

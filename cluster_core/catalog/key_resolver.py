@@ -11,10 +11,10 @@ from cluster_core.graph.keyed_operations import NodeKey
 from cluster_core.graph.unique import UniqueKey, unique_key
 from cluster_core.graph.values import invalid
 
-__all__ = ["KeyFinder"]
+__all__ = ["KeyResolver"]
 
 
-class KeyFinder:
+class KeyResolver:
     """Finds the keys that one request names. Each index is looked for once: while it is not ready,
     that asks other nodes."""
 

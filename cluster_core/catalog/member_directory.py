@@ -34,11 +34,11 @@ from cluster_core.common.supervision import spawn
 from cluster_core.common.types import Address, NodeId, NodeName, ReplicaId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, Refused, Unavailable
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.membership.handshake import judge
 from cluster_core.topology.membership.members import MemberList
 
-__all__ = ["ACQUAINT", "Acquaintances", "Known", "Place"]
+__all__ = ["ACQUAINT", "Endpoints", "KnownMembers", "MemberDirectory"]
 
 log = logging.getLogger("kotoba.members")
 
@@ -51,7 +51,7 @@ ASK_EVERY_S_MAX: Final = 4.0
 ASK_TIMEOUT_S: Final = 1.0
 
 
-class Place(msgspec.Struct, array_like=True, frozen=True):
+class Endpoints(msgspec.Struct, array_like=True, frozen=True):
     """Where a member is, and since which start of its store: the latest counts, whatever clocks
     say."""
 
@@ -65,11 +65,11 @@ class Place(msgspec.Struct, array_like=True, frozen=True):
         return self.peer_address or self.address
 
 
-class Known(msgspec.Struct, array_like=True, frozen=True):
+class KnownMembers(msgspec.Struct, array_like=True, frozen=True):
     """What a node knows of the others, as it is persisted and told."""
 
     members: MemberList
-    places: dict[NodeId, Place] = {}
+    places: dict[NodeId, Endpoints] = {}
 
 
 class _Introduction(msgspec.Struct, array_like=True, frozen=True):
@@ -77,7 +77,7 @@ class _Introduction(msgspec.Struct, array_like=True, frozen=True):
 
     cluster_id: str
     version: int
-    places: dict[NodeId, Place]
+    places: dict[NodeId, Endpoints]
     members: MemberList | None = None
 
 
@@ -85,7 +85,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(_Introduction).decode
 
 
-class Acquaintances:
+class MemberDirectory:
     """See the module. ``dial``: addresses that were given at the start. ``heard`` are the nodes in
     reach. ``persist`` gets what is to be remembered, ``on_change`` is called when members or places
     have changed."""
@@ -94,22 +94,22 @@ class Acquaintances:
         self,
         own: NodeId,
         store_id: str,
-        place: Place,
-        founding: Founding,
-        known: Known,
+        place: Endpoints,
+        initial_cluster: InitialCluster,
+        known: KnownMembers,
         *,
         protocols: Protocols,
         dial: Sequence[str],
         heard: Collection[NodeId],
         transport: Transport,
         random: Random,
-        persist: Callable[[Known], None],
+        persist: Callable[[KnownMembers], None],
         on_change: Callable[[], None],
     ) -> None:
         self.own = own
         self.members = known.members
         self._store_id = store_id
-        self._founding = founding
+        self._initial_cluster = initial_cluster
         self._protocols = protocols
         self.announced: dict[NodeId, Protocols] = {}
         """The protocols in each member's latest hello."""
@@ -125,20 +125,20 @@ class Acquaintances:
 
     # What is known.
 
-    def known(self) -> Known:
+    def known(self) -> KnownMembers:
         """What is worth remembering, and telling a newcomer."""
         members = {member.node_id for member in self.members}
         places = {node: place for node, place in self._places.items() if node in members}
-        return Known(self.members, places)
+        return KnownMembers(self.members, places)
 
-    def place_of(self, node: NodeId) -> Place:
+    def place_of(self, node: NodeId) -> Endpoints:
         """Where ``node`` was last, as far as this node has heard."""
         place = self._places.get(node)
         if place is not None:
             return place
         member = self.members.find(node)
         assert member is not None, f"nobody has heard of {node}"
-        return Place(0, member.profile.address, member.profile.peer_address)
+        return Endpoints(0, member.profile.address, member.profile.peer_address)
 
     def address_of(self, node: NodeId) -> str:
         """Where clients reach it."""
@@ -181,7 +181,7 @@ class Acquaintances:
         place = self._places[self.own]
         return Hello(
             self.protocols,
-            self._founding.cluster_id,
+            self._initial_cluster.cluster_id,
             self.own,
             self._store_id,
             address=place.address,
@@ -195,7 +195,7 @@ class Acquaintances:
         """The protocol to speak with who says ``theirs``. Raises Refused, and Unavailable for whom
         this node has not heard of yet."""
         ours, member = self.hello(), self.members.find(theirs.node_id)
-        place = Place(theirs.start, theirs.address, theirs.peer_address, theirs.bolt_address)
+        place = Endpoints(theirs.start, theirs.address, theirs.peer_address, theirs.bolt_address)
         is_member = member is not None and member.state != "removed"
         is_copy = self._is_copy(theirs.node_id, place)
         # Who was removed while it was off hears of that from those who refuse it.
@@ -219,7 +219,7 @@ class Acquaintances:
         self.announced[theirs.node_id] = theirs.protocols
         return protocol
 
-    def _is_copy(self, node: NodeId, place: Place) -> bool:
+    def _is_copy(self, node: NodeId, place: Endpoints) -> bool:
         """Whether the member itself is heard from another place than this, or was since."""
         known = self.place_of(node) if self.members.find(node) is not None else place
         is_there = node == self.own or node in self._heard or place.start <= known.start
@@ -233,7 +233,7 @@ class Acquaintances:
             self.members = members
             self._changed()
 
-    def _learn_places(self, places: dict[NodeId, Place]) -> None:
+    def _learn_places(self, places: dict[NodeId, Endpoints]) -> None:
         """Of members, and nothing that we say of ourselves."""
         newer = {
             node: place
@@ -301,13 +301,13 @@ class Acquaintances:
     def serve(self, body: bytes) -> bytes:
         """Answer another node's introduction. Raises Refused for another cluster's."""
         told = _decode(body)
-        if told.cluster_id != self._founding.cluster_id:
+        if told.cluster_id != self._initial_cluster.cluster_id:
             raise Refused("this is another cluster")
         self._take(told)
         return _encode(self._introduction(told.version))
 
     def _take(self, told: _Introduction) -> None:
-        if told.cluster_id != self._founding.cluster_id:
+        if told.cluster_id != self._initial_cluster.cluster_id:
             return
         members = told.members
         # Who was a member once is in every later list, until it forgets who was removed long ago.
@@ -318,4 +318,6 @@ class Acquaintances:
     def _introduction(self, version: int) -> _Introduction:
         """For somebody whose list has ``version``."""
         members = self.members if version < self.members.version else None
-        return _Introduction(self._founding.cluster_id, self.members.version, self._places, members)
+        return _Introduction(
+            self._initial_cluster.cluster_id, self.members.version, self._places, members
+        )

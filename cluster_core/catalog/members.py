@@ -13,7 +13,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from cluster_core.catalog.member_directory import Acquaintances
+from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import META_GROUP, NodeId, NodeName, VirtualNodes
@@ -22,8 +22,8 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding, Profile
-from cluster_core.topology.membership.members import Member, MemberList, founding_members
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
+from cluster_core.topology.membership.members import Member, MemberList, initial_members
 
 __all__ = ["MEMBERS", "Members"]
 
@@ -68,17 +68,17 @@ class Members:
     def __init__(
         self,
         meta: MetaGroup,
-        acquaintances: Acquaintances,
-        founding: Founding,
+        member_directory: MemberDirectory,
+        initial_cluster: InitialCluster,
         heard: Collection[NodeId],
         is_missed: Callable[[NodeId], bool],
         require_places: Callable[[MemberList], None],
     ) -> None:
         self._meta = meta
-        self._acquaintances = acquaintances
-        known = acquaintances.members
+        self._member_directory = member_directory
+        known = member_directory.members
         # The first list of a recovered cluster has the cluster version of its predecessor.
-        self._founded = known if known.version == 0 else founding_members(founding)
+        self._founded = known if known.version == 0 else initial_members(initial_cluster)
         self._heard = heard
         self._is_missed = is_missed
         self._require_places = require_places
@@ -103,24 +103,24 @@ class Members:
             applied = _decode_list(value)
             if applied.version > self.applied.version:
                 self.applied = applied
-                self._acquaintances.learn(applied)
+                self._member_directory.learn(applied)
 
     @property
     def own(self) -> Member | None:
         """This node as it has applied it; None while it has not even applied that it joins."""
-        return self.applied.find(self._acquaintances.own)
+        return self.applied.find(self._member_directory.own)
 
     # What others ask for.
 
     async def join(self, profile: Profile, deadline: float) -> None:
         """Let a new store in; it is among the acquaintances then. Raises AlreadyExists, Refused."""
         applied = await self._meta.ask("members.join", _encode(profile), deadline)
-        self._acquaintances.learn(_decode_list(applied))
+        self._member_directory.learn(_decode_list(applied))
 
     async def arrive(self, deadline: float) -> None:
         """This node has all that a member needs: let it serve. Raises Unavailable for whom it does
         not hear though others do."""
-        heard = sorted([*self._heard, self._acquaintances.own])
+        heard = sorted([*self._heard, self._member_directory.own])
         await self._meta.ask("members.arrive", _encode(heard), deadline)
 
     async def leave(self, name: NodeName, *, force: bool, deadline: float) -> Member:
@@ -220,7 +220,7 @@ class Members:
         node = self.newest(evaluation).named(name).node_id
         until = within(MISSED_WITHIN_S)
         while not self._is_missed(node):
-            if node in (*self._heard, self._acquaintances.own) or within(0) >= until:
+            if node in (*self._heard, self._member_directory.own) or within(0) >= until:
                 why = f"{name} is well: remove it without force, or stop it first"
                 raise InvalidRequest(why, errors=[{"where": field, "why": why}])
             await asyncio.sleep(MISSED_LOOK_S)

@@ -62,7 +62,7 @@ class MetaGroup:
             try:
                 if node == self._router.node_id:
                     return await self._served[method](node, body)
-                return await self._router.mesh.request(node, method, body, deadline=deadline)
+                return await self._router.rpc.request(node, method, body, deadline=deadline)
             except NoLeader:
                 may_decide = False
                 raise
@@ -81,8 +81,8 @@ class MetaGroup:
 
     async def ask_peers(self, method: str, body: bytes, deadline: float) -> list[bytes]:
         """What the nodes in reach answer, each by what it knows itself, which may be old."""
-        mesh = self._router.mesh
-        asked = [mesh.request(peer, method, body, deadline=deadline) for peer in sorted(mesh.peers)]
+        rpc = self._router.rpc
+        asked = [rpc.request(peer, method, body, deadline=deadline) for peer in sorted(rpc.peers)]
         answers = await asyncio.gather(*asked, return_exceptions=True)
         return [answer for answer in answers if isinstance(answer, bytes)]
 
@@ -98,7 +98,7 @@ class MetaGroup:
                 raise NoLeader(error.detail) from None
 
         self._served[method] = serve_or_defer
-        self._router.mesh.handle(method, serve_or_defer)
+        self._router.rpc.handle(method, serve_or_defer)
 
     def leading(self) -> tuple[Replica, Evaluation]:
         """See :meth:`Router.leading`."""

@@ -31,7 +31,7 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.membership.members import Member, MemberList
 from cluster_core.topology.placement.layout import Wanted
 from cluster_core.topology.placement.table import (
@@ -81,7 +81,7 @@ class Placements:
         self,
         meta: MetaGroup,
         router: Router,
-        founding: Founding,
+        initial_cluster: InitialCluster,
         members: Members,
         on_change: Callable[[GroupId, GroupTable, GroupTable], None],
     ) -> None:
@@ -91,7 +91,7 @@ class Placements:
         """The last table of each group that this server saw settled."""
         self._meta = meta
         self._host = router.host
-        self._replication_factor = founding.replication_factor
+        self._replication_factor = initial_cluster.replication_factor
         self._members = members
         self._on_change = on_change
         self._seen = -1

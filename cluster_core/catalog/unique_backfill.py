@@ -28,10 +28,10 @@ from cluster_core.graph.unique import UniqueKey, partition_of_key, unique_key
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
-from cluster_core.txn.key_owners import Owners
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.key_owners import KeyOwners
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
-__all__ = ["UniqueBuilding"]
+__all__ = ["UniqueBackfill"]
 
 PAUSE_S: Final = 0.02
 """Before what a lock or an election was in the way of is tried again."""
@@ -45,11 +45,15 @@ class _Heir(NamedTuple):
     version: Digest
 
 
-class UniqueBuilding:
+class UniqueBackfill:
     """See the module."""
 
     def __init__(
-        self, owners: Owners, transactions: Transactions, clock: HybridClock, partition_count: int
+        self,
+        owners: KeyOwners,
+        transactions: TwoPhaseCommit,
+        clock: HybridClock,
+        partition_count: int,
     ) -> None:
         self._owners = owners
         self._transactions = transactions

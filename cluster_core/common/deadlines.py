@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 from msgspec import Meta
 
-__all__ = ["Expiry", "Looks", "Milliseconds", "in_ms", "left_ms", "within"]
+__all__ = ["Expiry", "Milliseconds", "Ticker", "in_ms", "left_ms", "within"]
 
 _T = TypeVar("_T")
 
@@ -18,7 +18,7 @@ Milliseconds = Annotated[int, Meta(ge=0, lt=1 << 31)]
 """As they travel."""
 
 
-class Looks:
+class Ticker:
     """Moments that are ``every_s`` apart, from now on.
 
     Those of a node that begin together fall together, where one interval is a multiple of another:

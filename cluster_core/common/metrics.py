@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.status import BackupJobStatus, TaskStatus
 
-__all__ = ["BUCKETS_S", "Durations", "Measures"]
+__all__ = ["BUCKETS_S", "Durations", "ServerMetrics"]
 
 BUCKETS_S: Final = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
 """From an in-memory answer, or a sync of a fast disk, to the default time-out of a write."""
@@ -29,7 +29,7 @@ class Durations:
         self.sum_s += seconds
 
 
-class Measures(NamedTuple):
+class ServerMetrics(NamedTuple):
     """Counts are since the start of the process."""
 
     syncs: Durations
@@ -48,9 +48,9 @@ class Measures(NamedTuple):
     subscribers: int
     subscribers_dropped: int
     """They did not keep up."""
-    warm_hits: int
-    warm_misses: int
+    cache_hits: int
+    cache_misses: int
     """Records and lists of edges for which the store was asked."""
-    warm_bytes: int
+    cache_bytes: int
     backups: Sequence[BackupJobStatus] = ()
     tasks: Sequence[TaskStatus] = ()

@@ -65,7 +65,7 @@ class Batch(Protocol):
     def __len__(self) -> int: ...
 
 
-class TableDraft(Protocol):
+class SstWriter(Protocol):
     """A table in the making, which any engine of the same kind can ingest. Raises StorageFailed,
     which is not final."""
 
@@ -119,7 +119,7 @@ class Engine(Protocol):
 
     async def sync(self) -> None: ...
 
-    def table(self) -> AbstractContextManager[TableDraft]: ...
+    def table(self) -> AbstractContextManager[SstWriter]: ...
 
     def is_crowded(self) -> bool:
         """Whether some more tables would make writes wait until those before them are merged."""

@@ -74,10 +74,11 @@ ATTRIBUTES: Final[dict[str, dict[str, str | Scaled]]] = {
     },
     "app.settings:NodeSettings": {"fail_after_ms": "failure_timeout_ms"},
     "cluster_core.cluster:KotobaCluster": {
-        "on_call": "life.on_call",
-        "on_frames": "life.on_frames",
-        "on_peer_down": "life.on_peer_down",
-        "on_peer_up": "life.on_peer_up",
+        "life": "lifecycle",
+        "on_call": "lifecycle.on_call",
+        "on_frames": "lifecycle.on_frames",
+        "on_peer_down": "lifecycle.on_peer_down",
+        "on_peer_up": "lifecycle.on_peer_up",
     },
     "cluster_core.config:MembershipConfig": {"fail_after_ms": "failure_timeout_ms"},
     "cluster_core.config:RaftConfig": {

@@ -14,18 +14,18 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.binder.queries import check_statement
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.cypher.explain import explained
-from cluster_core.cypher.functions import World
-from cluster_core.cypher.governor import Commons
+from cluster_core.cypher.functions import FunctionContext
+from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.parser.clauses import Query
 from cluster_core.cypher.parser.parser import parse
 from cluster_core.cypher.planner.queries import Plan, plan_statement
 from cluster_core.cypher.procedures import PROCEDURES
-from cluster_core.cypher.runtime.context import Run
+from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.cypher.runtime.pipeline import flow
-from cluster_core.cypher.runtime.result import Answer
+from cluster_core.cypher.runtime.result import ResultBuffer
 from cluster_core.cypher.schema import SchemaProgram
 from cluster_core.cypher.statements import Access, Program, Table
-from cluster_core.cypher.store import Census, Store
+from cluster_core.cypher.store import GraphStatistics, Store
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import TooLarge
 
@@ -79,7 +79,7 @@ class _QueryProgram:
         self._mode = mode
         self._query, self._findings = check_statement(query)
         self._labels, self._types = sorted(self._findings.labels), sorted(self._findings.types)
-        self._planned: tuple[Census | None, Plan] | None = None
+        self._planned: tuple[GraphStatistics | None, Plan] | None = None
         self.access: Access = "write" if self._query.writes and mode != "explain" else "read"
         self.in_transactions = self._findings.writes_in_transactions > 0 and mode != "explain"
 
@@ -88,7 +88,11 @@ class _QueryProgram:
         return all(PROCEDURES.get(it.name) is it for it in self._findings.procedures)
 
     async def run(
-        self, store: Store, parameters: Mapping[str, Datum], world: World, commons: Commons
+        self,
+        store: Store,
+        parameters: Mapping[str, Datum],
+        world: FunctionContext,
+        governor: ResourceGovernor,
     ) -> Table:
         columns = list(self._query.columns)
         if self._mode == "explain":
@@ -101,12 +105,14 @@ class _QueryProgram:
             )
         self._require(parameters)
         plan = await self._plan(store)
-        with closing(Run(store, parameters, world, commons, self.limits)) as run:
+        with closing(ExecutionContext(store, parameters, world, governor, self.limits)) as run:
             return await self._execute(plan, run, columns)
 
-    async def _execute(self, plan: Plan, run: Run, columns: list[str]) -> Table:
+    async def _execute(self, plan: Plan, run: ExecutionContext, columns: list[str]) -> Table:
         run.profile = {} if self._mode == "profile" else None
-        answer = Answer(run, list(self._query.columns.values()), may_be_cut=self.access == "read")
+        answer = ResultBuffer(
+            run, list(self._query.columns.values()), may_be_cut=self.access == "read"
+        )
         async with aclosing(flow(plan.pipeline, run, [[None] * plan.width])) as batches:
             async for batch in batches:
                 if columns and not await answer.add(batch):
@@ -129,14 +135,14 @@ class _QueryProgram:
 
     async def _plan(self, store: Store) -> Plan:
         """It follows from the text and the census alone, whoever asked before."""
-        census = None
+        graph_stats = None
         if self._findings.has_choices or self._mode != "run":
-            census = await store.census(self._labels, self._types)
+            graph_stats = await store.graph_stats(self._labels, self._types)
         planned = self._planned
-        if planned is None or planned[0] != census:
-            work = partial(plan_statement, self._query, self._findings, self.text, census)
+        if planned is None or planned[0] != graph_stats:
+            work = partial(plan_statement, self._query, self._findings, self.text, graph_stats)
             characters = len(self.text) + _CHARACTERS_PER_PAIR * self._findings.pairs
-            planned = self._planned = census, await _beside_the_loop_if_long(characters, work)
+            planned = self._planned = graph_stats, await _beside_the_loop_if_long(characters, work)
         return planned[1]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from cluster_core.cypher.runtime.context import Spent
+from cluster_core.cypher.runtime.context import ResourceUsage
 from cluster_core.cypher.runtime.pipeline import Pipeline
 from cluster_core.cypher.statements import PlanStep
 
@@ -19,7 +19,7 @@ _DETAILS_MAX: Final = 300
 def explained(
     pipeline: Pipeline,
     columns: Sequence[str],
-    profile: Mapping[object, Spent] | None = None,
+    profile: Mapping[object, ResourceUsage] | None = None,
     rows: int | None = None,
 ) -> PlanStep:
     """The first child of a step feeds it; the others are what it runs for its rows."""
@@ -35,14 +35,16 @@ def explained(
     )
 
 
-def _tree(pipeline: Pipeline, profile: Mapping[object, Spent] | None, room: int) -> list[PlanStep]:
+def _tree(
+    pipeline: Pipeline, profile: Mapping[object, ResourceUsage] | None, room: int
+) -> list[PlanStep]:
     shown = pipeline[max(len(pipeline) - room, 0) :]
     below = []
     if left_out := len(pipeline) - len(shown):
         below = [PlanStep(name="…", details=f"{left_out} more operators")]
     for depth, operator in enumerate(shown, room - len(shown)):
         inner = [step for each in operator.inner for step in _tree(each, profile, depth)]
-        spent = None if profile is None else profile.get(operator, Spent())
+        spent = None if profile is None else profile.get(operator, ResourceUsage())
         step = PlanStep(
             name=operator.name,
             details=operator.details[:_DETAILS_MAX],

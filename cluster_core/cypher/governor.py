@@ -18,7 +18,7 @@ from typing import Final
 from cluster_core.common.config import LimitConfig
 from cluster_core.errors import Overloaded
 
-__all__ = ["CLAIM_BYTES", "Commons", "Turns"]
+__all__ = ["CLAIM_BYTES", "ResourceGovernor", "Turns"]
 
 TURN_WORK: Final = 20_000
 """In about microseconds, as all work."""
@@ -65,7 +65,7 @@ class Turns:
 
 
 @dataclass(slots=True)
-class Commons:
+class ResourceGovernor:
     """See the module."""
 
     turns: Turns = field(default_factory=Turns)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from cluster_core.cypher.errors import SchemaError, SchemaFault
-from cluster_core.cypher.functions import World
-from cluster_core.cypher.governor import Commons
+from cluster_core.cypher.functions import FunctionContext
+from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.parser.clauses import CreateIndex, DropIndex
 from cluster_core.cypher.procedures import name_of
 from cluster_core.cypher.statements import Access, PlanStep, Table
@@ -26,7 +26,11 @@ class SchemaProgram:
         self.access: Access = "read" if mode == "explain" else "schema"
 
     async def run(
-        self, store: Store, parameters: Mapping[str, Datum], world: World, commons: Commons
+        self,
+        store: Store,
+        parameters: Mapping[str, Datum],
+        world: FunctionContext,
+        governor: ResourceGovernor,
     ) -> Table:
         command = self._command
         if self._mode != "explain":

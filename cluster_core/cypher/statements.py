@@ -8,8 +8,8 @@ from typing import Literal, Protocol
 import msgspec
 
 from cluster_core.common.types import Timestamp
-from cluster_core.cypher.functions.signatures import World
-from cluster_core.cypher.governor import Commons
+from cluster_core.cypher.functions.signatures import FunctionContext
+from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum
 from cluster_core.scan.results import ServedConsistency
@@ -57,7 +57,11 @@ class Program(Protocol):
         ...
 
     async def run(
-        self, store: Store, parameters: Mapping[str, Datum], world: World, commons: Commons
+        self,
+        store: Store,
+        parameters: Mapping[str, Datum],
+        world: FunctionContext,
+        governor: ResourceGovernor,
     ) -> Table:
         """Raises CypherError, TooLarge, and what the store raises; is cancelled when its time is
         over."""

@@ -20,7 +20,7 @@ from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction, OrderBy, Where
 
-__all__ = ["Census", "Index", "Links", "Of", "Population", "Search", "Store"]
+__all__ = ["Cardinality", "GraphStatistics", "Index", "Links", "Of", "Search", "Store"]
 
 T = TypeVar("T")
 
@@ -65,7 +65,7 @@ class Index(NamedTuple):
     """It was declared for a relationship type. It serves nodes and relationships either way."""
 
 
-class Population(Protocol):
+class Cardinality(Protocol):
     """About what there is with one label, or of all: guessed from a sample, and some seconds old.
     Good for choosing a plan, never for an answer."""
 
@@ -81,11 +81,11 @@ class Population(Protocol):
         ...
 
 
-class Census(NamedTuple):
+class GraphStatistics(NamedTuple):
     """What the optimizer knows. The key None stands for all nodes, or all relationships."""
 
-    nodes: Mapping[str | None, Population]
-    edges: Mapping[str | None, Population]
+    nodes: Mapping[str | None, Cardinality]
+    edges: Mapping[str | None, Cardinality]
     indexes: Sequence[Index]
     """Those that are ready."""
 
@@ -98,7 +98,7 @@ class Store(Protocol):
         """How many stored entries this statement has looked at so far."""
         ...
 
-    async def census(self, labels: Iterable[str], types: Iterable[str]) -> Census:
+    async def graph_stats(self, labels: Iterable[str], types: Iterable[str]) -> GraphStatistics:
         """Of these, and of all. Mostly at hand; else some milliseconds for each."""
         ...
 

@@ -17,13 +17,23 @@ from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.graph.temporal import Date, DateTime, Duration, LocalDateTime, LocalTime, Time
 from cluster_core.graph.values import Link, Value
 
-__all__ = ["KINDS", "Datum", "Element", "Kind", "Node", "Path", "Relationship", "Unread", "kind_of"]
+__all__ = [
+    "KINDS",
+    "Datum",
+    "Element",
+    "Kind",
+    "Node",
+    "NotLoaded",
+    "Path",
+    "Relationship",
+    "kind_of",
+]
 
 Datum: TypeAlias = Any
 """Any value of Cypher. Its type is known at run time only, and looked at with ``type(x) is``."""
 
 
-class Unread(Exception):
+class NotLoaded(Exception):
     """The record of ``element`` is needed and was not read: who evaluates reads it, and tries
     again. No fault of the statement, and never an answer."""
 
@@ -51,11 +61,11 @@ class Element:
         self.deleted = False
 
     def current_properties(self) -> dict[str, Value]:
-        """Raises :class:`Unread`, and EntityNotFound for one that this statement has deleted."""
+        """Raises :class:`NotLoaded`, and EntityNotFound for one that this statement has deleted."""
         if self.deleted:
             raise self._gone()
         if self.properties is None:
-            raise Unread(self)
+            raise NotLoaded(self)
         return self.properties
 
     def _gone(self) -> CypherError:
@@ -89,7 +99,7 @@ class Node(Element):
         if self.deleted:
             raise self._gone()
         if self.labels is None:
-            raise Unread(self)
+            raise NotLoaded(self)
         return self.labels
 
     def __eq__(self, other: object) -> bool:

@@ -74,7 +74,7 @@ from cluster_core.graph.parts import (
     View,
     locks_of,
 )
-from cluster_core.graph.read_set import Premises
+from cluster_core.graph.read_set import ReadSet
 from cluster_core.graph.records import (
     EDGE,
     VERTEX,
@@ -126,7 +126,7 @@ def evaluate(part: Part, view: View, limits: LimitConfig = _DEFAULT_LIMITS) -> O
             return _drop_edge(part, view)
         case DropEdgeIn():
             return _drop_edge_in(part, view)
-        case HoldEdges() | Premises():
+        case HoldEdges() | ReadSet():
             return Outcome(writes=[])
         case ChangeKey() | KeepKey() | KeepVertex():
             return evaluate_ownership(part, view)

@@ -31,7 +31,7 @@ import msgspec
 
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, GroupId, Name, Timestamp, id_of
 from cluster_core.graph.indexes import IndexDefinition, Indexes
-from cluster_core.graph.read_set import Premises
+from cluster_core.graph.read_set import ReadSet
 from cluster_core.graph.records import edge_ends
 from cluster_core.graph.unique import UniqueIndexes, UniqueKey, lock_of
 from cluster_core.graph.values import Value
@@ -280,7 +280,7 @@ Part = (
     | ChangeKey
     | KeepKey
     | KeepVertex
-    | Premises
+    | ReadSet
 )
 
 
@@ -296,7 +296,7 @@ def locks_of(part: Part) -> list[Lock]:
         return [(part.digest[:ID_BYTES], _EXCLUSIVE), (part.target[:ID_BYTES], _SHARED)]
     if isinstance(part, ChangeKey):
         return [(lock_of(part.key), _EXCLUSIVE)]
-    if isinstance(part, (KeepKey, Premises)):
+    if isinstance(part, (KeepKey, ReadSet)):
         return [(lock_of(part.key) if isinstance(part, KeepKey) else _HOLDING, _SHARED)]
     entity = id_of(part.digest)
     match part:

@@ -18,7 +18,7 @@ from cluster_core.graph.indexes import value_key
 from cluster_core.graph.records import EDGE, record_kind, record_labels, record_properties
 from cluster_core.storage import keys
 
-__all__ = ["Footprint", "Premises", "Ranges", "Sieve"]
+__all__ = ["Footprint", "PredicateRead", "Ranges", "ReadSet"]
 
 Ranges = tuple[tuple[bytes, bytes], ...]
 """Of the keys that values have in an index: disjoint, ascending, ``begin <= key < end``."""
@@ -28,7 +28,7 @@ _ENTRY_SHAPES: Final = ((keys.ENTITY, 3 + ID_BYTES), (keys.UNIQUE, 3 + 4 + 32))
 """Table and length."""
 
 
-class Sieve(msgspec.Struct, array_like=True, frozen=True):
+class PredicateRead(msgspec.Struct, array_like=True, frozen=True):
     """The entities of ``kind`` that have all of ``labels``, and of each property in ``ranges`` a
     value there; a missing one counts as null."""
 
@@ -58,7 +58,7 @@ def _is_within(key: bytes, ranges: Ranges) -> bool:
     return after > 0 and key < ranges[after - 1][1]
 
 
-class Premises(msgspec.Struct, array_like=True, frozen=True, tag=13):
+class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
     """Of a snapshot at ``since``. As a part of a transaction it is the first in its partition.
 
     ``entries`` are user keys: of entities, and of unique keys. ``lists`` are what adjacency keys
@@ -68,7 +68,7 @@ class Premises(msgspec.Struct, array_like=True, frozen=True, tag=13):
     since: Timestamp
     entries: list[bytes] = []
     lists: list[bytes] = []
-    sieves: list[Sieve] = []
+    sieves: list[PredicateRead] = []
 
     def __post_init__(self) -> None:
         """What is raised here says that the bytes of another node cannot be read."""
@@ -89,10 +89,10 @@ class Premises(msgspec.Struct, array_like=True, frozen=True, tag=13):
 class Footprint:
     """Premises, ready to be held against many writes."""
 
-    def __init__(self, premises: Premises) -> None:
-        self.premises: Final = premises
-        self._entries = frozenset(premises.entries)
-        self._lists = frozenset(premises.lists)
+    def __init__(self, read_set: ReadSet) -> None:
+        self.read_set: Final = read_set
+        self._entries = frozenset(read_set.entries)
+        self._lists = frozenset(read_set.lists)
 
     def is_touched(self, user_key: bytes, value: bytes, before: Callable[[bytes], bytes]) -> bool:
         """Whether who read these premises would have read otherwise after this write.
@@ -106,9 +106,9 @@ class Footprint:
             )
         if user_key in self._entries:
             return True
-        if not self.premises.sieves or not keys.is_entity(user_key):
+        if not self.read_set.sieves or not keys.is_entity(user_key):
             return False
         return self._is_sifted(value) or self._is_sifted(before(user_key))
 
     def _is_sifted(self, record: bytes) -> bool:
-        return any(sieve.passes(record) for sieve in self.premises.sieves)
+        return any(sieve.passes(record) for sieve in self.read_set.sieves)

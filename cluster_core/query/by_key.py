@@ -13,9 +13,9 @@ from cluster_core.errors import InvalidRequest, NotFound
 from cluster_core.graph.keyed_operations import NodeKey
 from cluster_core.graph.unique import UniqueKey
 from cluster_core.scan.plan import Get, Query, ShortestPath, Traverse
-from cluster_core.scan.scatter_gather import Gather
+from cluster_core.scan.scatter_gather import ScatterGather
 
-__all__ = ["KeyedQuery", "Sought", "with_owners"]
+__all__ = ["KeyLookup", "KeyedQuery", "with_owners"]
 
 
 class KeyedQuery(msgspec.Struct, frozen=True):
@@ -25,7 +25,7 @@ class KeyedQuery(msgspec.Struct, frozen=True):
     keys: dict[Digest, NodeKey]
 
 
-class Sought(NamedTuple):
+class KeyLookup(NamedTuple):
     """A key, and since when its index can answer."""
 
     named: NodeKey
@@ -33,7 +33,9 @@ class Sought(NamedTuple):
     since: Timestamp
 
 
-async def with_owners(query: Query, sought: Mapping[Digest, Sought], gather: Gather) -> Query:
+async def with_owners(
+    query: Query, sought: Mapping[Digest, KeyLookup], gather: ScatterGather
+) -> Query:
     """``query`` with the vertices that own the keys. Raises NotFound where there is none and the
     query cannot do without, and InvalidRequest for a time before the index was ready."""
     for one in sought.values():

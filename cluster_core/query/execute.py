@@ -14,7 +14,7 @@ from cluster_core.errors import NotFound, OutcomeUnknown
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.entities import Edge, Entity
 from cluster_core.graph.records import EDGE, VERTEX, decode_record, record_block
-from cluster_core.query.by_key import Sought, with_owners
+from cluster_core.query.by_key import KeyLookup, with_owners
 from cluster_core.query.paths import shortest_path
 from cluster_core.query.traverse import traverse
 from cluster_core.scan.cursor import encode_cursor, position_of
@@ -32,16 +32,23 @@ from cluster_core.scan.plan import (
     Traverse,
     check_query,
 )
-from cluster_core.scan.results import Answer, BlockRow, QueryResult, Row, Statistics, VersionRow
+from cluster_core.scan.results import (
+    BlockRow,
+    QueryResult,
+    ResultBuilder,
+    Row,
+    Statistics,
+    VersionRow,
+)
 from cluster_core.scan.scans import count, find
-from cluster_core.scan.scatter_gather import Gather, Hop, decode_rows, in_chunks
+from cluster_core.scan.scatter_gather import Hop, ScatterGather, decode_rows, in_chunks
 from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import ExpandResult, HistoryResult, HistoryTask, Stored
 from cluster_core.storage import keys
 
 __all__ = ["NOTHING_SOUGHT", "execute"]
 
-NOTHING_SOUGHT: Final[Mapping[Digest, Sought]] = MappingProxyType({})
+NOTHING_SOUGHT: Final[Mapping[Digest, KeyLookup]] = MappingProxyType({})
 
 
 async def execute(
@@ -50,7 +57,7 @@ async def execute(
     point: ReadPoint,
     limits: LimitConfig,
     deadline: float,
-    sought: Mapping[Digest, Sought] = NOTHING_SOUGHT,
+    sought: Mapping[Digest, KeyLookup] = NOTHING_SOUGHT,
 ) -> QueryResult:
     """Answer ``query`` from the snapshot ``point``; ``deadline`` is a time of the event loop.
     ``sought`` are digests in it that stand for unique keys.
@@ -62,7 +69,7 @@ async def execute(
     """
     check_query(query, limits)
     begin_s = host.steady_s()
-    gather = Gather(host, point, limits, deadline)
+    gather = ScatterGather(host, point, limits, deadline)
     try:
         async with asyncio.timeout_at(deadline):
             if sought:
@@ -88,7 +95,7 @@ async def execute(
     )
 
 
-async def _answer(query: Query, gather: Gather) -> Answer:
+async def _answer(query: Query, gather: ScatterGather) -> ResultBuilder:
     match query:
         case Get():
             return await _get(query, gather)
@@ -111,7 +118,7 @@ async def _answer(query: Query, gather: Gather) -> Answer:
 # Entities
 
 
-async def _get(query: Get, gather: Gather) -> Answer:
+async def _get(query: Get, gather: ScatterGather) -> ResultBuilder:
     """First where a vertex (or an edge of the hinted source) would be, then everywhere."""
     asked = list(dict.fromkeys(query.cids))
     known: dict[Digest, Stored] = {}
@@ -124,7 +131,7 @@ async def _get(query: Get, gather: Gather) -> Answer:
     # A deletion that is known is not looked for elsewhere, and is no row.
     live = [digest for digest in query.cids if digest in known and known[digest].record]
     shown = _as_many_as_fit(live, known, gather)
-    answer = Answer(rows=list(await decode_rows(known[digest] for digest in shown)))
+    answer = ResultBuilder(rows=list(await decode_rows(known[digest] for digest in shown)))
     for place, digest in enumerate(shown):
         answer.found.setdefault(digest, place)
     answer.bound = None if all_located and len(shown) == len(live) else "bytes"
@@ -132,7 +139,10 @@ async def _get(query: Get, gather: Gather) -> Answer:
 
 
 async def _get_at_home(
-    asked: Sequence[Digest], partition: int | None, gather: Gather, known: dict[Digest, Stored]
+    asked: Sequence[Digest],
+    partition: int | None,
+    gather: ScatterGather,
+    known: dict[Digest, Stored],
 ) -> None:
     digests = [digest for digest in asked if digest not in known]
     partitions = None if partition is None else [partition] * len(digests)
@@ -143,7 +153,7 @@ async def _get_at_home(
 
 
 async def _get_anywhere(
-    digests: Sequence[Digest], exact: bool, gather: Gather, known: dict[Digest, Stored]
+    digests: Sequence[Digest], exact: bool, gather: ScatterGather, known: dict[Digest, Stored]
 ) -> bool:
     """False where not all of them could be looked for."""
     located, is_whole = await gather.locate(digests, exact=exact)
@@ -152,7 +162,7 @@ async def _get_anywhere(
 
 
 def _as_many_as_fit(
-    digests: Sequence[Digest], known: dict[Digest, Stored], gather: Gather
+    digests: Sequence[Digest], known: dict[Digest, Stored], gather: ScatterGather
 ) -> Sequence[Digest]:
     size = 0
     for place, digest in enumerate(digests):
@@ -169,7 +179,7 @@ class _Named(NamedTuple):
     version: Stored
 
 
-async def _find(digest: Digest, gather: Gather) -> _Named:
+async def _find(digest: Digest, gather: ScatterGather) -> _Named:
     (stored,) = await gather.records([digest])
     if stored is not None:
         return _Named(gather.home(digest), stored)
@@ -180,7 +190,7 @@ async def _find(digest: Digest, gather: Gather) -> _Named:
     return _Named(located.partition, located.version)
 
 
-async def _history(query: History, gather: Gather) -> Answer:
+async def _history(query: History, gather: ScatterGather) -> ResultBuilder:
     named = await _find(query.digest, gather)
     task = HistoryTask(named.partition, named.version.id, query.limit)
     result = await gather.ask(gather.node_of(named.partition), task, HistoryResult)
@@ -188,7 +198,7 @@ async def _history(query: History, gather: Gather) -> Answer:
     for chunk in in_chunks(result.versions, PAUSE_AFTER):
         rows += [VersionRow(timestamp=each.timestamp, entity=_entity(each)) for each in chunk]
         await asyncio.sleep(0)
-    return Answer(rows=rows, bound=result.bound)
+    return ResultBuilder(rows=rows, bound=result.bound)
 
 
 def _entity(stored: Stored) -> Entity | None:
@@ -197,7 +207,7 @@ def _entity(stored: Stored) -> Entity | None:
     return decode_record(stored.id, stored.timestamp, stored.record)
 
 
-async def _blocks(query: Blocks, gather: Gather) -> Answer:
+async def _blocks(query: Blocks, gather: ScatterGather) -> ResultBuilder:
     """First where each is said to be, or where it would be as the first version of a vertex."""
     asked = dict(zip_longest(query.cids, query.sources))
     places = [gather.home(source or digest) for digest, source in asked.items()]
@@ -210,13 +220,13 @@ async def _blocks(query: Blocks, gather: Gather) -> Answer:
     shown = _as_many_as_fit(found, known, gather)
     is_whole = all_located and len(records) == len(asked) and len(shown) == len(found)
     rows: list[Row] = [BlockRow(digest=one, block=record_block(known[one].record)) for one in shown]
-    return Answer(rows=rows, bound=None if is_whole else "bytes")
+    return ResultBuilder(rows=rows, bound=None if is_whole else "bytes")
 
 
 # Edges of one vertex
 
 
-async def _neighbours(query: Neighbours, gather: Gather) -> Answer:
+async def _neighbours(query: Neighbours, gather: ScatterGather) -> ResultBuilder:
     """Reads the page and one entry more, however many edges there are."""
     after = position_of(query, gather.point.timestamp) or b""
     if not all(await gather.marks([query.vertex], VERTEX)):
@@ -227,7 +237,7 @@ async def _neighbours(query: Neighbours, gather: Gather) -> Answer:
     node = gather.node_of(gather.home(query.vertex))
     result = await gather.expand_some(node, [id_of(query.vertex)], hop, query.limit, after)
     edges, over_size = await _edges_of(result, query.vertex, gather)
-    answer = Answer(rows=list(edges), bound="bytes" if over_size else result.bound)
+    answer = ResultBuilder(rows=list(edges), bound="bytes" if over_size else result.bound)
     position = _position(edges[-1], query) if over_size else result.after
     if position:
         answer.cursor = encode_cursor(query, gather.point.timestamp, position)
@@ -243,7 +253,7 @@ def _position(edge: Entity, query: Neighbours) -> bytes:
 
 
 async def _edges_of(
-    result: ExpandResult, vertex: Digest, gather: Gather
+    result: ExpandResult, vertex: Digest, gather: ScatterGather
 ) -> tuple[list[Entity], bool]:
     """The edges, and whether there was no room for all of them."""
     home = gather.home

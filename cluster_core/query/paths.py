@@ -21,12 +21,12 @@ from cluster_core.graph.cid import cid_text
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.values import INT_MAX, Value
 from cluster_core.scan.plan import ShortestPath
-from cluster_core.scan.results import Answer, PathRow
+from cluster_core.scan.results import PathRow, ResultBuilder
 from cluster_core.scan.scatter_gather import (
     Entries,
     Expansion,
-    Gather,
     Hop,
+    ScatterGather,
     as_edge,
     as_vertex,
     flip,
@@ -62,11 +62,11 @@ class _Step(NamedTuple):
     source: EntityId
 
 
-async def shortest_path(query: ShortestPath, gather: Gather) -> Answer:
+async def shortest_path(query: ShortestPath, gather: ScatterGather) -> ResultBuilder:
     """One row or none."""
     ends = [query.source, query.target]
     if not all(await gather.marks(ends, VERTEX)):
-        return Answer(rows=[])
+        return ResultBuilder(rows=[])
     length: float
     query = msgspec.structs.replace(query, source=id_of(query.source), target=id_of(query.target))
     if query.weight is None:
@@ -78,11 +78,13 @@ async def shortest_path(query: ShortestPath, gather: Gather) -> Answer:
         except _NoWeight as edge:
             raise await _refusal(edge, query.weight, gather) from None
     if path is None:
-        return Answer(rows=[])
+        return ResultBuilder(rows=[])
     return await _answer(query, path, length, gather)
 
 
-async def _answer(query: ShortestPath, path: list[_Step], length: float, gather: Gather) -> Answer:
+async def _answer(
+    query: ShortestPath, path: list[_Step], length: float, gather: ScatterGather
+) -> ResultBuilder:
     """``path`` holds its steps from source to target, each with the vertex that it leaves."""
     vertices = [step.vertex for step in path] + [query.target]
     nodes = await gather.records(vertices, kind=VERTEX)
@@ -96,20 +98,20 @@ async def _answer(query: ShortestPath, path: list[_Step], length: float, gather:
         detail = f"the path is larger than {size_max} bytes"
         raise TooLarge.beyond("query_bytes_max", size_max, detail)
     if not (_all_live(nodes) and _all_live(edges)):
-        return Answer(rows=[])  # an eventual read, which may see an edge before its ends
+        return ResultBuilder(rows=[])  # an eventual read, which may see an edge before its ends
     row = PathRow(
         nodes=[as_vertex(stored) for stored in nodes if stored],
         edges=[as_edge(stored) for stored in edges if stored],
         length=length,
     )
-    return Answer(rows=[row])
+    return ResultBuilder(rows=[row])
 
 
 def _all_live(records: list[Stored | None]) -> bool:
     return all(stored is not None and stored.record for stored in records)
 
 
-def _check_bounds(visited: int, gather: Gather) -> None:
+def _check_bounds(visited: int, gather: ScatterGather) -> None:
     visited_max, scanned_max = gather.limits.query_visited_max, gather.limits.query_scanned_max
     if visited > visited_max:
         detail = f"no path among the first {visited_max} vertices"
@@ -148,7 +150,7 @@ class _Followed:
 class _Side:
     """The search from one end, level by level, each a piece at a time."""
 
-    def __init__(self, start: EntityId, hop: Hop, gather: Gather) -> None:
+    def __init__(self, start: EntityId, hop: Hop, gather: ScatterGather) -> None:
         self._start = start
         self.seen = {start}
         """The vertices of whole levels."""
@@ -220,7 +222,7 @@ class _Side:
         return best
 
 
-async def _fewest_edges(query: ShortestPath, gather: Gather) -> list[_Step] | None:
+async def _fewest_edges(query: ShortestPath, gather: ScatterGather) -> list[_Step] | None:
     """When whole levels a and b were searched without meeting, the distance is more than a + b;
     so the first level that meets the other side ends a shortest path, whichever vertex it is.
 
@@ -284,7 +286,7 @@ class _Dijkstra:
     the queue for each run, however often a hub is expanded and however many edges it has.
     """
 
-    def __init__(self, query: ShortestPath, weight: str, gather: Gather) -> None:
+    def __init__(self, query: ShortestPath, weight: str, gather: ScatterGather) -> None:
         self._query = query
         self._gather = gather
         hop = Hop(direction=query.direction, labels=query.edge_labels, weight=weight)
@@ -385,7 +387,7 @@ def _length_of(total: float) -> float:
     return total if isinstance(total, float) or total <= INT_MAX else float(total)
 
 
-def _check_held(held: int, gather: Gather) -> None:
+def _check_held(held: int, gather: ScatterGather) -> None:
     held_max = gather.limits.query_held_max
     if held > held_max:
         detail = f"no path among the first {held_max} edges and ways"
@@ -408,7 +410,7 @@ class _Turns:
 class _Arcs:
     """The arcs of vertices: of parallel edges the lightest, which is as good as any of them."""
 
-    def __init__(self, hop: Hop, gather: Gather) -> None:
+    def __init__(self, hop: Hop, gather: ScatterGather) -> None:
         self.runs: dict[EntityId, list[list[_Arc]]] = {}
         """Of each vertex that was read to its end, all its arcs, each run sorted."""
         self.held = 0
@@ -487,7 +489,7 @@ def _weight_of(value: Value, edge: EntityId, source: EntityId) -> float:
     return value
 
 
-async def _refusal(found: _NoWeight, name: str, gather: Gather) -> InvalidRequest:
+async def _refusal(found: _NoWeight, name: str, gather: ScatterGather) -> InvalidRequest:
     places = [gather.home(found.source)]
     (stored,) = await gather.records([found.edge], kind=EDGE, partitions=places)
     edge = cid_text(as_edge(stored).digest) if stored and stored.record else "that is gone"

@@ -19,9 +19,9 @@ from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.scan.plan import Traverse
 from cluster_core.scan.predicates import encode_where
 from cluster_core.scan.results import (
-    Answer,
     CountRow,
     GraphRow,
+    ResultBuilder,
     Row,
     TraversedEdge,
     TraversedVertex,
@@ -30,8 +30,8 @@ from cluster_core.scan.scatter_gather import (
     ENTRIES_MAX,
     Entries,
     Expansion,
-    Gather,
     Hop,
+    ScatterGather,
     as_edge,
     as_vertex,
     decode_rows,
@@ -51,7 +51,7 @@ _Link = bytes
 """An edge as it is told from all others: its id and its source's."""
 
 
-async def traverse(query: Traverse, gather: Gather) -> Answer:
+async def traverse(query: Traverse, gather: ScatterGather) -> ResultBuilder:
     """The rows, or as many of them as the limit and the budgets allow."""
     walk = _WALKS[query.return_](query, gather)
     start = list(map(id_of, await _existing(dict.fromkeys(query.start), gather, b"")))
@@ -64,7 +64,7 @@ async def traverse(query: Traverse, gather: Gather) -> Answer:
     return await walk.answer()
 
 
-async def _existing(names: Iterable[Name], gather: Gather, where: bytes) -> list[Name]:
+async def _existing(names: Iterable[Name], gather: ScatterGather, where: bytes) -> list[Name]:
     """Those that are vertices and satisfy ``where``."""
     passed: list[Name] = []
     for chunk in in_chunks(names, SLICE):
@@ -87,7 +87,7 @@ class _Walk(ABC):
     """What all traversals share: what was seen, and the bounds. Where one of them has nothing to do
     at a step (B027), it leaves the method as it is."""
 
-    def __init__(self, query: Traverse, gather: Gather) -> None:
+    def __init__(self, query: Traverse, gather: ScatterGather) -> None:
         self.query = query
         self.gather = gather
         self.seen: set[EntityId] = set()
@@ -121,7 +121,7 @@ class _Walk(ABC):
             await self.take(0)
 
     @abstractmethod
-    async def answer(self) -> Answer:
+    async def answer(self) -> ResultBuilder:
         """What was found."""
 
     async def smallest(self, ids: Iterable[bytes]) -> list[bytes]:
@@ -243,7 +243,7 @@ class _VertexWalk(_Walk):
         for each in await self.smallest(self.passed):
             self.rows.append(_Place(depth, each, home(each), reached[each]))
 
-    async def answer(self) -> Answer:
+    async def answer(self) -> ResultBuilder:
         found, bound = await self.records(VERTEX)
         via = await self._digests([place.link for place, _ in found if place.link])
         rows: list[Row] = []
@@ -253,7 +253,7 @@ class _VertexWalk(_Walk):
                 for place, stored in chunk
             ]
             await self.gather.spend(len(chunk))
-        return Answer(rows=rows, bound=bound)
+        return ResultBuilder(rows=rows, bound=bound)
 
     async def _digests(self, links: Sequence[_Link]) -> dict[_Link, Digest | None]:
         digests = await self.gather.digests(
@@ -266,7 +266,7 @@ class _VertexWalk(_Walk):
 class _CountWalk(_VertexWalk):
     """Vertices are counted, and no record is read for it."""
 
-    def __init__(self, query: Traverse, gather: Gather) -> None:
+    def __init__(self, query: Traverse, gather: ScatterGather) -> None:
         super().__init__(query, gather)
         self._count = 0
 
@@ -277,14 +277,14 @@ class _CountWalk(_VertexWalk):
     async def take(self, depth: int) -> None:
         self._count += len(self.passed)
 
-    async def answer(self) -> Answer:
-        return Answer(rows=[CountRow(count=self._count)], bound=self.gather.bound)
+    async def answer(self) -> ResultBuilder:
+        return ResultBuilder(rows=[CountRow(count=self._count)], bound=self.gather.bound)
 
 
 class _EdgeWalk(_Walk):
     """Rows are edges, by the depth of their far ends and id."""
 
-    def __init__(self, query: Traverse, gather: Gather) -> None:
+    def __init__(self, query: Traverse, gather: ScatterGather) -> None:
         super().__init__(query, gather)
         self._told: set[_Link] = set()
         """Edges of the hops before this one."""
@@ -342,7 +342,7 @@ class _EdgeWalk(_Walk):
             await self.gather.spend(len(chunk))
         return counting
 
-    async def answer(self) -> Answer:
+    async def answer(self) -> ResultBuilder:
         found, bound = await self.records(EDGE)
         rows: list[Row] = []
         for chunk in in_chunks(found, PAUSE_AFTER):
@@ -350,13 +350,13 @@ class _EdgeWalk(_Walk):
                 TraversedEdge(edge=as_edge(stored), depth=place.depth) for place, stored in chunk
             ]
             await self.gather.spend(len(chunk))
-        return Answer(rows=rows, bound=bound)
+        return ResultBuilder(rows=rows, bound=bound)
 
 
 class _GraphWalk(_EdgeWalk):
     """One row: the vertices of the start, the edges, and the vertices at their ends."""
 
-    def __init__(self, query: Traverse, gather: Gather) -> None:
+    def __init__(self, query: Traverse, gather: ScatterGather) -> None:
         super().__init__(query, gather)
         self._start: list[EntityId] = []
 
@@ -364,7 +364,7 @@ class _GraphWalk(_EdgeWalk):
         self._start = start
         await super().begin(start)
 
-    async def answer(self) -> Answer:
+    async def answer(self) -> ResultBuilder:
         half = self.gather.limits.query_bytes_max // 2
         found, bound = await self.records(EDGE, half)
         edges = cast("list[Edge]", await decode_rows(stored for _, stored in found))
@@ -377,7 +377,7 @@ class _GraphWalk(_EdgeWalk):
         whole = [edge for edge in edges if {id_of(edge.source), id_of(edge.target)} <= there]
         if len(records) < len(wanted):
             bound = "bytes"
-        return Answer(rows=[GraphRow(nodes=nodes, edges=whole)], bound=bound)
+        return ResultBuilder(rows=[GraphRow(nodes=nodes, edges=whole)], bound=bound)
 
 
 _WALKS: Final[dict[str, type[_Walk]]] = {

@@ -164,8 +164,8 @@ class Raft:
         """See :meth:`retire`."""
 
         self._peers = Peers(replica, config)
-        founding = Configuration.of(voters, learners) if voters else UNKNOWN
-        self._configurations = ConfigurationLog(configuration or founding)
+        initial_cluster = Configuration.of(voters, learners) if voters else UNKNOWN
+        self._configurations = ConfigurationLog(configuration or initial_cluster)
         for entries in self._log.unapplied():
             self._configurations.append(entries)
         self._take_configuration()

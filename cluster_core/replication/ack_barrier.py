@@ -27,7 +27,7 @@ from typing import Final
 from cluster_core.common.hlc import TIMESTAMP_MAX, HybridClock
 from cluster_core.common.types import NodeId, Timestamp
 
-__all__ = ["HOLD_S_MAX", "Holds", "Reader"]
+__all__ = ["HOLD_S_MAX", "AckBarrier", "Reader"]
 
 HOLD_S_MAX: Final = 2.0
 """No reader holds anything up for longer."""
@@ -36,7 +36,7 @@ Reader = tuple[NodeId, int]
 """The node that reads, and a number that it gives only once."""
 
 
-class Holds:
+class AckBarrier:
     """The holds of one node."""
 
     def __init__(self, clock: HybridClock) -> None:

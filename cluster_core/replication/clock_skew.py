@@ -13,7 +13,7 @@ wall clock with those of its peers, and believes it only while it is no more tha
   we do.
 - A round in which no majority of the present members was heard, this one included if it is one,
   changes nothing: until the first that does a clock gives no wall time at all
-  (:class:`BelievedWall`).
+  (:class:`VerifiedWallClock`).
 - By the same rounds timestamps are judged: a peer's may be a minute ahead of the wall that a
   majority shows (:meth:`~cluster_core.common.hlc.HybridClock.vouch`), so a node whose own clock is an hour
   behind still follows the others. Of two that disagree the later one counts the first time, and the
@@ -47,9 +47,9 @@ from cluster_core.common.supervision import spawn
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 
-__all__ = ["BelievedWall", "ClockWatch"]
+__all__ = ["ClockSkewMonitor", "VerifiedWallClock"]
 
 log = logging.getLogger("kotoba.clock")
 
@@ -82,7 +82,7 @@ class Reading(NamedTuple):
     steady_s: float
 
 
-class BelievedWall:
+class VerifiedWallClock:
     """The port ``Clock`` of a node's timestamps: a wall clock as far as it is believed.
 
     0 until :meth:`believe`.
@@ -111,14 +111,14 @@ class BelievedWall:
         return int(self._believed.wall_ms + (self.steady_s() - self._believed.steady_s) * 1000)
 
 
-class ClockWatch:
+class ClockSkewMonitor:
     """See the module. ``judges()`` are those whose clocks count; ``on_believed`` is called when the
     clock gives wall time for the first time."""
 
     def __init__(
         self,
-        wall: BelievedWall,
-        mesh: Mesh,
+        wall: VerifiedWallClock,
+        rpc: PeerRpc,
         clock: HybridClock,
         *,
         judges: Callable[[], Collection[NodeId]],
@@ -126,7 +126,7 @@ class ClockWatch:
         on_believed: Callable[[], None],
     ) -> None:
         self._wall = wall
-        self._mesh = mesh
+        self._rpc = rpc
         self._clock = clock
         self._judges = judges
         self._offset_ms_max = offset_ms_max
@@ -141,7 +141,7 @@ class ClockWatch:
         self._judged = -math.inf
         """When the round began by which the clock was judged last, in the steady clock's time."""
         self._strayed_ms = 0
-        mesh.handle("clock", self._serve, timeless=True)
+        rpc.handle("clock", self._serve, timeless=True)
         clock.vouch(wall.read().wall_ms)
         self._judge(wall.read(), [])  # a node without peers has nobody to ask
 
@@ -162,14 +162,14 @@ class ClockWatch:
 
     def ahead_ms(self) -> dict[NodeId, int]:
         """The nodes that should lead nothing, and how far their clocks are ahead."""
-        own = {self._mesh.node_id: self._own_ahead_ms} if self._own_ahead_ms else {}
+        own = {self._rpc.node_id: self._own_ahead_ms} if self._own_ahead_ms else {}
         return own | {peer: self._peers[peer] for peer in sorted(self._peers)}
 
     def look(self, now: float) -> None:
         """Ask the peers, now and then, and at every look until the clock is believed; ``now`` is
         the event loop's time."""
         if now >= self._next_round or not self._wall.is_believed:
-            self._next_round = now + ROUND_EVERY_S * max(1, len(self._mesh.peers) / PEERS_PER_S)
+            self._next_round = now + ROUND_EVERY_S * max(1, len(self._rpc.peers) / PEERS_PER_S)
             self._begin_round()
 
     def on_peer_up(self, peer: NodeId) -> None:
@@ -188,7 +188,7 @@ class ClockWatch:
     async def _ask_all(self) -> None:
         reading = self._wall.read()
         judges = self._judges()
-        asked = [self._ask(peer, reading) for peer in sorted(self._mesh.peers) if peer in judges]
+        asked = [self._ask(peer, reading) for peer in sorted(self._rpc.peers) if peer in judges]
         offsets = await asyncio.gather(*asked)
         self._judge(reading, [offset for offset in offsets if offset is not None])
 
@@ -196,9 +196,7 @@ class ClockWatch:
         """By how much, at least, our clock is ahead of that of ``peer``."""
         body = _encode(_Asked(self._own_ahead_ms))
         try:
-            answer = await self._mesh.request(
-                peer, "clock", body, deadline=within(ANSWER_TIMEOUT_S)
-            )
+            answer = await self._rpc.request(peer, "clock", body, deadline=within(ANSWER_TIMEOUT_S))
             return reading.wall_ms - _decode_told(answer).wall_ms
         except (KotobaError, *UNREADABLE):
             return None
@@ -214,7 +212,7 @@ class ClockWatch:
     def _judge(self, reading: Reading, offsets: list[int]) -> None:
         """Believe what the clock said, or not, by what the peers have said."""
         judges = self._judges()
-        heard = len(offsets) + (self._mesh.node_id in judges)
+        heard = len(offsets) + (self._rpc.node_id in judges)
         if 2 * heard <= len(judges) or reading.steady_s < self._judged:
             return
         self._vouch(reading.wall_ms, sorted([0, *offsets]))
@@ -256,5 +254,5 @@ class ClockWatch:
             )
         else:
             log.info("the clock of this node agrees with its peers' again")
-        for peer in sorted(self._mesh.peers):
-            self._mesh.tell(peer, "clock", _encode(_Asked(ahead_ms)))
+        for peer in sorted(self._rpc.peers):
+            self._rpc.tell(peer, "clock", _encode(_Asked(ahead_ms)))

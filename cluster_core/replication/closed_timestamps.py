@@ -44,7 +44,7 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 
 __all__ = ["NOTHING_CLOSED", "ClosedTimestamps", "Point", "Said"]
 
@@ -90,9 +90,9 @@ _decode = msgspec.msgpack.Decoder(list[Said]).decode
 class ClosedTimestamps:
     """What is closed in each partition, as far as this node knows. See the module."""
 
-    def __init__(self, host: ReplicationHost, mesh: Mesh, clock: HybridClock) -> None:
+    def __init__(self, host: ReplicationHost, rpc: PeerRpc, clock: HybridClock) -> None:
         self._host = host
-        self._mesh = mesh
+        self._rpc = rpc
         self._clock = clock
         self._applied: dict[GroupId, Point] = {}
         """The newest whose index is applied here; of a group without a replica here the newest."""
@@ -101,7 +101,7 @@ class ClosedTimestamps:
         self._outgoing: dict[Replica, Point] = {}
         """Closed between two ticks, and not told yet."""
         self._waiting: list[asyncio.Future[None]] = []
-        mesh.handle_at_once("closed", self._serve_closed)
+        rpc.handle_at_once("closed", self._serve_closed)
 
     # Asking.
 
@@ -189,7 +189,7 @@ class ClosedTimestamps:
 
     def _tell(self) -> None:
         outgoing, self._outgoing = self._outgoing, {}
-        for peer in sorted(self._mesh.peers):
+        for peer in sorted(self._rpc.peers):
             said = [
                 (replica.group, point.timestamp, point.last_index)
                 for replica, point in outgoing.items()
@@ -200,7 +200,7 @@ class ClosedTimestamps:
 
     def tell(self, peer: NodeId, closed: list[Said]) -> None:
         """Without a beat."""
-        self._mesh.tell(peer, "closed", _encode(closed))
+        self._rpc.tell(peer, "closed", _encode(closed))
 
     def of_led(self) -> list[Said]:
         """What is closed in the groups that are led here: every peer is told, also one without a

@@ -31,7 +31,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import ReplicationConfig
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.ports import DATA, RAFT, Engine, Random, Scan
 from cluster_core.common.supervision import report_failure, spawn
 from cluster_core.common.types import GroupId, NodeId, ReplicaId, Timestamp, title_of
@@ -40,12 +40,12 @@ from cluster_core.graph.events import EventType
 from cluster_core.raft.messages import CHECKPOINT
 from cluster_core.raft.quorum import VoteResult
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.mvcc_gc import KeptSieve
+from cluster_core.replication.mvcc_gc import RetainedVersionFilter
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.storage import keys
 
-__all__ = ["Comparison"]
+__all__ = ["ConsistencyChecker"]
 
 log = logging.getLogger("kotoba.comparison")
 
@@ -99,14 +99,14 @@ _decode_verdict: Final = msgspec.msgpack.Decoder(_Verdict).decode
 _decode_groups: Final = msgspec.msgpack.Decoder(list[GroupId]).decode
 
 
-class Comparison:
+class ConsistencyChecker:
     """See the module. ``rebuild(replica, target)`` brings a snapshot from a leader;
     ``publish(type, node, group)`` reports ReplicaDiverged and ReplicaRebuilt."""
 
     def __init__(
         self,
         host: ReplicationHost,
-        mesh: Mesh,
+        rpc: PeerRpc,
         engine: Engine,
         config: ReplicationConfig,
         random: Random,
@@ -114,7 +114,7 @@ class Comparison:
         publish: Callable[[EventType, NodeId, GroupId], None],
     ) -> None:
         self._host = host
-        self._mesh = mesh
+        self._rpc = rpc
         self._engine = engine
         self._config = config
         self._random = random
@@ -138,10 +138,10 @@ class Comparison:
         """Checkpoints that were read here since the start."""
         host.on_checkpoint = self._open
         host.on_difference = self._distrust
-        mesh.handle("compare.report", self._serve_report)
-        mesh.handle("compare.verdict", self._serve_verdict)
-        mesh.handle("compare.rebuild", self._serve_rebuild)
-        mesh.handle("compare.distrusted", self._serve_distrusted)
+        rpc.handle("compare.report", self._serve_report)
+        rpc.handle("compare.verdict", self._serve_verdict)
+        rpc.handle("compare.rebuild", self._serve_rebuild)
+        rpc.handle("compare.distrusted", self._serve_distrusted)
 
     # Life.
 
@@ -159,7 +159,7 @@ class Comparison:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._read_all())
-                looks = Looks(LOOK_S)
+                looks = Ticker(LOOK_S)
                 while True:
                     await looks.next()
                     try:
@@ -253,7 +253,7 @@ class Comparison:
     async def _read(self, reading: _Reading) -> bytes:
         """The digest of what is kept. Raises what ends the scan, or this replica."""
         replica, of_all = reading.replica, sha256()
-        keeps = KeptSieve(self._engine, replica.group, reading.horizon)
+        keeps = RetainedVersionFilter(self._engine, replica.group, reading.horizon)
         work = 0.0
         while pairs := reading.scan.fetch():
             for key, value in pairs:
@@ -280,7 +280,7 @@ class Comparison:
                     self._note(leader, report)
                 elif leader is not None:
                     body = _encode(report)
-                    await self._mesh.request(
+                    await self._rpc.request(
                         leader, "compare.report", body, deadline=within(ASK_TIMEOUT_S)
                     )
                 return
@@ -334,7 +334,7 @@ class Comparison:
                     await self._quarantine(verdict)
                 elif node is not None:
                     body = _encode(verdict)
-                    await self._mesh.request(
+                    await self._rpc.request(
                         node, "compare.verdict", body, deadline=within(ASK_TIMEOUT_S)
                     )
                 return
@@ -392,7 +392,7 @@ class Comparison:
             self._withdraw(replica)
         elif replica.leader is not None:
             body = _encode((group, replica.id))
-            self._mesh.tell(replica.leader, "compare.rebuild", body)
+            self._rpc.tell(replica.leader, "compare.rebuild", body)
 
     def _hand_over(self, replica: Replica) -> None:
         """To a voter that agrees with the quorum."""
@@ -400,7 +400,7 @@ class Comparison:
         own = digests.get(replica.id)
         for voter in replica.raft.voters:
             node = replica.members.get(voter)
-            if node in self._mesh.peers and digests.get(voter, own) != own:
+            if node in self._rpc.peers and digests.get(voter, own) != own:
                 self._host.transfer(replica, node)
                 return
         replica.raft.step_down()
@@ -431,8 +431,8 @@ class Comparison:
         if own != self._known.get(self._host.node_id, frozenset()) or (
             self._looks % TELL_EVERY == 0
         ):
-            for peer in sorted(self._mesh.peers):
-                self._mesh.tell(peer, "compare.distrusted", _encode(sorted(own)))
+            for peer in sorted(self._rpc.peers):
+                self._rpc.tell(peer, "compare.distrusted", _encode(sorted(own)))
         self._learn(self._host.node_id, own)
 
     async def _serve_distrusted(self, peer: NodeId, body: bytes) -> bytes:

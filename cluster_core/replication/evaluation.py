@@ -267,8 +267,8 @@ class Evaluation:
     def _take(self, intent: Intent) -> None:
         self._intents[intent.transaction] = intent
         self.locks.acquire(intent.locks, (intent.begin, intent.transaction))
-        if intent.premises is not None:
-            self.held[intent.transaction] = (intent, Footprint(intent.premises))
+        if intent.read_set is not None:
+            self.held[intent.transaction] = (intent, Footprint(intent.read_set))
 
     def _drop(self, intent: Intent) -> None:
         self._intents.pop(intent.transaction, None)

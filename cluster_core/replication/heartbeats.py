@@ -37,9 +37,9 @@ from cluster_core.replication.closed_timestamps import ClosedTimestamps, Said
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 
-__all__ = ["Beats"]
+__all__ = ["CoalescedHeartbeats"]
 
 FAR_TICKS: Final = 3
 """Between two beats to a node that has no vote in what this one leads, nor the other way round: a
@@ -64,7 +64,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(_Beat).decode
 
 
-class Beats:
+class CoalescedHeartbeats:
     """See the module.
 
     ``first_number`` is above all that an earlier life of this node gave. ``asked(number)`` is told
@@ -75,7 +75,7 @@ class Beats:
     def __init__(
         self,
         host: ReplicationHost,
-        mesh: Mesh,
+        rpc: PeerRpc,
         clock: HybridClock,
         leaders: ConfirmedLeaders,
         closed: ClosedTimestamps,
@@ -85,7 +85,7 @@ class Beats:
         heard: Callable[[NodeId, int, Timestamp], None],
     ) -> None:
         self._host = host
-        self._mesh = mesh
+        self._rpc = rpc
         self._clock = clock
         self._leaders = leaders
         self._closed = closed
@@ -103,7 +103,7 @@ class Beats:
         by this, and wakes when it changes."""
         self._near: dict[NodeId, tuple[int, int, bool]] = {}
         """Whether each peer is, by these versions of our table and its own."""
-        mesh.handle_at_once("beat", self._hear)
+        rpc.handle_at_once("beat", self._hear)
         host.members_heard = self.members_heard
         host.on_tick = self._tick
 
@@ -119,7 +119,7 @@ class Beats:
         """Of the other members of a group that is led here: those that follow, and those that are
         not to be reached (:meth:`Raft.tick`)."""
         following, absent = [], []
-        peers, term = self._mesh.peers, replica.raft.term
+        peers, term = self._rpc.peers, replica.raft.term
         for other, node in replica.members.items():
             if other == replica.id:
                 continue
@@ -177,7 +177,7 @@ class Beats:
         self._of_late = None
         self._asked(self._number)
         version, closed = self._leaders.look(), self._closed.of_led()
-        for peer in sorted(self._mesh.peers):
+        for peer in sorted(self._rpc.peers):
             if self._number - self._sent.get(peer, 0) >= self._ticks_to(peer):
                 self._sent[peer] = self._number
                 self._say(peer, version, closed)
@@ -209,7 +209,7 @@ class Beats:
             closed,
             self._leaders.table_of(version, known),
         )
-        self._mesh.tell(peer, "beat", _encode(beat))
+        self._rpc.tell(peer, "beat", _encode(beat))
 
     def _ticks_to(self, peer: NodeId) -> int:
         """Between two beats to ``peer``."""
@@ -234,7 +234,7 @@ class Beats:
     # Hearing.
 
     def _hear(self, peer: NodeId, request_id: int, body: bytes) -> None:
-        if peer not in self._mesh.peers:
+        if peer not in self._rpc.peers:
             return  # as of Raft's messages, what is left of a broken stream
         beat = _decode(body)
         self._leaders.learn(peer, beat.version, beat.table)

@@ -28,7 +28,7 @@ from types import TracebackType
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Looks
+from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.metrics import Durations
 from cluster_core.common.ports import RAFT, Batch, Engine, Random
@@ -44,12 +44,12 @@ from cluster_core.errors import (
 )
 from cluster_core.raft import Configuration, LostEntries, Ready, SnapshotNeeded
 from cluster_core.raft.messages import Message, Vote
-from cluster_core.replication.ack_barrier import Holds
+from cluster_core.replication.ack_barrier import AckBarrier
 from cluster_core.replication.failover import Failover
 from cluster_core.replication.replica import Replica, Room
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
-from cluster_core.storage.cache import Warm
+from cluster_core.storage.cache import RecordCache
 
 __all__ = ["CEILING_KEY", "ReplicationHost"]
 
@@ -134,8 +134,8 @@ class ReplicationHost:
         self.joining: dict[GroupId, Replica] = {}
         """Those that were added to their group and do not have its state yet."""
         self._withdrawn: dict[GroupId, Replica] = {}
-        self.holds = Holds(clock)
-        self.warm: Final = Warm(engine, config.storage.warm_bytes_max)
+        self.holds = AckBarrier(clock)
+        self.record_cache: Final = RecordCache(engine, config.storage.warm_bytes_max)
         self.storage_error: KotobaError | None = None
         self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), ())
         """Of a group that is led here: who follows, and who is out of reach (:meth:`Raft.tick`)."""
@@ -187,33 +187,33 @@ class ReplicationHost:
         group: GroupId,
         replica: ReplicaId,
         members: dict[ReplicaId, NodeId],
-        founding: Configuration,
+        initial_cluster: Configuration,
     ) -> None:
         """Bring this node's replica of ``group`` to life from what the engine holds."""
         assert self.find(group) is None, "a node has one replica of a group"
-        self._take_in(self._replica(group, replica, members, founding))
+        self._take_in(self._replica(group, replica, members, initial_cluster))
 
     def _replica(
         self,
         group: GroupId,
         own: ReplicaId,
         members: dict[ReplicaId, NodeId],
-        founding: Configuration,
+        initial_cluster: Configuration,
         before: Replica | None = None,
     ) -> Replica:
-        self.warm.begin(group)
+        self.record_cache.begin(group)
         replica = Replica(
             group=group,
             replica=own,
             members=members,
-            founding=founding,
+            initial_cluster=initial_cluster,
             engine=self._engine,
             clock=self._clock,
             config=self._config.raft,
             random=self._random,
             mark=self.mark,
             holds=self.holds,
-            warm=self.warm,
+            record_cache=self.record_cache,
             before=before,
         )
         replica.holds_writes = self.holds_writes
@@ -271,7 +271,7 @@ class ReplicationHost:
         """A snapshot has replaced ``replica``, durably: another one goes on with its Raft."""
         self.discard(replica)
         renewed = self._replica(
-            replica.group, replica.id, replica.members, replica.founding, before=replica
+            replica.group, replica.id, replica.members, replica.initial_cluster, before=replica
         )
         renewed.raft.restore(configuration)
         assert renewed.applied == renewed.raft.applied, "as it was applied at the snapshot's index"
@@ -649,7 +649,7 @@ class ReplicationHost:
     async def _tick_forever(self) -> None:
         """A loop that was held up (or a stopped process that woke up) does not tick in a burst: it
         would call elections for time in which nobody could be heard."""
-        ticks = Looks(self._config.raft.tick_ms / 1000)
+        ticks = Ticker(self._config.raft.tick_ms / 1000)
         while True:
             self.delays.add(await ticks.next())
             self._tick(asyncio.get_running_loop().time())

@@ -14,7 +14,7 @@ import msgspec
 
 from cluster_core.common.types import EntityId, GroupId, Name, Timestamp, id_of
 from cluster_core.graph.parts import LockKind
-from cluster_core.graph.read_set import Premises
+from cluster_core.graph.read_set import ReadSet
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
 
@@ -35,12 +35,12 @@ class Intent(msgspec.Struct, array_like=True, gc=False):
     detach: EntityId = b""
     """A vertex of which all edges go when the transaction commits, in entries of their own
     (``txn/detach.py``): the intent stays until they are gone."""
-    premises: Premises | None = None
+    read_set: ReadSet | None = None
     """What nobody may touch until the decision (``txn/read_validation.py``)."""
 
     @property
     def only_reads(self) -> bool:
-        return self.premises is not None and not self.writes
+        return self.read_set is not None and not self.writes
 
     @property
     def only_holds(self) -> bool:

@@ -14,9 +14,9 @@ from cluster_core.common.types import GroupId
 from cluster_core.raft.messages import Entry, HardState
 from cluster_core.storage import keys
 
-__all__ = ["FOUNDING_TERM", "LogStore", "first_entry"]
+__all__ = ["INITIAL_TERM", "LogStore", "first_entry"]
 
-FOUNDING_TERM: Final = 1
+INITIAL_TERM: Final = 1
 """Of an entry with which a log begins before anybody leads."""
 
 _HEAD: Final = Struct(">QQ")
@@ -33,7 +33,7 @@ _decode_hard_state = msgspec.msgpack.Decoder(HardState).decode
 
 
 def first_entry(
-    group: GroupId, data: bytes, term: int = FOUNDING_TERM
+    group: GroupId, data: bytes, term: int = INITIAL_TERM
 ) -> Iterator[tuple[bytes, bytes]]:
     """What is stored of a log that begins with an entry on which all of its members have agreed
     before any of them leads. Nobody campaigns in its term any more."""

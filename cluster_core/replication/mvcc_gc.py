@@ -26,7 +26,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock
 from cluster_core.common.ports import DATA, RAFT, Batch, Engine
 from cluster_core.common.supervision import report_failure
@@ -40,7 +40,16 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
 
-__all__ = ["Collection", "KeptSieve", "Pinned", "Retention", "Sieve", "kept_pairs", "pin", "pinned"]
+__all__ = [
+    "GcPass",
+    "MvccGarbageCollector",
+    "Pinned",
+    "RetainedVersionFilter",
+    "VersionFilter",
+    "kept_pairs",
+    "pin",
+    "pinned",
+]
 
 log = logging.getLogger("kotoba.history")
 
@@ -93,7 +102,7 @@ def pin(draft: Draft, group: GroupId, lowest: Pinned) -> None:
     draft.note_timed(is_timed=lowest.floor is not None)
 
 
-class Sieve:
+class VersionFilter:
     """Tells of the pairs of a versioned table, given in key order, which are kept."""
 
     __slots__ = ("_done", "_oldest")
@@ -120,13 +129,13 @@ def kept_pairs(engine: Engine, group: GroupId, horizon: Timestamp) -> Iterator[t
     """All pairs of a group that are kept at ``horizon``, in key order, however far its collection
     has come: what two replicas with the same applied index have in common."""
     prefix = keys.group_prefix(group)
-    keeps = KeptSieve(engine, group, horizon)
+    keeps = RetainedVersionFilter(engine, group, horizon)
     for key, value in engine.scan(DATA, prefix, keys.after(prefix)):
         if keeps(key, value):
             yield key, value
 
 
-class KeptSieve:
+class RetainedVersionFilter:
     """Tells of all pairs of a group, given in key order, which are kept at ``horizon``. Those of a
     scan that was opened in the past too, as long as nothing above ``horizon`` is collected.
 
@@ -137,7 +146,7 @@ class KeptSieve:
         self._engine = engine
         self._group = group
         self._horizon = horizon
-        self._sieve = Sieve(horizon)
+        self._sieve = VersionFilter(horizon)
 
     def __call__(self, key: bytes, value: bytes) -> bool:
         table = key[2:3]
@@ -159,7 +168,7 @@ class KeptSieve:
         return self._engine.get(DATA, pointer) == entity
 
 
-class Collection:
+class GcPass:
     """One pass over a replica's tables, below one horizon; in steps, so that it can pause."""
 
     def __init__(self, engine: Engine, group: GroupId, horizon: Timestamp) -> None:
@@ -199,7 +208,7 @@ class Collection:
 
     def _sift(self, batch: Batch, table: bytes) -> None:
         prefix = keys.table_prefix(self._group, table)
-        sieve = Sieve(self.horizon, self._done)
+        sieve = VersionFilter(self.horizon, self._done)
         self._above = (b"", frozenset())
         tombstone = b""  # waits for the versions below it to be given up with it
         begin = self._position
@@ -251,7 +260,7 @@ class Collection:
         return version in self._above[1]
 
 
-class Retention:
+class MvccGarbageCollector:
     """Moves the horizons of the partitions that are led here, and collects in all that are here."""
 
     def __init__(
@@ -273,7 +282,7 @@ class Retention:
 
     async def run(self) -> None:
         """Look after all partitions until cancelled."""
-        looks = Looks(LOOK_EVERY_S)
+        looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
             for replica in list(self._host.replicas.values()):
@@ -312,7 +321,7 @@ class Retention:
         if replica.horizon <= self._collected(replica.group):
             self._done[replica.group] = done
             return
-        collection = Collection(self._engine, replica.group, replica.horizon)
+        collection = GcPass(self._engine, replica.group, replica.horizon)
         mode = replica.mode
         while self._host.replicas.get(replica.group) is replica and replica.failed is None:
             if replica.mode is not mode or not mode.collects:

@@ -28,7 +28,7 @@ from cluster_core.raft import (
     decode_configuration,
 )
 from cluster_core.raft.messages import CHECKPOINT, CONFIGURATION, Entry
-from cluster_core.replication.ack_barrier import Holds
+from cluster_core.replication.ack_barrier import AckBarrier
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.evaluation import HISTORY, Draft, Evaluation
 from cluster_core.replication.intents import IntentIndex, decode_intent
@@ -36,7 +36,7 @@ from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.mode import Mode, decode_mode, mode_key, read_mode
 from cluster_core.replication.waiters import Waiters
 from cluster_core.storage import keys
-from cluster_core.storage.cache import Warm
+from cluster_core.storage.cache import RecordCache
 
 __all__ = [
     "APPLIED_STATE",
@@ -107,14 +107,14 @@ class Replica:
         group: GroupId,
         replica: ReplicaId,
         members: dict[ReplicaId, NodeId],
-        founding: Configuration,
+        initial_cluster: Configuration,
         engine: Engine,
         clock: HybridClock,
         config: RaftConfig,
         random: Random,
         mark: Callable[[Replica], None],
-        holds: Holds,
-        warm: Warm,
+        holds: AckBarrier,
+        record_cache: RecordCache,
         before: Replica | None = None,
     ) -> None:
         self.group = group
@@ -132,13 +132,13 @@ class Replica:
         self.dedupe_refused: frozenset[bytes] = frozenset()
         """Whose requests are not remembered, as the last sweep found it (``txn/idempotency.py``)."""
         self._engine = engine
-        self._warm = warm
+        self._record_cache = record_cache
         self._clock = clock
         self._mark = mark
         self._applied_key = keys.state(group, APPLIED_STATE)
         self._configuration_key = keys.state(group, CONFIGURATION_STATE)
         self._highest_key = keys.state(group, HIGHEST_STATE)
-        self.founding = founding
+        self.initial_cluster = initial_cluster
         self.applied, self.applied_timestamp = read_applied(engine, group)
         self.horizon: Timestamp = 0
         """Below it the past is not kept any more (``mvcc_gc.py``)."""
@@ -176,16 +176,16 @@ class Replica:
         value = self._engine.get(DATA, keys.state(self.group, HISTORY))
         self.horizon = 0 if value is None else int.from_bytes(value, "big")
         value = self._engine.get(DATA, self._highest_key)
-        founding = max(self.founding.members, default=0)
-        self.highest_id = founding if value is None else int.from_bytes(value, "big")
+        initial_cluster = max(self.initial_cluster.members, default=0)
+        self.highest_id = initial_cluster if value is None else int.from_bytes(value, "big")
 
     def _start_raft(self, config: RaftConfig, random: Random) -> Raft:
         stored = self._engine.get(DATA, self._configuration_key)
         return Raft(
             group=self.group,
             replica=self.id,
-            voters=self.founding.voters,
-            learners=self.founding.learners,
+            voters=self.initial_cluster.voters,
+            learners=self.initial_cluster.learners,
             configuration=None if stored is None else decode_configuration(stored),
             hard_state=self.log.hard_state(),
             log=self.log,
@@ -501,7 +501,7 @@ class Replica:
         batch.put(DATA, *applied_state(self.group, self.applied - 1, self.applied_timestamp))
         batch.ingest(table)
         self.tables_applied += 1
-        self._warm.begin(self.group)
+        self._record_cache.begin(self.group)
 
     def _apply_configuration(self, batch: Batch, data: bytes) -> None:
         batch.put(DATA, self._configuration_key, data)
@@ -512,7 +512,7 @@ class Replica:
         for transaction, commit in command.carried_out:
             self._carry_out(batch, transaction, commit)
         written, values = command.puts[::2], command.puts[1::2]
-        self._warm.forget(self.group, written + command.deletes)
+        self._record_cache.forget(self.group, written + command.deletes)
         batch.put_all(DATA, written, values)
         for at, key in enumerate(written):
             if key[2] == _RECORD:
@@ -527,7 +527,7 @@ class Replica:
                 self.records.pop(key, None)
         for begin, end in command.cleared:
             batch.delete_range(DATA, begin, end)
-            self._warm.begin(self.group)
+            self._record_cache.begin(self.group)
         if command.prepared:
             self._index_intents(command)
         for transaction, commit in command.resolved:
@@ -552,7 +552,7 @@ class Replica:
             batch.put(RAFT, keys.distrusted(self.group), self.applied.to_bytes(8, "big"))
             return
         written, values = intent.committed(self.group, commit)
-        self._warm.forget(self.group, written[: len(intent.writes)])
+        self._record_cache.forget(self.group, written[: len(intent.writes)])
         batch.put_all(DATA, written, values)
 
     def _index_intents(self, command: Command) -> None:

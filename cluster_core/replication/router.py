@@ -12,7 +12,7 @@ from cluster_core.errors import NoLeader, NotFound, OutcomeUnknown, RetryError, 
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.topology.placement.table import GroupTable
 
 __all__ = ["Router", "confirm"]
@@ -28,10 +28,10 @@ class Router:
     """
 
     def __init__(
-        self, host: ReplicationHost, mesh: Mesh, tables: dict[GroupId, GroupTable]
+        self, host: ReplicationHost, rpc: PeerRpc, tables: dict[GroupId, GroupTable]
     ) -> None:
         self.host = host
-        self.mesh = mesh
+        self.rpc = rpc
         self.tables = tables
         self._hints: dict[GroupId, NodeId] = {}
         self.claims: dict[GroupId, NodeId] = {}
@@ -39,7 +39,7 @@ class Router:
         fails, and only another request brings it back."""
         self._electorates: dict[GroupId, tuple[GroupTable, frozenset[NodeId]]] = {}
         """With the table that each follows from."""
-        mesh.handle("leader_of", self._serve_leader_of)
+        rpc.handle("leader_of", self._serve_leader_of)
 
     @property
     def node_id(self) -> NodeId:
@@ -151,7 +151,7 @@ class Router:
             try:
                 body = group.to_bytes(2, "big")
                 soon = min(within(1.0), deadline)
-                answer = await self.mesh.request(node, "leader_of", body, deadline=soon)
+                answer = await self.rpc.request(node, "leader_of", body, deadline=soon)
             except (RetryError, OutcomeUnknown):
                 continue
             if answer:

@@ -34,7 +34,7 @@ from cluster_core.errors import (
 )
 from cluster_core.raft.messages import Message
 
-__all__ = ["Mesh", "PromptHandler", "RequestHandler", "decoded", "read_answer"]
+__all__ = ["PeerRpc", "PromptHandler", "RequestHandler", "decoded", "read_answer"]
 
 log = logging.getLogger("kotoba.mesh")
 
@@ -88,7 +88,7 @@ _Answer = TypeVar("_Answer")
 
 
 def decoded(answer: bytes, decode: Callable[[bytes], _Answer]) -> _Answer:
-    """What :meth:`Mesh.request` has brought. Raises OutcomeUnknown where that cannot be read."""
+    """What :meth:`PeerRpc.request` has brought. Raises OutcomeUnknown where that cannot be read."""
     try:
         return decode(answer)
     except UNREADABLE:
@@ -98,7 +98,7 @@ def decoded(answer: bytes, decode: Callable[[bytes], _Answer]) -> _Answer:
 def read_answer(
     answer: asyncio.Future[bytes], decode: Callable[[bytes], _Answer]
 ) -> _Answer | None:
-    """What came of :meth:`Mesh.ask`; None for a failure, and for what cannot be read."""
+    """What came of :meth:`PeerRpc.ask`; None for a failure, and for what cannot be read."""
     if answer.cancelled() or answer.exception() is not None:
         return None
     try:
@@ -107,7 +107,7 @@ def read_answer(
         return None
 
 
-class Mesh:
+class PeerRpc:
     """This node's side of the peer mesh, above a :class:`~cluster_core.common.ports.Transport`.
 
     ``on_messages(peer, messages)`` gets the Raft messages. A request is answered by the handler

@@ -10,7 +10,7 @@ import msgspec
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import EntityId, Name, NodeId, Timestamp
 from cluster_core.graph.indexes import IndexDefinition
-from cluster_core.storage.cache import Warm
+from cluster_core.storage.cache import RecordCache
 
 __all__ = ["QueryHost", "ReadAgain", "ReadPoint"]
 
@@ -49,7 +49,7 @@ class QueryHost(Protocol):
     def engine(self) -> Engine: ...
 
     @property
-    def warm(self) -> Warm: ...
+    def record_cache(self) -> RecordCache: ...
 
     def steady_s(self) -> float:
         """Of the port ``Clock``."""

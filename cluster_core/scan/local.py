@@ -19,7 +19,7 @@ from cluster_core.scan.host import QueryHost, ReadAgain, ReadPoint
 from cluster_core.scan.local_expand import expand
 from cluster_core.scan.local_lookup import history, load, locate, owners
 from cluster_core.scan.local_scan import count, scan
-from cluster_core.scan.task_context import Work
+from cluster_core.scan.task_context import TaskContext
 from cluster_core.scan.tasks import (
     Again,
     Budget,
@@ -61,7 +61,7 @@ async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget
         if index is not None:
             await host.wait_applied(partition, index)
     try:
-        result = await _run(task, Work(host, point, budget, unsettled))
+        result = await _run(task, TaskContext(host, point, budget, unsettled))
     except StorageDamaged as error:  # this server is about to give up its replicas
         raise NoLeader(f"the store of {host.node_id} is damaged; ask again") from error
     if replicas != [host.require_history(partition, point.timestamp) for partition in partitions]:
@@ -69,7 +69,7 @@ async def run_task(task: Task, host: QueryHost, point: ReadPoint, budget: Budget
     return result
 
 
-async def _run(task: Task, work: Work) -> Result:
+async def _run(task: Task, work: TaskContext) -> Result:
     match task:
         case LoadTask():
             return await load(task, work)

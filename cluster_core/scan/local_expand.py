@@ -10,14 +10,14 @@ from cluster_core.common.types import ID_BYTES, EntityId, GroupId, group_of
 from cluster_core.graph.records import record_properties
 from cluster_core.graph.values import Value
 from cluster_core.scan.predicates import Predicate, predicate
-from cluster_core.scan.task_context import PAUSE_AFTER, Work
+from cluster_core.scan.task_context import PAUSE_AFTER, TaskContext
 from cluster_core.scan.tasks import Adjacency, ExpandResult, ExpandTask, as_weight
 from cluster_core.storage import keys
 from cluster_core.storage.cache import EVERY_LABEL, Labels, Run, span_of
 
 __all__ = ["expand"]
 
-WARM_LIMIT_MIN: Final = 256
+CACHE_LIMIT_MIN: Final = 256
 """Who wants fewer entries, for a page, gets them from the engine: no whole list is read for it."""
 
 _BLOCK: Final = 64 * ID_BYTES
@@ -26,7 +26,7 @@ _SPLIT: Final = {
 }
 
 
-async def expand(task: ExpandTask, work: Work) -> ExpandResult:
+async def expand(task: ExpandTask, work: TaskContext) -> ExpandResult:
     await work.settle_each(task.partitions, task.vertices)
     held = {partition: set(work.host.detaching(partition)) for partition in work.unsettled}
     result = await _Piece(task, work).read()
@@ -39,7 +39,7 @@ async def expand(task: ExpandTask, work: Work) -> ExpandResult:
 
 
 async def _settle_far_ends(
-    held: dict[int, set[EntityId]], work: Work, result: ExpandResult
+    held: dict[int, set[EntityId]], work: TaskContext, result: ExpandResult
 ) -> bool:
     """Wait where an edge was met that goes with the vertex at its other end. True: read again.
 
@@ -78,7 +78,7 @@ class _Piece:
     """The entries that a task asks for, up to its limit: the same from warm lists as from the
     engine. Far end and edge are in the entry itself, so no record is read."""
 
-    def __init__(self, task: ExpandTask, work: Work) -> None:
+    def __init__(self, task: ExpandTask, work: TaskContext) -> None:
         self._task = task
         self._work = work
         self._labels = _labels(task)
@@ -91,19 +91,21 @@ class _Piece:
 
     async def read(self) -> ExpandResult:
         """The hot loop of traversals: a warm list costs no await, and no step for each edge."""
-        task, work, warm = self._task, self._work, self._work.host.warm
+        task, work, record_cache = self._task, self._work, self._work.host.record_cache
         columns = [self._ins] * task.inward + [self._outs] * task.outward
         for index, vertex in enumerate(task.vertices):
             group = group_of(task.partitions[index])
             for column in columns:
-                room, pairs_read, runs = self._room, warm.pairs_read, None
-                if task.limit >= WARM_LIMIT_MIN:
-                    runs = warm.edges(group, column.table, vertex, self._labels, work.timestamp)
-                work.unpaused += 1 + warm.pairs_read - pairs_read
+                room, pairs_read, runs = self._room, record_cache.pairs_read, None
+                if task.limit >= CACHE_LIMIT_MIN:
+                    runs = record_cache.edges(
+                        group, column.table, vertex, self._labels, work.timestamp
+                    )
+                work.unpaused += 1 + record_cache.pairs_read - pairs_read
                 if runs is None:
                     whole = await self._take_stored(column, group, vertex)
                 else:
-                    whole = self._take_warm(column, vertex, runs)
+                    whole = self._take_cached(column, vertex, runs)
                 column.counts.append(room - self._room)
                 if not whole:
                     return self._result(index + 1, index)
@@ -117,7 +119,7 @@ class _Piece:
         after = self._after if self._room < self._task.limit else b""
         return ExpandResult(0, ins, outs, next_, after, self._bound)
 
-    def _take_warm(self, column: _Column, vertex: EntityId, runs: tuple[Run, ...]) -> bool:
+    def _take_cached(self, column: _Column, vertex: EntityId, runs: tuple[Run, ...]) -> bool:
         """False where the piece ends before they do."""
         work = self._work
         for run in runs:
@@ -212,7 +214,7 @@ def _without(vertex: EntityId, fars: bytes, edges: bytes) -> tuple[bytes, bytes]
     return b"".join(far for far, _ in others), b"".join(edge for _, edge in others)
 
 
-async def _read_out_records(task: ExpandTask, work: Work, outs: Adjacency) -> None:
+async def _read_out_records(task: ExpandTask, work: TaskContext, outs: Adjacency) -> None:
     """Filter the entries of OUT by their edges' records, which are in the same partition."""
     holds = predicate(task.where)
     places = [p for p, n in zip(task.partitions, outs.counts, strict=False) for _ in range(n)]

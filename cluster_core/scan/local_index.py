@@ -22,7 +22,7 @@ from cluster_core.graph.values import Value
 from cluster_core.scan.ordering import COMPLEMENT, compile_order
 from cluster_core.scan.plan import OrderBy
 from cluster_core.scan.ranges import is_single_value
-from cluster_core.scan.task_context import Work
+from cluster_core.scan.task_context import TaskContext
 from cluster_core.scan.tasks import Access
 from cluster_core.storage import keys
 
@@ -55,7 +55,7 @@ class IndexRefused(Exception):
     """The property index does not serve here: take the label index."""
 
 
-def _require_usable(access: Access, partition: int, work: Work) -> None:
+def _require_usable(access: Access, partition: int, work: TaskContext) -> None:
     value = work.engine.get(DATA, keys.index_definition(group_of(partition), access.index))
     definition = None if value is None else decode_definition(value)
     if (
@@ -66,7 +66,9 @@ def _require_usable(access: Access, partition: int, work: Work) -> None:
         raise IndexRefused
 
 
-def entry_batches(access: Access, kind: int, partition: int, work: Work) -> Iterator[list[bytes]]:
+def entry_batches(
+    access: Access, kind: int, partition: int, work: TaskContext
+) -> Iterator[list[bytes]]:
     """The keys of all entries that ``access`` names, in the order of the index."""
     for begin, end in _entry_ranges(access, kind, partition):
         yield from _entries(access, begin, end, partition, work)
@@ -88,7 +90,7 @@ def _entry_ranges(access: Access, kind: int, partition: int) -> Iterator[tuple[b
 
 
 def _entries(
-    access: Access, begin: bytes, end: bytes, partition: int, work: Work
+    access: Access, begin: bytes, end: bytes, partition: int, work: TaskContext
 ) -> Iterator[list[bytes]]:
     is_checked = not access.index
     for read, visible in work.batches(begin, end):
@@ -115,7 +117,7 @@ def label_of(entry: bytes) -> str:
 
 
 def ids_in_place(
-    access: Access, kind: int, partition: int, after: EntityId, work: Work
+    access: Access, kind: int, partition: int, after: EntityId, work: TaskContext
 ) -> Iterator[list[EntityId]]:
     """The ids above ``after``, in ascending order."""
     if access.index and not (len(access.ranges) == 1 and is_single_value(access.ranges[0])):
@@ -129,7 +131,7 @@ def ids_in_place(
 
 
 def _sorted(
-    access: Access, kind: int, partition: int, after: EntityId, work: Work
+    access: Access, kind: int, partition: int, after: EntityId, work: TaskContext
 ) -> Iterator[list[EntityId]]:
     found: list[EntityId] = []
     for entries in entry_batches(access, kind, partition, work):
@@ -145,7 +147,7 @@ def _sorted(
 
 
 def rows_in_order(
-    access: Access, kind: int, order: OrderBy, partition: int, after: bytes, work: Work
+    access: Access, kind: int, order: OrderBy, partition: int, after: bytes, work: TaskContext
 ) -> Iterator[Row | None]:
     """Entities in the order of the index's property, those whose place lies behind ``after``."""
     here = partition.to_bytes(2, "big")
@@ -178,7 +180,7 @@ def rows_in_order(
 
 
 def _load(
-    access: Access, partition: int, key: bytes, entity: EntityId, work: Work
+    access: Access, partition: int, key: bytes, entity: EntityId, work: TaskContext
 ) -> tuple[bytes, bytes] | None:
     """The entity of an entry. A read that does not wait for what is under way may find that it has
     moved on to another value, where it is met again."""
@@ -189,7 +191,9 @@ def _load(
     return pair
 
 
-def value_of(access: Access, partition: int, key: bytes, entity: EntityId, work: Work) -> Value:
+def value_of(
+    access: Access, partition: int, key: bytes, entity: EntityId, work: TaskContext
+) -> Value:
     """The value of an entity that the index has under ``key``."""
     pair = _load(access, partition, key, entity, work)
     if pair is None:
@@ -198,7 +202,7 @@ def value_of(access: Access, partition: int, key: bytes, entity: EntityId, work:
 
 
 def values_forwards(
-    access: Access, kind: int, partition: int, first: bytes, work: Work
+    access: Access, kind: int, partition: int, first: bytes, work: TaskContext
 ) -> Iterator[tuple[bytes, list[EntityId]]]:
     """(value, ids) ascending from ``first``. A value with many entities comes in pieces, except
     a cut one, which comes whole, since its entities have yet to be sorted."""
@@ -225,7 +229,7 @@ def values_forwards(
 
 
 def _values_backwards(
-    access: Access, kind: int, partition: int, first: bytes, work: Work
+    access: Access, kind: int, partition: int, first: bytes, work: TaskContext
 ) -> Iterator[tuple[bytes, list[EntityId]]]:
     """As :func:`values_forwards`, descending. Each value is looked for from behind, and its
     entities are then read forwards, by id: 20 us a value more than forwards."""

@@ -15,7 +15,7 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.graph.unique import DROPPED, index_of, lock_of
-from cluster_core.scan.task_context import Work, fitting
+from cluster_core.scan.task_context import TaskContext, fitting
 from cluster_core.scan.tasks import (
     HistoryResult,
     HistoryTask,
@@ -37,7 +37,7 @@ _BURST: Final = 64
 """Look-ups between two looks at whether it is time to pause."""
 
 
-async def load(task: LoadTask, work: Work) -> LoadResult:
+async def load(task: LoadTask, work: TaskContext) -> LoadResult:
     """Entities by first CID, at about 6 us each, or versions, at 15."""
     if task.exact:
         # The CID of a version that an undecided transaction wrote is on nobody's list of locks.
@@ -87,7 +87,7 @@ def _add_wanted(task: LoadTask, result: LoadResult, stored: Stored | None) -> in
     return 0
 
 
-async def owners(task: OwnersTask, work: Work) -> LoadResult:
+async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
     """None for a key that nobody has. Raises Unavailable where its index is dropped."""
     await work.settle_each(task.partitions, [lock_of(key) for key in task.keys])
     result = LoadResult(0)
@@ -103,7 +103,7 @@ async def owners(task: OwnersTask, work: Work) -> LoadResult:
     return result
 
 
-async def locate(task: LocateTask, work: Work) -> LocateResult:
+async def locate(task: LocateTask, work: TaskContext) -> LocateResult:
     """An entity lives in one partition, so what one of them knows is not looked for in the next."""
     found: list[Located] = []
     missing = list(dict.fromkeys(task.digests))
@@ -117,7 +117,7 @@ async def locate(task: LocateTask, work: Work) -> LocateResult:
 
 
 async def _locate_in(
-    partition: int, digests: list[Digest], exact: bool, work: Work, found: list[Located]
+    partition: int, digests: list[Digest], exact: bool, work: TaskContext, found: list[Located]
 ) -> list[Digest]:
     """Appends to ``found``; returns what this partition does not know."""
     missing = []
@@ -131,7 +131,7 @@ async def _locate_in(
     return missing
 
 
-async def _named(partition: int, digest: Digest, exact: bool, work: Work) -> Stored | None:
+async def _named(partition: int, digest: Digest, exact: bool, work: TaskContext) -> Stored | None:
     """The entity, or the version, that ``digest`` names here; see :class:`LocateTask`."""
     stored = await work.read_settled(partition, digest)
     if stored is None:
@@ -143,7 +143,9 @@ async def _named(partition: int, digest: Digest, exact: bool, work: Work) -> Sto
     return await _version(partition, stored.id, digest, work)
 
 
-async def _version(partition: int, entity: EntityId, version: Digest, work: Work) -> Stored | None:
+async def _version(
+    partition: int, entity: EntityId, version: Digest, work: TaskContext
+) -> Stored | None:
     """The version ``version`` of ``entity``, unless it is newer than the read or not kept."""
     for timestamp, record in versions(work.engine, keys.entity(group_of(partition), entity)):
         await work.spend(1)
@@ -154,7 +156,7 @@ async def _version(partition: int, entity: EntityId, version: Digest, work: Work
     return None
 
 
-async def history(task: HistoryTask, work: Work) -> HistoryResult:
+async def history(task: HistoryTask, work: TaskContext) -> HistoryResult:
     """The versions, newest first; bound ``history`` where the older ones are not kept any more.
 
     Kept are those above the horizon and the newest below it, however far this replica's collection

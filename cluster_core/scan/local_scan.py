@@ -28,7 +28,7 @@ from cluster_core.scan.local_index import (
 )
 from cluster_core.scan.ordering import compile_order, order_key
 from cluster_core.scan.plan import GROUP_BY_LABEL, GROUP_BY_SOURCE, GROUP_BY_TARGET
-from cluster_core.scan.task_context import PAUSE_AFTER, Work, fitting, weight_of
+from cluster_core.scan.task_context import PAUSE_AFTER, TaskContext, fitting, weight_of
 from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
 from cluster_core.storage import keys
 
@@ -46,7 +46,7 @@ def scan_position(partition: int, entity: Name) -> bytes:
     return _pack_u16(partition) + entity[:ID_BYTES]
 
 
-async def scan(task: ScanTask, work: Work) -> ScanResult:
+async def scan(task: ScanTask, work: TaskContext) -> ScanResult:
     """The first rows after a position."""
     try:
         return await _scan(task, work)
@@ -57,13 +57,13 @@ async def scan(task: ScanTask, work: Work) -> ScanResult:
         return result
 
 
-async def _scan(task: ScanTask, work: Work) -> ScanResult:
+async def _scan(task: ScanTask, work: TaskContext) -> ScanResult:
     if task.access.ordered:
         return await _scan_along_index(task, work)
     return await (_scan_ordered(task, work) if task.order_by else _scan_in_place(task, work))
 
 
-async def _scan_in_place(task: ScanTask, work: Work) -> ScanResult:
+async def _scan_in_place(task: ScanTask, work: TaskContext) -> ScanResult:
     fits = fitting(task.kind, task.labels, task.where)
     result = ScanResult(0, [])
     size = 0
@@ -102,7 +102,7 @@ def _after_in(partition: int, after: bytes) -> EntityId | None:
 
 
 def _in_place(
-    task: ScanTask, partition: int, after: EntityId, work: Work
+    task: ScanTask, partition: int, after: EntityId, work: TaskContext
 ) -> Iterator[tuple[list[tuple[bytes, bytes]], EntityId]]:
     """Entities by id, those above ``after``; each time with the id up to which all were told, if
     there was any."""
@@ -125,7 +125,7 @@ def _stored(key: bytes, record: bytes) -> Stored:
     return Stored(keys.entity_id(key), keys.split_version(key)[1], record)
 
 
-async def _scan_ordered(task: ScanTask, work: Work) -> ScanResult:
+async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
     """Keeps the best rows, and throws the worst away when they are twice as many as are wanted."""
     fits = fitting(task.kind, task.labels, task.where)
     best = _Best(task.limit + 1, work.budget.bytes)
@@ -146,7 +146,7 @@ async def _scan_ordered(task: ScanTask, work: Work) -> ScanResult:
 
 
 def _in_any_order(
-    access: Access, kind: int, partition: int, work: Work
+    access: Access, kind: int, partition: int, work: TaskContext
 ) -> Iterator[list[tuple[bytes, bytes]]]:
     if not access.label:
         begin = keys.table_prefix(group_of(partition), keys.ENTITY)
@@ -159,7 +159,7 @@ def _in_any_order(
         yield [pair for pair in found if pair is not None]
 
 
-async def _scan_along_index(task: ScanTask, work: Work) -> ScanResult:
+async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
     """The index has the order of the query: each partition is read only as far as its rows are
     among the first of all."""
     result = ScanResult(0, [])
@@ -196,7 +196,7 @@ async def _scan_along_index(task: ScanTask, work: Work) -> ScanResult:
 
 
 async def _next_fitting(
-    stream: Iterator[Row | None], fits: Callable[[bytes], bool], work: Work
+    stream: Iterator[Row | None], fits: Callable[[bytes], bool], work: TaskContext
 ) -> Row | None:
     """The next row; None at the end, or when the budget is spent."""
     for row in stream:
@@ -257,7 +257,7 @@ class _Best:
         )
 
 
-async def count(task: CountTask, work: Work) -> CountResult:
+async def count(task: CountTask, work: TaskContext) -> CountResult:
     try:
         return await _count(task, work)
     except IndexRefused:
@@ -267,7 +267,7 @@ async def count(task: CountTask, work: Work) -> CountResult:
         return result
 
 
-async def _count(task: CountTask, work: Work) -> CountResult:
+async def _count(task: CountTask, work: TaskContext) -> CountResult:
     """Where the index alone knows how many there are, 1 us each; where records are read, 8."""
     groups = _Groups(task.groups_max, work.budget.bytes)
     enter = _enter_entries if task.access.counts(task.group_by) else _enter_records
@@ -320,7 +320,9 @@ class _Groups:
         return [(self._values[key], self._counts[key]) for key in sorted(self._counts)]
 
 
-def _enter_records(task: CountTask, partition: int, groups: _Groups, work: Work) -> Iterator[None]:
+def _enter_records(
+    task: CountTask, partition: int, groups: _Groups, work: TaskContext
+) -> Iterator[None]:
     """As all generators here: it never waits, and yields often."""
     fits = fitting(task.kind, task.labels, task.where)
     for pairs in _in_any_order(task.access, task.kind, partition, work):
@@ -331,7 +333,9 @@ def _enter_records(task: CountTask, partition: int, groups: _Groups, work: Work)
         yield
 
 
-def _enter_entries(task: CountTask, partition: int, groups: _Groups, work: Work) -> Iterator[None]:
+def _enter_entries(
+    task: CountTask, partition: int, groups: _Groups, work: TaskContext
+) -> Iterator[None]:
     if task.group_by == task.access.property_name:
         yield from _enter_values(task, partition, groups, work)
         return
@@ -344,7 +348,9 @@ def _enter_entries(task: CountTask, partition: int, groups: _Groups, work: Work)
         yield
 
 
-def _enter_values(task: CountTask, partition: int, groups: _Groups, work: Work) -> Iterator[None]:
+def _enter_values(
+    task: CountTask, partition: int, groups: _Groups, work: TaskContext
+) -> Iterator[None]:
     """One entity tells the value of all that are under one key, unless it is cut."""
     access = task.access
     for key, entities in values_forwards(access, task.kind, partition, b"", work):

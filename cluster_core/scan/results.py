@@ -11,12 +11,12 @@ from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.values import Value
 
 __all__ = [
-    "Answer",
     "BlockRow",
     "CountRow",
     "GraphRow",
     "PathRow",
     "QueryResult",
+    "ResultBuilder",
     "Row",
     "ServedConsistency",
     "Statistics",
@@ -136,7 +136,7 @@ class QueryResult(msgspec.Struct, frozen=True, kw_only=True):
         return max(self.timestamp, self.asked_session)
 
 
-class Answer(msgspec.Struct, kw_only=True):
+class ResultBuilder(msgspec.Struct, kw_only=True):
     """A :class:`QueryResult` before the time and the statistics are known."""
 
     rows: list[Row]

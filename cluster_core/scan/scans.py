@@ -17,8 +17,8 @@ from cluster_core.scan.local_scan import scan_position
 from cluster_core.scan.ordering import compile_order, order_key
 from cluster_core.scan.plan import Count, FindEdges, FindNodes
 from cluster_core.scan.predicates import encode_where
-from cluster_core.scan.results import Answer, CountRow
-from cluster_core.scan.scatter_gather import Gather, decode_rows, in_chunks
+from cluster_core.scan.results import CountRow, ResultBuilder
+from cluster_core.scan.scatter_gather import ScatterGather, decode_rows, in_chunks
 from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import Access, CountResult, CountTask, ScanResult, ScanTask, Stored
 
@@ -32,7 +32,7 @@ class _Found(NamedTuple):
     size: int
 
 
-async def find(query: FindNodes | FindEdges, gather: Gather) -> Answer:
+async def find(query: FindNodes | FindEdges, gather: ScatterGather) -> ResultBuilder:
     """One page. What a node holds back lies behind its last row, so rows of others that lie
     behind that wait for the next page."""
     place_of = _placing(query, gather)
@@ -57,11 +57,11 @@ async def find(query: FindNodes | FindEdges, gather: Gather) -> Answer:
     if query.order_by and bound == "scanned":
         # The best rows of those that were looked at; there is no place to go on from.
         page, _ = _page(found, query.limit, gather.limits.query_bytes_max)
-        return Answer(rows=[each.entity for each in page], bound=bound)
+        return ResultBuilder(rows=[each.entity for each in page], bound=bound)
     horizon = min(horizons) if horizons else None
     ready = [each for each in found if horizon is None or each.place <= horizon]
     page, cut = _page(ready, query.limit, gather.limits.query_bytes_max)
-    answer = Answer(rows=[each.entity for each in page])
+    answer = ResultBuilder(rows=[each.entity for each in page])
     if cut or horizon is not None:
         last = _position(page[-1].entity, gather) if page else b""
         if not cut and horizon is not None and not query.order_by:
@@ -88,14 +88,14 @@ def _first_bound(results: list[ScanResult]) -> str | None:
     return "scanned" if "scanned" in bounds else (bounds[0] if bounds else None)
 
 
-def _placing(query: FindNodes | FindEdges, gather: Gather) -> Callable[[Entity], bytes]:
+def _placing(query: FindNodes | FindEdges, gather: ScatterGather) -> Callable[[Entity], bytes]:
     if not query.order_by:
         return lambda entity: _position(entity, gather)
     order = compile_order(query.order_by)
     return lambda entity: _ordered(order(entity.properties), _position(entity, gather))
 
 
-def _position(entity: Entity, gather: Gather) -> bytes:
+def _position(entity: Entity, gather: ScatterGather) -> bytes:
     home = gather.home(entity.source if isinstance(entity, Edge) else entity.digest)
     return scan_position(home, entity.digest)
 
@@ -105,7 +105,7 @@ def _ordered(key: bytes, position: bytes) -> bytes:
     return key + position[2:] + position[:2]
 
 
-async def _begin(query: FindNodes | FindEdges, gather: Gather) -> bytes:
+async def _begin(query: FindNodes | FindEdges, gather: ScatterGather) -> bytes:
     """The place after which the page begins.
 
     A cursor names an entity, whatever the order: the key that places it can be as large as its
@@ -125,7 +125,9 @@ async def _begin(query: FindNodes | FindEdges, gather: Gather) -> bytes:
     return _ordered(compile_order(query.order_by)(entity.properties), position)
 
 
-async def _scan_all(query: FindNodes | FindEdges, gather: Gather, after: bytes) -> list[ScanResult]:
+async def _scan_all(
+    query: FindNodes | FindEdges, gather: ScatterGather, after: bytes
+) -> list[ScanResult]:
     if isinstance(query, FindNodes):
         kind, labels = VERTEX, list(query.labels)
     else:
@@ -143,18 +145,18 @@ async def _scan_all(query: FindNodes | FindEdges, gather: Gather, after: bytes) 
     return [result for _, result in asked]
 
 
-def _access(query: FindNodes | FindEdges | Count, gather: Gather) -> Access:
+def _access(query: FindNodes | FindEdges | Count, gather: ScatterGather) -> Access:
     timestamp = gather.point.timestamp
     usable = [one for one in gather.host.indexes() if one.since <= timestamp]
     return choose_access(query, usable)
 
 
-def _note_index(gather: Gather, access: Access, refused: bool) -> None:
+def _note_index(gather: ScatterGather, access: Access, refused: bool) -> None:
     gather.index = access.label if refused else access.name
 
 
 async def id_range(
-    gather: Gather, kind: int, partition: int, after: EntityId, last: EntityId
+    gather: ScatterGather, kind: int, partition: int, after: EntityId, last: EntityId
 ) -> list[Stored]:
     """The entities of one partition with ``after < id <= last``. Meant for very short ranges.
 
@@ -171,7 +173,7 @@ async def id_range(
     return found
 
 
-async def count(query: Count, gather: Gather) -> Answer:
+async def count(query: Count, gather: ScatterGather) -> ResultBuilder:
     """A truncated count is a lower bound."""
     kind = VERTEX if query.of == "nodes" else EDGE
     labels = list(query.labels) if query.label is None else [query.label]
@@ -203,6 +205,8 @@ async def count(query: Count, gather: Gather) -> Answer:
         raise TooLarge.beyond("query_bytes_max", size_max, detail)
     bound = "scanned" if "scanned" in bounds else None
     if query.group_by is None:
-        return Answer(rows=[CountRow(count=sum(n for _, n in counts.values()))], bound=bound)
+        return ResultBuilder(rows=[CountRow(count=sum(n for _, n in counts.values()))], bound=bound)
     ordered = sorted(counts.items(), key=lambda item: (-item[1][1], item[0]))
-    return Answer(rows=[CountRow(count=n, group=value) for _, (value, n) in ordered], bound=bound)
+    return ResultBuilder(
+        rows=[CountRow(count=n, group=value) for _, (value, n) in ordered], bound=bound
+    )

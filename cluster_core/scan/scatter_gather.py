@@ -48,8 +48,8 @@ __all__ = [
     "ENTRIES_MAX",
     "Entries",
     "Expansion",
-    "Gather",
     "Hop",
+    "ScatterGather",
     "as_edge",
     "as_vertex",
     "decode_rows",
@@ -115,7 +115,7 @@ def in_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:
         yield chunk
 
 
-class Gather:
+class ScatterGather:
     """The reads of one query, and what they have cost."""
 
     def __init__(
@@ -422,7 +422,7 @@ class Expansion:
 
     def __init__(
         self,
-        gather: Gather,
+        gather: ScatterGather,
         vertices: Iterable[EntityId],
         hop: Hop,
         consume: Callable[[Entries], None],

@@ -22,7 +22,7 @@ from cluster_core.scan.tasks import Budget, Stored
 from cluster_core.storage import keys
 from cluster_core.storage.mvcc import last_value
 
-__all__ = ["PAUSE_AFTER", "Work", "fitting", "weight_of"]
+__all__ = ["PAUSE_AFTER", "TaskContext", "fitting", "weight_of"]
 
 PAUSE_AFTER: Final = 500
 """Stored pairs between two pauses: at 3 to 5 us for a record that is decoded, some 2 ms."""
@@ -31,7 +31,7 @@ _PAIR_BYTES: Final = 2048
 _pack_u64: Final = Struct(">Q").pack
 
 
-class Work:
+class TaskContext:
     """What one task has spent, and what it may."""
 
     __slots__ = (
@@ -110,7 +110,7 @@ class Work:
     def read(self, partition: int, name: Name) -> Stored | None:
         """The entity at the read's timestamp; a deletion has no record, and below the horizon it is
         none: this replica may have collected it, or not."""
-        found = self.host.warm.record(group_of(partition), name, self.timestamp)
+        found = self.host.record_cache.record(group_of(partition), name, self.timestamp)
         if found is None or not self._is_of(partition, name, found[1]):
             return None
         if not found[1] and found[0] <= self.host.horizon(partition):

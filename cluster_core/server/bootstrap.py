@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import Acquaintances, Known
+from cluster_core.catalog.member_directory import KnownMembers, MemberDirectory
 from cluster_core.catalog.members import Members
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import within
@@ -22,8 +22,14 @@ from cluster_core.common.types import NodeName
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, OutcomeUnknown, Refused, RetryError, Unreachable
 from cluster_core.jobs.rebalance.local_replicas import first_records, newcomer_records
-from cluster_core.topology.membership.bootstrap import Forming, Founding, Join, Profile, form
-from cluster_core.topology.membership.members import founding_members
+from cluster_core.topology.membership.bootstrap import (
+    Bootstrap,
+    InitialCluster,
+    Join,
+    Profile,
+    form,
+)
+from cluster_core.topology.membership.members import initial_members
 
 __all__ = ["JOIN", "admit", "enter"]
 
@@ -37,8 +43,8 @@ JOIN_AGAIN_S: Final = 0.5
 class _Admission(msgspec.Struct, array_like=True, frozen=True):
     """What a newcomer has to know before it says hello."""
 
-    founding: Founding
-    known: Known
+    initial_cluster: InitialCluster
+    known: KnownMembers
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -49,7 +55,7 @@ OnProblem = Callable[[KotobaError | str | None], None]
 
 
 async def enter(
-    forming: Forming,
+    bootstrap: Bootstrap,
     own: Profile,
     *,
     identity: Identity,
@@ -57,31 +63,31 @@ async def enter(
     transport: Transport,
     on_problem: OnProblem,
     raise_format: Callable[[int], None],
-) -> Founding:
+) -> InitialCluster:
     """The cluster that this store belongs to from now on, persisted. ``on_problem`` is told what is
     in the way, as long as something is. Raises what the store raises."""
     while True:
         found = await form(
-            forming,
+            bootstrap,
             config=config,
             transport=transport,
             persist=identity.propose,
             on_problem=on_problem,
         )
-        if isinstance(found, Founding):
-            known = Known(founding_members(found))
+        if isinstance(found, InitialCluster):
+            known = KnownMembers(initial_members(found))
             await identity.enter(found, known, first_records(found, own.node_id))
             return found
-        applicant = msgspec.structs.replace(own, supported_version=forming.protocols.newest)
+        applicant = msgspec.structs.replace(own, supported_version=bootstrap.protocols.newest)
         admission = await _ask(found, applicant, transport, on_problem)
         if admission is not None:
             member = admission.known.members.of_store(own.store_id)
             assert member is not None, "who lets us in knows us"
             raise_format(admission.known.members.cluster_version)
             await identity.enter(
-                admission.founding, admission.known, newcomer_records(member.number)
+                admission.initial_cluster, admission.known, newcomer_records(member.number)
             )
-            return admission.founding
+            return admission.initial_cluster
         await asyncio.sleep(JOIN_AGAIN_S)
 
 
@@ -107,13 +113,13 @@ async def admit(
     body: bytes,
     certified: NodeName | None,
     *,
-    founding: Founding,
+    initial_cluster: InitialCluster,
     members: Members,
-    acquaintances: Acquaintances,
+    member_directory: MemberDirectory,
 ) -> bytes:
     """Answer a store that asks to join, at a member. Raises a KotobaError to refuse it."""
     profile = _decode_profile(body)
     if certified not in (None, profile.node_id):
         raise Refused(f"the certificate is that of {certified}, not of {profile.node_id}")
     await members.join(profile, within(JOIN_TIMEOUT_S))
-    return _encode(_Admission(founding, acquaintances.known()))
+    return _encode(_Admission(initial_cluster, member_directory.known()))

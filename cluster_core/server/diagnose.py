@@ -24,9 +24,9 @@ from cluster_core.server.diagnostics import Facts, PartitionFacts, Report, Surro
 from cluster_core.server.health import leaders_of, members_status, replication_lag_ms
 from cluster_core.server.redundancy import redundancy_of
 from cluster_core.server.repair import damage_in
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.server import Server
 
-__all__ = ["Examination"]
+__all__ = ["Diagnostics"]
 
 ANSWERS_S: Final = 1.5
 """A node that is silent for a second is known to be: nobody waits for it at all."""
@@ -39,12 +39,12 @@ _decode_report: Final = msgspec.msgpack.Decoder(Report).decode
 T = TypeVar("T")
 
 
-class Examination:
+class Diagnostics:
     """See the module. ``wall`` is the clock of the machine, whether it is believed or not."""
 
     def __init__(
         self,
-        node: ClusterNode,
+        node: Server,
         wall: Clock,
         surroundings: Callable[[], Surroundings],
         own_damage: Callable[[], DamageStatus | None],
@@ -53,7 +53,7 @@ class Examination:
         self._wall = wall
         self._surroundings = surroundings
         self._own_damage = own_damage
-        node.mesh.handle(_REPORT, self._serve, timeless=True)
+        node.rpc.handle(_REPORT, self._serve, timeless=True)
 
     async def facts(self) -> Facts:
         """Of this moment."""
@@ -66,17 +66,17 @@ class Examination:
         leaders, redundancy = leaders_of(node), redundancy_of(node)
         leader = node.router.leader(META_GROUP)
         reports = {node.node_id: self._report(), **{peer: one for peer, (one, _) in told.items()}}
-        recorded = damage_in(node.acquaintances.members, self._wall.wall_ms())
+        recorded = damage_in(node.member_directory.members, self._wall.wall_ms())
         return Facts(
             own=node.node_id,
-            entrance=node.acquaintances.place_of(node.node_id).for_peers,
+            entrance=node.member_directory.place_of(node.node_id).for_peers,
             members=members_status(node).members,
             leader=None if leader is None or node.liveness.state(leader) == "failed" else leader,
-            replication_factor=node.founding.replication_factor,
+            replication_factor=node.initial_cluster.replication_factor,
             clock_offset_ms_max=node.config.replication.clock_offset_ms_max,
             partitions=[
                 PartitionFacts(partition, leaders[group], node.tables[group].voter_nodes)
-                for partition in range(node.founding.partition_count)
+                for partition in range(node.initial_cluster.partition_count)
                 for group in (group_of(partition),)
             ],
             under_replicated={group - 1 for group in redundancy.under_replicated},
@@ -86,7 +86,7 @@ class Examination:
             reports=reports,
             damage=[one.damage for one in reports.values() if one.damage is not None] + recorded,
             clocks={node.node_id: (0, 0), **{peer: ahead for peer, (_, ahead) in told.items()}},
-            timekeepers=node.acquaintances.members.timekeepers,
+            timekeepers=node.member_directory.members.timekeepers,
             rebalancing=rebalancing,
             indexes=indexes or (),
             restore=node.restores.known(),
@@ -104,7 +104,7 @@ class Examination:
         )
 
     async def _ask_peers(self, deadline: float) -> dict[NodeId, tuple[Report, tuple[int, int]]]:
-        peers = sorted(self._node.mesh.peers)
+        peers = sorted(self._node.rpc.peers)
         answers = await asyncio.gather(
             *(_in_time(self._ask(peer, deadline), deadline) for peer in peers)
         )
@@ -113,7 +113,7 @@ class Examination:
     async def _ask(self, peer: NodeId, deadline: float) -> tuple[Report, tuple[int, int]]:
         """What it says, and by how much its wall clock is ahead: at least, and at most."""
         asked = self._wall.wall_ms()
-        answer = await self._node.mesh.request(peer, _REPORT, b"", deadline=deadline)
+        answer = await self._node.rpc.request(peer, _REPORT, b"", deadline=deadline)
         answered, report = self._wall.wall_ms(), _decode_report(answer)
         return report, (report.wall_ms - answered, report.wall_ms - asked)
 
@@ -122,7 +122,7 @@ class Examination:
 
     def _report(self) -> Report:
         node = self._node
-        members, damage = node.acquaintances.members.present, self._own_damage()
+        members, damage = node.member_directory.members.present, self._own_damage()
         return Report(
             version=VERSION,
             wall_ms=self._wall.wall_ms(),

@@ -21,9 +21,9 @@ from cluster_core.common.types import NodeId
 from cluster_core.errors import StorageFull
 from cluster_core.graph.events import EventType
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 
-__all__ = ["StorageWatch"]
+__all__ = ["DiskMonitor"]
 
 
 TELL_AGAIN: Final = 25
@@ -39,7 +39,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(_Told).decode
 
 
-class StorageWatch:
+class DiskMonitor:
     """See the module. ``publish(type, node, detail)`` reports StorageFull and StorageRecovered;
     ``was_full`` is what was reported last of this node, before its store was opened again."""
 
@@ -47,14 +47,14 @@ class StorageWatch:
         self,
         engine: Engine,
         host: ReplicationHost,
-        mesh: Mesh,
+        rpc: PeerRpc,
         publish: Callable[[EventType, NodeId, str], None],
         *,
         was_full: bool,
     ) -> None:
         self._engine = engine
         self._host = host
-        self._mesh = mesh
+        self._rpc = rpc
         self._publish = publish
         self._peers: dict[NodeId, _Told] = {}
         self._broken: dict[NodeId, float] = {}
@@ -65,7 +65,7 @@ class StorageWatch:
         self._looks = 0
         self._reported = {host.node_id} if was_full else set()
         """The nodes whose disks are full as far as was published."""
-        mesh.handle("storage", self._serve)
+        rpc.handle("storage", self._serve)
 
     @property
     def state(self) -> StorageState:
@@ -104,10 +104,10 @@ class StorageWatch:
         if self._looks % TELL_AGAIN == 0:
             self._told.clear()
         word = _encode(_Told(self.state, self._host.storage_error is None))
-        for peer in sorted(self._mesh.peers):
+        for peer in sorted(self._rpc.peers):
             if self._told.get(peer) != word:
                 self._told[peer] = word
-                self._mesh.tell(peer, "storage", word)
+                self._rpc.tell(peer, "storage", word)
         self._note(self._host.node_id, self.state)
         self._host.set_full(self.without_room)
 

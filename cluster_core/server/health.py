@@ -40,14 +40,14 @@ from cluster_core.common.types import (
 from cluster_core.errors import NotFound
 from cluster_core.server.redundancy import meta_voters, redundancy_of
 from cluster_core.server.repair import damage_in
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.server import Server
 from cluster_core.topology.membership.members import Member
 from cluster_core.topology.placement.distribution import DistributionStats, distribution
 from cluster_core.topology.placement.layout import Layout
 from cluster_core.topology.placement.table import GroupTable
 
 __all__ = [
-    "Observed",
+    "ServerView",
     "cautions_of",
     "distribution_of",
     "health_of",
@@ -60,7 +60,7 @@ __all__ = [
 ]
 
 
-class Observed(NamedTuple):
+class ServerView(NamedTuple):
     """What there is to look at: ``founded`` is None until there is a cluster, and ``trouble`` then
     says why, as far as it is known. ``engine`` is None before the store is open, and while there is
     no room to open it (``waits_for_room``)."""
@@ -68,7 +68,7 @@ class Observed(NamedTuple):
     node_id: NodeName
     config: ClusterConfig
     engine: Engine | None
-    founded: ClusterNode | None
+    founded: Server | None
     trouble: str | None
     waits_for_room: bool = False
     failing_tasks: Sequence[TaskStatus] = ()
@@ -81,7 +81,7 @@ class Observed(NamedTuple):
         own = [] if self.own_damage is None else [self.own_damage]
         if self.founded is None:
             return own
-        members, now_ms = self.founded.acquaintances.members, wall_of(self.founded.clock.latest)
+        members, now_ms = self.founded.member_directory.members, wall_of(self.founded.clock.latest)
         return [one for one in own if one.state != "repairing"] + damage_in(members, now_ms)
 
     @property
@@ -103,14 +103,14 @@ class Observed(NamedTuple):
         return self.founded is not None and self.founded.host.storage_error is None
 
 
-def status_of(cluster: Observed) -> ClusterStatus:
+def status_of(cluster: ServerView) -> ClusterStatus:
     node = cluster.founded
     if node is None:
-        return _status_before_founding(cluster)
+        return _status_before_bootstrap(cluster)
     meta = node.host.replicas.get(META_GROUP)
     leader = node.router.leader(META_GROUP)
     return ClusterStatus(
-        cluster_id=node.founding.cluster_id,
+        cluster_id=node.initial_cluster.cluster_id,
         node_id=name_of(node.node_id),
         version=VERSION,
         leader=None if leader is None else name_of(leader),
@@ -126,7 +126,7 @@ def status_of(cluster: Observed) -> ClusterStatus:
     )
 
 
-def _status_before_founding(cluster: Observed) -> ClusterStatus:
+def _status_before_bootstrap(cluster: ServerView) -> ClusterStatus:
     return ClusterStatus(
         cluster_id=None,
         node_id=cluster.node_id,
@@ -161,9 +161,9 @@ def _status_before_founding(cluster: Observed) -> ClusterStatus:
     )
 
 
-def leaders_of(node: ClusterNode) -> dict[int, NodeId | None]:
+def leaders_of(node: Server) -> dict[int, NodeId | None]:
     """The leader of each partition's group. A leader that is known to be gone leads nothing."""
-    count = node.founding.partition_count
+    count = node.initial_cluster.partition_count
     leaders = {group_of(p): _leader_of(node, group_of(p)) for p in range(count)}
     return {
         group: leader if leader is None or node.liveness.state(leader) != "failed" else None
@@ -171,20 +171,20 @@ def leaders_of(node: ClusterNode) -> dict[int, NodeId | None]:
     }
 
 
-def _leader_of(node: ClusterNode, group: int) -> NodeId | None:
+def _leader_of(node: Server, group: int) -> NodeId | None:
     leader, claimant = node.router.leader(group), node.router.claims.get(group)
     if leader is None and group not in node.host.replicas and claimant in node.peers_up:
         return claimant
     return leader
 
 
-def _membership(node: ClusterNode) -> MembershipStatus:
+def _membership(node: Server) -> MembershipStatus:
     leaders = list(leaders_of(node).values())
     voters = meta_voters(node)
     members = [
         MemberStatus(
             node_id=member.name,
-            address=node.acquaintances.address_of(member.node_id),
+            address=node.member_directory.address_of(member.node_id),
             state=node.liveness.state(member.node_id),
             role=member.role,
             zone=member.zone,
@@ -211,18 +211,18 @@ def _membership(node: ClusterNode) -> MembershipStatus:
     )
 
 
-def _counted(node: ClusterNode) -> list[Member]:
+def _counted(node: Server) -> list[Member]:
     """The members that are to be there: not those who were said to be lost."""
-    return [member for member in _listed(node.acquaintances.members) if member.state != "lost"]
+    return [member for member in _listed(node.member_directory.members) if member.state != "lost"]
 
 
 def _listed(members: Iterable[Member]) -> list[Member]:
     return sorted(members, key=lambda member: listing_order(member.node_id))
 
 
-def members_status(node: ClusterNode, *, removed: bool = False) -> MembersStatus:
+def members_status(node: Server, *, removed: bool = False) -> MembersStatus:
     """The member list as this node knows it; with ``removed``, all members that there ever were."""
-    members = node.acquaintances.members
+    members = node.member_directory.members
     led = Counter(leaders_of(node).values())
     held = Counter(
         name
@@ -236,7 +236,7 @@ def members_status(node: ClusterNode, *, removed: bool = False) -> MembersStatus
             ListedMember(
                 member_id=member.node_id,
                 node_id=member.name,
-                address=node.acquaintances.address_of(member.node_id),
+                address=node.member_directory.address_of(member.node_id),
                 state=member.state,
                 heard=None if member.state == "removed" else node.liveness.state(member.node_id),
                 silent_s=int(node.liveness.unheard_s(member.node_id)),
@@ -252,25 +252,25 @@ def members_status(node: ClusterNode, *, removed: bool = False) -> MembersStatus
     )
 
 
-def _partitions(node: ClusterNode) -> PartitionsStatus:
+def _partitions(node: Server) -> PartitionsStatus:
     return PartitionsStatus(
-        partition_count=node.founding.partition_count,
-        replication_factor=node.founding.replication_factor,
+        partition_count=node.initial_cluster.partition_count,
+        replication_factor=node.initial_cluster.replication_factor,
         without_leader=sum(leader is None for leader in leaders_of(node).values()),
         under_replicated=len(redundancy_of(node).under_replicated),
-        moving=len(node.rebalancer.unfinished(node.acquaintances.members)),
+        moving=len(node.rebalancer.unfinished(node.member_directory.members)),
         variance=distribution_of(node).variance,
     )
 
 
-def distribution_of(node: ClusterNode) -> DistributionStats:
+def distribution_of(node: Server) -> DistributionStats:
     """Who has how much, as this node sees it."""
-    holders = node.rebalancer.holders(node.acquaintances.members)
-    layout = Layout(holders, node.tables, node.founding.replication_factor)
+    holders = node.rebalancer.holders(node.member_directory.members)
+    layout = Layout(holders, node.tables, node.initial_cluster.replication_factor)
     return distribution(layout, leaders_of(node).values())
 
 
-def _replication(node: ClusterNode) -> ReplicationStatus:
+def _replication(node: Server) -> ReplicationStatus:
     lags = replication_lag_ms(node)
     bound_ms = node.config.membership.failure_timeout_ms
     return ReplicationStatus(
@@ -282,7 +282,7 @@ def _replication(node: ClusterNode) -> ReplicationStatus:
     )
 
 
-def replication_lag_ms(node: ClusterNode) -> dict[NodeName, float]:
+def replication_lag_ms(node: Server) -> dict[NodeName, float]:
     """For each peer that follows a group led here: since when its slowest replica is not level."""
     now = asyncio.get_running_loop().time()
     lags: dict[NodeName, float] = {}
@@ -297,7 +297,7 @@ def replication_lag_ms(node: ClusterNode) -> dict[NodeName, float]:
     return lags
 
 
-def _storage(cluster: Observed) -> StorageStatus:
+def _storage(cluster: ServerView) -> StorageStatus:
     engine = cluster.engine
     return StorageStatus(
         state=cluster.storage_state,
@@ -308,7 +308,7 @@ def _storage(cluster: Observed) -> StorageStatus:
     )
 
 
-def health_of(cluster: Observed) -> HealthStatus:
+def health_of(cluster: ServerView) -> HealthStatus:
     """Of the cluster; ``can_serve`` is of this node alone, so that one dead peer does not take all
     nodes out of a load balancer."""
     status = status_of(cluster)
@@ -369,13 +369,13 @@ def health_of(cluster: Observed) -> HealthStatus:
     )
 
 
-def _redundancy_reasons(node: ClusterNode) -> list[str]:
+def _redundancy_reasons(node: Server) -> list[str]:
     found, own = redundancy_of(node), name_of(node.node_id)
     if found.is_stale:
         return [f"{own} has not caught up with the cluster, so its view may be out of date"]
     reasons = []
     if found.under_replicated:
-        total = node.founding.partition_count
+        total = node.initial_cluster.partition_count
         reasons.append(f"{len(found.under_replicated)} of {total} partitions are under-replicated")
     if found.catching_up:
         reasons.append(f"{own} is catching up on {len(found.catching_up)} of its replicas")
@@ -383,13 +383,13 @@ def _redundancy_reasons(node: ClusterNode) -> list[str]:
         reasons.append("the meta group has fewer voters than the members allow")
     reasons += [
         f"{member.name} was forced out, and is not replaced yet"
-        for member in node.acquaintances.members
+        for member in node.member_directory.members
         if member.state == "lost" and member.damage is None
     ]
     return reasons
 
 
-def readiness_of(cluster: Observed) -> ReadyStatus:
+def readiness_of(cluster: ServerView) -> ReadyStatus:
     node = cluster.founded
     storage_ok = cluster.storage_state == "ok"
     if node is None:
@@ -401,7 +401,7 @@ def readiness_of(cluster: Observed) -> ReadyStatus:
             partition_count=cluster.config.partition_count,
             missing=[cluster.trouble or "waiting for the other founding nodes"],
         )
-    count = node.founding.partition_count
+    count = node.initial_cluster.partition_count
     reachable = sum(_is_reachable(node, leader) for leader in leaders_of(node).values())
     missing = cluster.fatal_failures
     if not missing and not cluster.has_replicas:
@@ -423,10 +423,10 @@ def readiness_of(cluster: Observed) -> ReadyStatus:
     )
 
 
-def cautions_of(cluster: Observed) -> list[str]:
+def cautions_of(cluster: ServerView) -> list[str]:
     """What whoever runs the cluster should know while all is well."""
     node = cluster.founded
-    if node is None or node.founding.replication_factor == 1:
+    if node is None or node.initial_cluster.replication_factor == 1:
         return []
     groups = (group for group in node.tables if group != META_GROUP)
     if all(node.placements.voters_at_least(group) > 1 for group in groups):
@@ -434,11 +434,11 @@ def cautions_of(cluster: Observed) -> list[str]:
     return ["what is acknowledged may be on one disk only, until three nodes vote"]
 
 
-def _is_reachable(node: ClusterNode, leader: NodeId | None) -> bool:
+def _is_reachable(node: Server, leader: NodeId | None) -> bool:
     return leader is not None and (leader == node.node_id or leader in node.peers_up)
 
 
-def partition_status(node: ClusterNode, partition: int) -> PartitionStatus:
+def partition_status(node: Server, partition: int) -> PartitionStatus:
     """Raises NotFound."""
     table = node.tables.get(group_of(partition)) if partition >= 0 else None
     if table is None:

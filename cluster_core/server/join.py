@@ -21,9 +21,9 @@ from typing import Final
 from cluster_core.catalog.members import Members
 from cluster_core.common.deadlines import within
 from cluster_core.errors import KotobaError
-from cluster_core.replication.clock_skew import BelievedWall, ClockWatch
+from cluster_core.replication.clock_skew import ClockSkewMonitor, VerifiedWallClock
 
-__all__ = ["Arrival"]
+__all__ = ["JoinProgress"]
 
 log = logging.getLogger("kotoba.members")
 
@@ -31,10 +31,10 @@ ASK_EVERY_S: Final = 0.25
 ASK_TIMEOUT_S: Final = 2.0
 
 
-class Arrival:
+class JoinProgress:
     """See the module. ``trouble`` says what this node waits for; None once it serves."""
 
-    def __init__(self, members: Members, clocks: ClockWatch, wall: BelievedWall) -> None:
+    def __init__(self, members: Members, clocks: ClockSkewMonitor, wall: VerifiedWallClock) -> None:
         self._members = members
         self._clocks = clocks
         self._wall = wall

@@ -15,9 +15,9 @@ from hmac import compare_digest
 from pathlib import Path
 from typing import Final, TypeVar
 
-from cluster_core.catalog.api_keys import ANYBODY, ApiKey, ApiKeys, founding_keys
+from cluster_core.catalog.api_keys import ANYBODY, ApiKey, ApiKeys, initial_keys
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import ACQUAINT, Place
+from cluster_core.catalog.member_directory import ACQUAINT, Endpoints
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.data_format import format_of, raise_format
 from cluster_core.common.hlc import HybridClock, first_of_ms
@@ -47,31 +47,31 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.jobs.archive.targets import Targets, open_store
-from cluster_core.replication.clock_skew import BelievedWall
+from cluster_core.replication.clock_skew import VerifiedWallClock
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.server.bootstrap import JOIN, admit, enter
-from cluster_core.server.diagnose import Examination
+from cluster_core.server.diagnose import Diagnostics
 from cluster_core.server.diagnostics import Facts, Surroundings
-from cluster_core.server.health import Observed
+from cluster_core.server.health import ServerView
 from cluster_core.server.local_ports import NoOtherCluster, NoTransport, SystemClock
 from cluster_core.server.migration import migrate
 from cluster_core.server.repair import REPLACE, StoreRepair
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.server import Server
 from cluster_core.storage import MemoryDisk, MemoryEngine
 from cluster_core.storage.scrub import Scrub
 from cluster_core.storage.volume import FolderVolume
 from cluster_core.topology.membership.bootstrap import (
-    FORMING,
-    Forming,
-    Founding,
+    BOOTSTRAP,
+    Bootstrap,
+    InitialCluster,
     Profile,
     Report,
     encode_report,
 )
 from cluster_core.topology.membership.handshake import SPOKEN
 
-__all__ = ["Life"]
+__all__ = ["Lifecycle"]
 
 log = logging.getLogger("kotoba.cluster")
 
@@ -83,7 +83,7 @@ REMOVED: Final = (
 )
 
 
-class Life:
+class Lifecycle:
     """See the module; the arguments are those of :class:`~cluster_core.cluster.KotobaCluster`.
 
     It is whom the transport tells what peers say (:class:`~cluster_core.common.ports.Receiver`)."""
@@ -135,9 +135,9 @@ class Life:
         limits = self.config.limits
         self._bus = EventBus(limits.event_queue_max, limits.event_queue_bytes_max)
         self._identity: Identity | None = None
-        self._node: ClusterNode | None = None
-        self._forming: asyncio.Task[None] | None = None
-        self._formation: Forming | None = None
+        self._node: Server | None = None
+        self._bootstrap_task: asyncio.Task[None] | None = None
+        self._bootstrap: Bootstrap | None = None
         self._trouble: str | None = None
         self._reopening: asyncio.Task[None] | None = None
         self._leaving: asyncio.Task[None] | None = None
@@ -146,7 +146,7 @@ class Life:
         self._was_full = False
         """Whether this process reported a full disk, and opened its store again since."""
         self._surroundings = surroundings
-        self._examination: Examination | None = None
+        self._diagnostics: Diagnostics | None = None
         self._api_keys: ApiKeys | None = None
         """Of the newest composition; what it knows is known while there is none."""
         self._keys_before_repair: ApiKeys | None = None
@@ -207,18 +207,18 @@ class Life:
             self._volume.close()
 
     def _join(self) -> None:
-        if self._own.founding is None:
-            self._forming = self.supervisor.start_once("cluster formation", self._form())
+        if self._own.initial_cluster is None:
+            self._bootstrap_task = self.supervisor.start_once("cluster formation", self._form())
         elif self._own.own is not None and self._own.own.damage is not None:
             self._on_identity_change()
         elif self._was_removed:
             self._note_trouble(REMOVED)
         else:
-            self._begin(self._own.founding)
+            self._begin(self._own.initial_cluster)
 
     async def stop(self) -> None:
         """Hand leaderships over, finish what is in flight, close the store."""
-        for task in (self._repairing, self._reopening, self._forming, self._leaving):
+        for task in (self._repairing, self._reopening, self._bootstrap_task, self._leaving):
             if task is not None:
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
@@ -265,7 +265,7 @@ class Life:
         self._keys_before_repair = self._keys_before_repair or self._api_keys
         await self._end_composition()
         self._close_engine()
-        self._identity = self._formation = self._trouble = None
+        self._identity = self._bootstrap = self._trouble = None
         await self._until_it_succeeds(self._quarantine)
         await self._until_it_succeeds(self._open)
         self._trouble = None
@@ -287,7 +287,7 @@ class Life:
                 self._note_trouble(error, "the store cannot be replaced yet: %s")
             await asyncio.sleep(self.config.storage.reopen_after_ms / 1000)
 
-    async def retry_read(self, deadline: float, read: Callable[[ClusterNode], Awaitable[T]]) -> T:
+    async def retry_read(self, deadline: float, read: Callable[[Server], Awaitable[T]]) -> T:
         """Run ``read``, and again if it meets damage or the store is being replaced: other replicas
         serve it then."""
         while True:
@@ -350,16 +350,16 @@ class Life:
 
         The streams to peers end with it, so nobody waits for an answer that is lost.
         """
-        if self._forming is not None:
-            self._forming.cancel()
-            await asyncio.gather(self._forming, return_exceptions=True)
-            self._forming = None
+        if self._bootstrap_task is not None:
+            self._bootstrap_task.cancel()
+            await asyncio.gather(self._bootstrap_task, return_exceptions=True)
+            self._bootstrap_task = None
         node, self._node = self._node, None
         if node is not None:
             self._transport.set_peers({})
             self._ending = spawn(node.stop())
             await asyncio.shield(self._ending)
-            self._first_number = node.mesh.last_request
+            self._first_number = node.rpc.last_request
             self._latest = node.clock.latest
 
     async def _form(self) -> None:
@@ -375,12 +375,12 @@ class Life:
             virtual_nodes=self.config.virtual_nodes,
         )
         own, peers = self._repair.rejoin_as(own)
-        self._formation = Forming(own, peers, self.config, identity.proposed, self.protocols)
+        self._bootstrap = Bootstrap(own, peers, self.config, identity.proposed, self.protocols)
         if isinstance(self._transport, NoTransport):
-            self._formation.on_silence()
+            self._bootstrap.on_silence()
         try:
-            founding = await enter(
-                self._formation,
+            initial_cluster = await enter(
+                self._bootstrap,
                 own,
                 identity=identity,
                 config=self.config,
@@ -397,26 +397,26 @@ class Life:
             log.error("this node cannot join its cluster: %s", error)
             return
         self._trouble = None
-        self._begin(founding)
+        self._begin(initial_cluster)
 
-    def _begin(self, founding: Founding) -> None:
+    def _begin(self, initial_cluster: InitialCluster) -> None:
         self._repair.track(self._own)
         self._own.on_change = self._on_identity_change
         try:
-            self._compose(founding)
+            self._compose(initial_cluster)
         except StorageDamaged as error:
             self._on_damage(error)
 
-    def _compose(self, founding: Founding) -> None:
+    def _compose(self, initial_cluster: InitialCluster) -> None:
         assert self._engine is not None
-        wall = BelievedWall(self._wall)
+        wall = VerifiedWallClock(self._wall)
         clock = self._own.clock(wall, self.config.replication.clock_ceiling_ahead_ms)
         clock.resume(self._latest)
         first_number = self._above_earlier_numbers(clock)
-        self._node = ClusterNode(
+        self._node = Server(
             identity=self._own,
-            founding=founding,
-            place=Place(self._own.start, self.address, self._peer_address, self._bolt_address),
+            initial_cluster=initial_cluster,
+            place=Endpoints(self._own.start, self.address, self._peer_address, self._bolt_address),
             dial=self._peers,
             protocols=self.protocols,
             raise_format=self.raise_format,
@@ -436,11 +436,11 @@ class Life:
             on_removed=self._leave,
         )
         self._api_keys = self._node.api_keys
-        self._examination = Examination(
+        self._diagnostics = Diagnostics(
             self._node, self._wall, self._surroundings, lambda: self._repair.status
         )
         self._node.start()
-        self._note_admin_key(founding)
+        self._note_admin_key(initial_cluster)
 
     def _leave(self) -> None:
         """This node was removed from its cluster: it serves nothing more, and keeps its folder. Who
@@ -450,16 +450,16 @@ class Life:
             self._bus.close()
             self._leaving = spawn(self._end_composition())
 
-    def _note_admin_key(self, founding: Founding) -> None:
+    def _note_admin_key(self, initial_cluster: InitialCluster) -> None:
         """A key that was given at the start says nothing to a cluster that was founded before: its
         own may have been revoked since, and the command line of the nodes stays the same."""
         given = self.config.keys.admin
-        if given and not founding.admin_key:
+        if given and not initial_cluster.admin_key:
             log.warning(
                 "this cluster was founded without an admin key, and the one given now is ignored; "
                 "make the first with: kotoba keys create NAME --role admin"
             )
-        elif given and given != founding.admin_key:
+        elif given and given != initial_cluster.admin_key:
             log.warning("this cluster was founded with another admin key; the one given is ignored")
 
     def _above_earlier_numbers(self, clock: HybridClock) -> int:
@@ -478,10 +478,10 @@ class Life:
             # Others may look here for a member of theirs that was at this address before.
             if name_of(hello.seeks) == self.node_id:
                 self._repair.on_search(hello.peer_address or hello.address)
-                if self._formation is not None:
-                    self._formation.on_search(hello.peer_address or hello.address)
+                if self._bootstrap is not None:
+                    self._bootstrap.on_search(hello.peer_address or hello.address)
             raise Unavailable(self._trouble or "this node is not (yet) a member of a cluster")
-        return self._node.acquaintances.on_hello(hello, certified)
+        return self._node.member_directory.on_hello(hello, certified)
 
     def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
         if self._node is not None:
@@ -504,16 +504,16 @@ class Life:
             raise InvalidRequest(f"this {method} cannot be read: {error}", errors=[]) from None
 
     async def _answer(self, method: str, body: bytes, certified: NodeName | None) -> bytes:
-        if method == FORMING:
+        if method == BOOTSTRAP:
             return encode_report(self._report())
         if method == JOIN:
             node = self.node
             return await admit(
                 body,
                 certified,
-                founding=node.founding,
+                initial_cluster=node.initial_cluster,
                 members=node.members,
-                acquaintances=node.acquaintances,
+                member_directory=node.member_directory,
             )
         if self._node is None:
             raise Unavailable(self._trouble or "this node is not (yet) a member of a cluster")
@@ -522,7 +522,7 @@ class Life:
         if method == REPLACE:
             return await self._node.replacements.serve(body, certified)
         if method == ACQUAINT:
-            return self._node.acquaintances.serve(body)
+            return self._node.member_directory.serve(body)
         raise InvalidRequest(f"no such call: {method}", errors=[])
 
     # What is asked of it.
@@ -537,7 +537,7 @@ class Life:
             raise Unavailable(damage.describe())
         if self._api_keys is not None:
             return self._api_keys.identify(digest, may_be_old=may_be_old)
-        (key,) = founding_keys(self.config.keys.admin) or (ANYBODY,)
+        (key,) = initial_keys(self.config.keys.admin) or (ANYBODY,)
         if key is ANYBODY or (digest is not None and compare_digest(digest, key.digest)):
             return key
         if digest is None:
@@ -551,7 +551,7 @@ class Life:
         return self._bus
 
     @property
-    def node(self) -> ClusterNode:
+    def node(self) -> Server:
         """See :attr:`~cluster_core.cluster.KotobaCluster.node`, and so on."""
         damage = self._repair.status
         if damage is not None and (self._node is None or damage.state == "unrepairable"):
@@ -560,16 +560,16 @@ class Life:
             if self.observed.waits_for_room:
                 raise StorageFull(self._trouble or "the disk of this node is full")
             raise Unavailable(self._trouble or "this node has not joined a cluster yet")
-        if (trouble := self._node.arrival.trouble) is not None:
+        if (trouble := self._node.join_progress.trouble) is not None:
             raise Unavailable(trouble)
         return self._node
 
     @property
     def _is_serving(self) -> bool:
-        return self._node is not None and self._node.arrival.trouble is None
+        return self._node is not None and self._node.join_progress.trouble is None
 
     @property
-    def founded(self) -> ClusterNode | None:
+    def founded(self) -> Server | None:
         return self._node
 
     @property
@@ -577,10 +577,10 @@ class Life:
         return self._engine
 
     @property
-    def observed(self) -> Observed:
+    def observed(self) -> ServerView:
         waits = self._reopening is not None and not self._reopening.done()
         node, trouble = self._node, self._trouble
-        if node is not None and (joins := node.arrival.trouble):
+        if node is not None and (joins := node.join_progress.trouble):
             node, trouble = None, joins
         failing, damage = self.supervisor.failing(), self._repair.status
         if node is None and damage is not None:
@@ -590,20 +590,20 @@ class Life:
                 (task.describe(self.node_id) for task in failing if task.is_fatal), trouble
             )
         scrubbed = 0 if self._volume is None else self._volume.scrubbed_bytes
-        return Observed(
+        return ServerView(
             self.node_id, self.config, self._engine, node, trouble, waits, failing, damage, scrubbed
         )
 
     async def examine(self) -> Facts:
         """What is known of the cluster, here and at the nodes in reach."""
         seen = self.observed
-        if seen.founded is None or self._examination is None:
+        if seen.founded is None or self._diagnostics is None:
             return Facts(
                 own=self.node_id,
                 trouble=seen.trouble or "it has not joined a cluster yet",
                 damage=seen.damage,
             )
-        return await self._examination.facts()
+        return await self._diagnostics.facts()
 
     @property
     def _was_removed(self) -> bool:
@@ -627,23 +627,25 @@ class Life:
 
     def _report(self) -> Report:
         """What this node tells of itself to one that forms."""
-        founding = self._own.founding
-        if founding is None:
-            if self._formation is None:
+        initial_cluster = self._own.initial_cluster
+        if initial_cluster is None:
+            if self._bootstrap is None:
                 raise Unavailable(f"{self.node_id} is starting")
-            return self._formation.report()
+            return self._bootstrap.report()
         own = self._own.own
         if own is None or own.state == "removed":
             raise Refused(REMOVED)
         return Report(
             member=own.profile,
-            partition_count=founding.partition_count,
-            replication_factor=founding.replication_factor,
-            seen=founding.members,
-            proposed=founding,
-            founded=founding,
-            admin_key=founding.admin_key,
-            protocols=self.protocols if self._node is None else self._node.acquaintances.protocols,
+            partition_count=initial_cluster.partition_count,
+            replication_factor=initial_cluster.replication_factor,
+            seen=initial_cluster.members,
+            proposed=initial_cluster,
+            founded=initial_cluster,
+            admin_key=initial_cluster.admin_key,
+            protocols=self.protocols
+            if self._node is None
+            else self._node.member_directory.protocols,
         )
 
 

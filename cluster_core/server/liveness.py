@@ -17,7 +17,7 @@ import msgspec
 from cluster_core.common.config import MembershipConfig
 from cluster_core.common.ports import Random
 from cluster_core.common.types import NodeId
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.topology.membership.failure_detector import (
     AwakeTime,
     FailureDetector,
@@ -45,7 +45,7 @@ class Liveness:
 
     def __init__(
         self,
-        mesh: Mesh,
+        rpc: PeerRpc,
         config: MembershipConfig,
         random: Random,
         *,
@@ -53,7 +53,7 @@ class Liveness:
         present: Callable[[], Collection[NodeId]],
         on_change: Callable[[Transition], None],
     ) -> None:
-        self._mesh = mesh
+        self._rpc = rpc
         self._up = up
         self._present = present
         self._on_change = on_change
@@ -61,8 +61,8 @@ class Liveness:
         now = self._time()
         self._awake = AwakeTime(now, 2 * LOOK_EVERY_S)
         self._ears = FailureDetector(config, [], now)
-        self._gossip = Gossip(mesh.node_id, self._ears, config, random)
-        mesh.handle_at_once(_GOSSIP, self._serve, timeless=True)
+        self._gossip = Gossip(rpc.node_id, self._ears, config, random)
+        rpc.handle_at_once(_GOSSIP, self._serve, timeless=True)
 
     def set_members(self, others: Collection[NodeId]) -> None:
         self._ears.set_members(others, self._now())
@@ -88,7 +88,7 @@ class Liveness:
 
     def is_confirmed(self, node: NodeId) -> bool:
         """As :meth:`is_heard`, but False for a peer that has not been heard since the start."""
-        return self.is_heard(node) and (node == self._mesh.node_id or self._ears.knows(node))
+        return self.is_heard(node) and (node == self._rpc.node_id or self._ears.knows(node))
 
     def unheard_s(self, node: NodeId) -> float:
         """For how long this node has not heard it."""
@@ -118,7 +118,7 @@ class Liveness:
 
     def _send(self, output: Output) -> None:
         for peer, message in output.messages:
-            self._mesh.tell(peer, _GOSSIP, _encode(message))
+            self._rpc.tell(peer, _GOSSIP, _encode(message))
 
     def _now(self) -> float:
         return self._awake.at(self._time())

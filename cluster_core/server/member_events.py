@@ -9,7 +9,7 @@ from cluster_core.common.types import NodeId
 from cluster_core.graph.events import EventType
 from cluster_core.topology.membership.members import Member, MemberList, State
 
-__all__ = ["MemberNews", "member_news"]
+__all__ = ["MemberEvent", "member_news"]
 
 _DECIDED: Final[dict[State, str]] = {
     "active": "it stays",
@@ -18,7 +18,7 @@ _DECIDED: Final[dict[State, str]] = {
 }
 
 
-class MemberNews(NamedTuple):
+class MemberEvent(NamedTuple):
     type: EventType
     node: NodeId
     detail: str | None = None
@@ -29,7 +29,7 @@ class MemberNews(NamedTuple):
         return f"{self.node} has {'joined' if self.type == EventType.NODE_JOINED else 'left'}"
 
 
-def member_news(before: MemberList, after: MemberList) -> Iterator[MemberNews]:
+def member_news(before: MemberList, after: MemberList) -> Iterator[MemberEvent]:
     """What has become of the members, each told once. Who asked to join is none yet."""
     known = {member.node_id: member for member in before.members}
     for member in after.members:
@@ -38,11 +38,11 @@ def member_news(before: MemberList, after: MemberList) -> Iterator[MemberNews]:
             continue
         if was is None or was.state == "joining":
             if member.state != "removed":  # else it never came
-                yield MemberNews(EventType.NODE_JOINED, member.node_id)
+                yield MemberEvent(EventType.NODE_JOINED, member.node_id)
         elif member.state == "removed":
-            yield MemberNews(EventType.NODE_LEFT, member.node_id)
+            yield MemberEvent(EventType.NODE_LEFT, member.node_id)
         else:
-            yield MemberNews(EventType.CONFIG_CHANGED, member.node_id, _change(was, member))
+            yield MemberEvent(EventType.CONFIG_CHANGED, member.node_id, _change(was, member))
 
 
 def _change(before: Member, after: Member) -> str:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from cluster_core.common.metrics import Measures
-from cluster_core.server.server import ClusterNode
+from cluster_core.common.metrics import ServerMetrics
+from cluster_core.server.server import Server
 
 __all__ = ["measures_of"]
 
 
-def measures_of(node: ClusterNode) -> Measures:
-    return Measures(
+def measures_of(node: Server) -> ServerMetrics:
+    return ServerMetrics(
         syncs=node.host.syncs,
         flushes=node.host.flushes,
         delays=node.host.delays,
@@ -20,9 +20,9 @@ def measures_of(node: ClusterNode) -> Measures:
         clock_ahead_ms=node.clocks.measured_ms,
         subscribers=node.bus.subscribers,
         subscribers_dropped=node.bus.dropped,
-        warm_hits=node.host.warm.hits,
-        warm_misses=node.host.warm.misses,
-        warm_bytes=node.host.warm.size,
+        cache_hits=node.host.record_cache.hits,
+        cache_misses=node.host.record_cache.misses,
+        cache_bytes=node.host.record_cache.size,
         backups=node.backups.known(),
         tasks=node.supervisor.statuses(),
     )

@@ -43,7 +43,7 @@ from typing import Final
 import msgspec
 from rocksdict import AccessType, DBRecoveryMode, Options, Rdict, ReadOptions
 
-from cluster_core.catalog.initial_placement import FOUNDING, partition_table
+from cluster_core.catalog.initial_placement import INITIAL_CLUSTER, partition_table
 from cluster_core.common import descriptors
 from cluster_core.common.data_format import (
     FORMAT_AT_START,
@@ -76,7 +76,7 @@ from cluster_core.graph.parts import (
     locks_of,
 )
 from cluster_core.graph.records import first_record, next_record
-from cluster_core.jobs.rebalance.local_replicas import Resident, resident_record
+from cluster_core.jobs.rebalance.local_replicas import LocalReplicaRecord, encode_replica_record
 from cluster_core.raft.messages import Entry, SnapshotOffer
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.host import CEILING_KEY
@@ -85,7 +85,7 @@ from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import APPLIED_STATE, applied_state
 from cluster_core.storage import RocksEngine, keys
 from cluster_core.storage.log_records import suspect_headers
-from cluster_core.topology.membership.bootstrap import Founding, Profile
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.placement.initial import Places
 from cluster_core.topology.placement.ring import place
 
@@ -385,7 +385,9 @@ _TWO_NUMBERS: Final = Struct(">QQ")
 _Member = tuple[str, str, str, str | None, str]
 """Name, store id, address, zone, role."""
 _decode_identity: Final = msgspec.msgpack.Decoder(tuple[int, str, str]).decode
-_decode_founding: Final = msgspec.msgpack.Decoder(tuple[str, list[_Member], int, int, int]).decode
+_decode_initial_cluster: Final = msgspec.msgpack.Decoder(
+    tuple[str, list[_Member], int, int, int]
+).decode
 _decode_change: Final = msgspec.msgpack.Decoder(
     tuple[OperationName, bytes | None, tuple[str, ...]]
 ).decode
@@ -428,18 +430,18 @@ def _in_pairs(flat: list[bytes]) -> Iterator[Pair]:
 
 def _convert_store(old: _OldStore, new: RocksEngine, scratch: RocksEngine) -> None:
     try:
-        founding = _convert_server(old, new)
-        if founding is None:
+        initial_cluster = _convert_server(old, new)
+        if initial_cluster is None:
             return
-        progress = _Progress(len(founding.groups))
-        for group in range(len(founding.groups)):
+        progress = _Progress(len(initial_cluster.groups))
+        for group in range(len(initial_cluster.groups)):
             progress.group = group
-            _ReplicaConverter(old, scratch, founding, group).convert(new, progress)
+            _ReplicaConverter(old, scratch, initial_cluster, group).convert(new, progress)
     except (msgspec.DecodeError, StructError, ValueError, LookupError) as error:
         raise StorageFailed(f"the store has a record that is not of format 1 ({error})") from error
 
 
-def _convert_server(old: _OldStore, new: RocksEngine) -> Founding | None:
+def _convert_server(old: _OldStore, new: RocksEngine) -> InitialCluster | None:
     """Convert the identity, the clock and the founding. Return None if no cluster was founded."""
     _, name, store_id = _decode_identity(old.get(RAFT, _IDENTITY) or b"")
     ceiling = old.get(RAFT, CEILING_KEY) or bytes(_TIME)
@@ -450,21 +452,23 @@ def _convert_server(old: _OldStore, new: RocksEngine) -> Founding | None:
         MIGRATED_AT: now.to_bytes(_TIME),
     }
     stored = {key: old.get(RAFT, key) for key in (_PROPOSED, _FOUNDED)}
-    foundings = {key: _convert_founding(value) for key, value in stored.items() if value}
+    foundings = {key: _convert_initial_cluster(value) for key, value in stored.items() if value}
     records |= {key: msgspec.msgpack.encode(one) for key, one in foundings.items()}
-    founding = foundings.get(_FOUNDED)
-    if founding is not None:
+    initial_cluster = foundings.get(_FOUNDED)
+    if initial_cluster is not None:
         # Format 1 has no record of a founding replica; the records that it has are copied later.
-        for group, table in partition_table(founding).items():
+        for group, table in partition_table(initial_cluster).items():
             if (replica := table.replica_at(name)) is not None:
-                records.update([resident_record(group, Resident(replica))])
+                records.update([encode_replica_record(group, LocalReplicaRecord(replica))])
     _write(new, RAFT, records.items())
-    return founding
+    return initial_cluster
 
 
-def _convert_founding(value: bytes) -> Founding:
+def _convert_initial_cluster(value: bytes) -> InitialCluster:
     """Add the initial placement, which format 1 computed at every start."""
-    cluster_id, members, partition_count, replication_factor, points = _decode_founding(value)
+    cluster_id, members, partition_count, replication_factor, points = _decode_initial_cluster(
+        value
+    )
     profiles = tuple(Profile(*one, virtual_nodes=min(points, VIRTUAL_NODES_MAX)) for one in members)
     numbers = {one.node_id: number for number, one in enumerate(profiles)}
     zones = {one.node_id: one.zone for one in profiles if one.role != "witness"}
@@ -476,9 +480,11 @@ def _convert_founding(value: bytes) -> Founding:
     meta = places(zones, min(len(zones), _META_VOTERS_MAX))
     placed = place(partition_count, zones, replication_factor, points)
     groups = (meta, *(places(names, len(names)) for names in placed))
-    founding = Founding(cluster_id, profiles, partition_count, replication_factor, groups)
+    initial_cluster = InitialCluster(
+        cluster_id, profiles, partition_count, replication_factor, groups
+    )
     try:
-        return msgspec.msgpack.decode(msgspec.msgpack.encode(founding), type=Founding)
+        return msgspec.msgpack.decode(msgspec.msgpack.encode(initial_cluster), type=InitialCluster)
     except msgspec.ValidationError as error:
         raise StorageFailed(f"a member's name or address is no longer valid ({error})") from None
 
@@ -510,18 +516,18 @@ class _ReplicaConverter:
     """
 
     def __init__(
-        self, old: _OldStore, scratch: RocksEngine, founding: Founding, group: GroupId
+        self, old: _OldStore, scratch: RocksEngine, initial_cluster: InitialCluster, group: GroupId
     ) -> None:
         self._old = old
         self._scratch = scratch
-        self._founding = founding
+        self._initial_cluster = initial_cluster
         self._group = group
         self._state: _Source = old
 
     def convert(self, new: RocksEngine, progress: _Progress) -> None:
         group = self._group
         replaced_log = self._install_snapshot()
-        kept = [keys.hard_state(group), keys.resident(group)]
+        kept = [keys.hard_state(group), keys.replica_record(group)]
         if self._state is self._old:
             kept += [keys.collected(group), keys.distrusted(group)]
         _write(new, RAFT, ((key, value) for key in kept if (value := self._old.get(RAFT, key))))
@@ -530,7 +536,7 @@ class _ReplicaConverter:
         stored = self._state.get(DATA, keys.state(group, APPLIED_STATE))
         applied, timestamp = _TWO_NUMBERS.unpack(stored) if stored else (0, 0)
         if group == META_GROUP and applied:
-            first = self._founding_command()
+            first = self._initial_command()
             state = applied_state(group, applied, max(timestamp, first.timestamp))
             _write(new, DATA, [*_in_pairs(first.puts), state])
         new_log = LogStore(new, group)
@@ -579,15 +585,19 @@ class _ReplicaConverter:
                 raise _damaged(f"the log of group {self._group} lacks entry {index}")
             kind, term, data = value[0], int.from_bytes(value[1:8]), value[8:]
             if (self._group, index) == (META_GROUP, 1):
-                data = encode_command(self._founding_command())
+                data = encode_command(self._initial_command())
             elif data and not kind:
                 data = encode_command(self._command(msgspec.msgpack.decode(data, type=_OldCommand)))
             yield Entry(term, index, data, kind)
 
-    def _founding_command(self) -> Command:
+    def _initial_command(self) -> Command:
         """The first entry of the meta group, which in format 1 is the first leader's empty one."""
         return Command(
-            1, [keys.state(META_GROUP, FOUNDING), msgspec.msgpack.encode(self._founding)]
+            1,
+            [
+                keys.state(META_GROUP, INITIAL_CLUSTER),
+                msgspec.msgpack.encode(self._initial_cluster),
+            ],
         )
 
     def _command(self, old: _OldCommand) -> Command:

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.hlc import wall_of
 from cluster_core.common.types import META_GROUP, GroupId, NodeId
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.server import Server
 from cluster_core.topology.placement.balance import voters_possible
 from cluster_core.topology.placement.layout import Holder
 
@@ -39,15 +39,15 @@ class Redundancy(NamedTuple):
     """This server is behind the meta group, which holds the member list and the partition table."""
 
 
-def redundancy_of(node: ClusterNode) -> Redundancy:
+def redundancy_of(node: Server) -> Redundancy:
     """Assess all groups."""
     candidates = [
         Holder(node=member.node_id, zone=member.zone, witness=member.role == "witness")
-        for member in node.acquaintances.members
+        for member in node.member_directory.members
         if member.state in ("joining", "active")
     ]
-    needed = voters_possible(candidates, node.founding.replication_factor)
-    working = {one for one in node.acquaintances.members.present if _is_working(node, one)}
+    needed = voters_possible(candidates, node.initial_cluster.replication_factor)
+    working = {one for one in node.member_directory.members.present if _is_working(node, one)}
     diverged = {group for groups in node.comparison.distrusted().values() for group in groups}
     is_stale = _is_catching_up(node, META_GROUP)
     groups = [group for group in node.tables if group != META_GROUP]
@@ -72,7 +72,7 @@ def redundancy_of(node: ClusterNode) -> Redundancy:
     )
 
 
-def meta_voters(node: ClusterNode) -> list[NodeId]:
+def meta_voters(node: Server) -> list[NodeId]:
     """The servers that vote in the meta group; during a change, those that voted before it."""
     table, replica = node.tables[META_GROUP], node.host.replicas.get(META_GROUP)
     if replica is None:
@@ -82,13 +82,13 @@ def meta_voters(node: ClusterNode) -> list[NodeId]:
     return [table.members[voter] for voter in voters if voter in table.members]
 
 
-def _is_working(node: ClusterNode, server: NodeId) -> bool:
+def _is_working(node: Server, server: NodeId) -> bool:
     is_connected = server == node.node_id or server in node.peers_up
     is_active = node.liveness.state(server) == "active"
     return is_connected and is_active and node.storage.has_replicas(server)
 
 
-def _is_catching_up(node: ClusterNode, group: GroupId) -> bool:
+def _is_catching_up(node: Server, group: GroupId) -> bool:
     """Judged by closed timestamps, which every leader sends with the log index that they need."""
     replica = node.host.replicas.get(group)
     if replica is None:
@@ -104,7 +104,7 @@ def _is_catching_up(node: ClusterNode, group: GroupId) -> bool:
     return node.was_restarted and (closes or newest > 0)
 
 
-def _has_lagging_voter(node: ClusterNode, group: GroupId) -> bool:
+def _has_lagging_voter(node: Server, group: GroupId) -> bool:
     """Known only where the group is led."""
     replica = node.host.replicas.get(group)
     if replica is None or not replica.is_leader:

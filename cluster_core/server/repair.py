@@ -129,10 +129,10 @@ class StoreRepair:
         """Ask the members in turn, until one confirms that the store may be given up."""
         identity, status = self._damaged, self.status
         assert identity is not None
-        assert identity.founding is not None
+        assert identity.initial_cluster is not None
         assert status is not None
         request = _Request(
-            identity.founding.cluster_id, self._name, identity.store_id, status.cause
+            identity.initial_cluster.cluster_id, self._name, identity.store_id, status.cause
         )
         while (obstacle := await self._ask_members(identity, _encode(request))) is not None:
             if obstacle != status.obstacle:
@@ -193,12 +193,12 @@ class StoreRepair:
 
 def _can_be_replaced(identity: Identity | None) -> bool:
     """False if the cluster can never form a quorum without this server, or is unknown."""
-    if identity is None or identity.founding is None or identity.known is None:
+    if identity is None or identity.initial_cluster is None or identity.known is None:
         return False
     if identity.own is None or identity.own.role == "witness" or identity.own.damage is not None:
         return True
     voters = {member.name for member in identity.known.members if member.role != "witness"}
-    return min(len(voters), identity.founding.replication_factor) >= 3
+    return min(len(voters), identity.initial_cluster.replication_factor) >= 3
 
 
 def _salvage_advice(identity: Identity | None, folder: str) -> str:

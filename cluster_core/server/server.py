@@ -12,27 +12,27 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster_core.catalog.api_keys import ApiKeys
 from cluster_core.catalog.cluster_version import ClusterVersion
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.index_backfill import IndexBuilder
+from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.catalog.indexes import IndexTable
 from cluster_core.catalog.initial_placement import partition_table
-from cluster_core.catalog.member_directory import Acquaintances, Place
+from cluster_core.catalog.member_directory import Endpoints, MemberDirectory
 from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.placements import Placements
-from cluster_core.catalog.unique_backfill import UniqueBuilding
+from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Looks
+from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock, rfc3339
 from cluster_core.common.ports import Engine, OtherCluster, Peer, Protocols, Random, Transport
 from cluster_core.common.supervision import Supervisor, report_failure
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp, name_of
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.changefeed.feed import Feed
-from cluster_core.coordinator.read.follower_reads import ClosedReads
+from cluster_core.coordinator.read.follower_reads import FollowerReads
 from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
-from cluster_core.coordinator.read.staleness import Ages
-from cluster_core.coordinator.statements.delete_all import Clearing
+from cluster_core.coordinator.read.staleness import StalenessBound
+from cluster_core.coordinator.statements.delete_all import BulkDelete
 from cluster_core.coordinator.write.delivery import Delivery
 from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.merges import Merges
@@ -46,57 +46,57 @@ from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.ingest.job import Job
 from cluster_core.jobs.ingest.restores import Restores
-from cluster_core.jobs.rebalance.leader_balancer import Leaderships
-from cluster_core.jobs.rebalance.local_replicas import Residence
+from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
+from cluster_core.jobs.rebalance.local_replicas import LocalReplicas
 from cluster_core.jobs.rebalance.progress import Progress
 from cluster_core.jobs.rebalance.rebalancer import Rebalancer
-from cluster_core.jobs.rebalance.replica_mover import Mover
-from cluster_core.jobs.standby.standby import Following
+from cluster_core.jobs.rebalance.replica_mover import ReplicaMover
+from cluster_core.jobs.standby.standby import Standby
 from cluster_core.raft.messages import Message
-from cluster_core.replication.clock_skew import BelievedWall, ClockWatch
+from cluster_core.replication.clock_skew import ClockSkewMonitor, VerifiedWallClock
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders
-from cluster_core.replication.consistency_check import Comparison
-from cluster_core.replication.heartbeats import Beats
+from cluster_core.replication.consistency_check import ConsistencyChecker
+from cluster_core.replication.heartbeats import CoalescedHeartbeats
 from cluster_core.replication.host import ReplicationHost
-from cluster_core.replication.log_store import FOUNDING_TERM
-from cluster_core.replication.mvcc_gc import Retention
+from cluster_core.replication.log_store import INITIAL_TERM
+from cluster_core.replication.mvcc_gc import MvccGarbageCollector
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
-from cluster_core.server.disk_monitor import StorageWatch
-from cluster_core.server.join import Arrival
+from cluster_core.server.disk_monitor import DiskMonitor
+from cluster_core.server.join import JoinProgress
 from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
 from cluster_core.server.member_events import member_news
 from cluster_core.server.repair import Replacements
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.membership.failure_detector import Transition
 from cluster_core.topology.placement.table import GroupTable, smallest_quorum
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.detach import EdgeDeletion
 from cluster_core.txn.edge_batches import Bundles
-from cluster_core.txn.edge_repair import Mending
+from cluster_core.txn.edge_repair import EdgeRepair
 from cluster_core.txn.executor import Executor
-from cluster_core.txn.key_owners import Owners
+from cluster_core.txn.key_owners import KeyOwners
 from cluster_core.txn.participant import Participant
 from cluster_core.txn.recovery import Recovery
-from cluster_core.txn.resolution import Settlement
+from cluster_core.txn.resolution import IntentResolver
 from cluster_core.txn.sweep import Sweep
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 if TYPE_CHECKING:
     from cluster_core.coordinator.statements.statements import Statements
 
-__all__ = ["ClusterNode"]
+__all__ = ["Server"]
 
 log = logging.getLogger("kotoba.node")
 
-FOUNDING_CAMPAIGN_S: Final = 0.3
+FIRST_CAMPAIGN_S: Final = 0.3
 """A new cluster's preferred leaders campaign within this time of the streams' standing."""
 
 
-class ClusterNode:
+class Server:
     """The parts of a founded node, composed; ``KotobaCluster`` drives it.
 
     From below: the engine and the clock; the mesh; the host of all Raft groups; the router; the
@@ -107,14 +107,14 @@ class ClusterNode:
         self,
         *,
         identity: Identity,
-        founding: Founding,
-        place: Place,
+        initial_cluster: InitialCluster,
+        place: Endpoints,
         dial: Sequence[str],
         protocols: Protocols,
         raise_format: Callable[[int], None],
         engine: Engine,
         clock: HybridClock,
-        wall: BelievedWall,
+        wall: VerifiedWallClock,
         transport: Transport,
         config: ClusterConfig,
         random: Random,
@@ -132,14 +132,14 @@ class ClusterNode:
         own = known.members.of_store(identity.store_id)
         assert own is not None
         node_id = self.node_id = own.node_id
-        self.founding = founding
+        self.initial_cluster = initial_cluster
         self.engine = engine
         self.clock = clock
         self.config = config
         self.targets = targets
         self.bus = bus
         self.supervisor = supervisor
-        founded = partition_table(founding)
+        founded = partition_table(initial_cluster)
         self.tables = dict(founded)
         """As this node knows it; ``placements`` and ``members`` keep it up to date."""
         self._transport = transport
@@ -158,11 +158,11 @@ class ClusterNode:
         self.host.on_crash = partial(supervisor.record_fatal, "Raft")
         self.peers_up: dict[NodeId, float] = {}
         """Since when the stream to each peer stands, in the loop's time."""
-        self.acquaintances = Acquaintances(
+        self.member_directory = MemberDirectory(
             node_id,
             identity.store_id,
             place,
-            founding,
+            initial_cluster,
             known,
             protocols=protocols,
             dial=dial,
@@ -172,48 +172,50 @@ class ClusterNode:
             persist=lambda known: self.host.persist(identity.remember(known)),
             on_change=self._follow_members,
         )
-        self.mesh = Mesh(node_id, clock, transport, self._on_messages, first_number)
-        self.closed = ClosedTimestamps(self.host, self.mesh, clock)
-        self.ages = Ages(
+        self.rpc = PeerRpc(node_id, clock, transport, self._on_messages, first_number)
+        self.closed = ClosedTimestamps(self.host, self.rpc, clock)
+        self.staleness_bound = StalenessBound(
             clock,
             wall,
-            size=lambda: sum(1 for _ in self.acquaintances.members),
+            size=lambda: sum(1 for _ in self.member_directory.members),
             quorum=lambda: smallest_quorum(self.tables, founded),
         )
-        self.closed_reads = ClosedReads(self.host, self.closed, founding.partition_count)
-        self.router = Router(self.host, self.mesh, self.tables)
+        self.follower_reads = FollowerReads(self.host, self.closed, initial_cluster.partition_count)
+        self.router = Router(self.host, self.rpc, self.tables)
         self.leaders = ConfirmedLeaders(self.host, first_number, self.router.learn_led)
-        self.beats = Beats(
+        self.heartbeats = CoalescedHeartbeats(
             self.host,
-            self.mesh,
+            self.rpc,
             clock,
             self.leaders,
             self.closed,
             first_number=first_number,
-            asked=self.ages.ask,
-            heard=self.ages.hear,
+            asked=self.staleness_bound.ask,
+            heard=self.staleness_bound.hear,
         )
         meta = MetaGroup(self.router, clock, config)
         self.mode = meta.mode
         self.api_keys = ApiKeys(
             meta,
             config.keys,
-            founding.admin_key,
+            initial_cluster.admin_key,
             lambda: clock.beyond(margin=0, lead=0),
-            lambda: self.ages.of(self.closed.of(META_GROUP).timestamp),
+            lambda: self.staleness_bound.of(self.closed.of(META_GROUP).timestamp),
         )
         self.members = Members(
             meta,
-            self.acquaintances,
-            founding,
+            self.member_directory,
+            initial_cluster,
             self.peers_up,
             is_missed=lambda node: self.liveness.state(node) != "active",
             require_places=lambda members: self.rebalancer.require_places(members),  # noqa: PLW0108
         )
         self.cluster_version = ClusterVersion(
-            meta, self.mesh, self.members, self.acquaintances, self.peers_up, raise_format
+            meta, self.rpc, self.members, self.member_directory, self.peers_up, raise_format
         )
-        self.placements = Placements(meta, self.router, founding, self.members, self._report_move)
+        self.placements = Placements(
+            meta, self.router, initial_cluster, self.members, self._report_move
+        )
         self.outgoing = Sender(
             self.host,
             engine,
@@ -221,21 +223,23 @@ class ClusterNode:
             transport,
             random,
             config.replication,
-            founding.cluster_id,
-            lambda node: self.acquaintances.place_of(node).for_peers,
+            initial_cluster.cluster_id,
+            lambda node: self.member_directory.place_of(node).for_peers,
         )
         self.incoming = Receiver(
             self.host,
             engine,
             clock,
             config.replication,
-            founding.cluster_id,
+            initial_cluster.cluster_id,
             self._open_replica,
         )
-        self._residence = Residence(self.host, engine, self.placements, founded, self.incoming)
-        self.comparison = Comparison(
+        self._local_replicas = LocalReplicas(
+            self.host, engine, self.placements, founded, self.incoming
+        )
+        self.comparison = ConsistencyChecker(
             self.host,
-            self.mesh,
+            self.rpc,
             engine,
             config.replication,
             random,
@@ -243,14 +247,14 @@ class ClusterNode:
             self._report_replica,
         )
         self.participant = Participant(self.router, clock, config)
-        count = founding.partition_count
+        count = initial_cluster.partition_count
         deletion = EdgeDeletion(self.router, engine, clock, config, count)
-        self._settlement = Settlement(self.router, self.participant, deletion, clock, config)
-        recovery = Recovery(self.router, self.participant, self._settlement, clock, config)
-        transactions = Transactions(
+        self._resolver = IntentResolver(self.router, self.participant, deletion, clock, config)
+        recovery = Recovery(self.router, self.participant, self._resolver, clock, config)
+        transactions = TwoPhaseCommit(
             self.router,
             self.participant,
-            self._settlement,
+            self._resolver,
             recovery,
             deletion,
             clock,
@@ -268,14 +272,14 @@ class ClusterNode:
             count,
         )
         self.indexes = IndexTable(meta, self.router, config, count)
-        owners = Owners(self.router, count)
-        self._index_builder = IndexBuilder(
+        owners = KeyOwners(self.router, count)
+        self._index_builder = IndexBackfill(
             self.indexes,
             self.router,
             engine,
             clock,
             config,
-            UniqueBuilding(owners, transactions, clock, count),
+            UniqueBackfill(owners, transactions, clock, count),
         )
         self.reads = Reads(
             self.router,
@@ -289,17 +293,17 @@ class ClusterNode:
             self.closed,
         )
         self.replacements = Replacements(
-            meta, self.members, self.placements, self.reads, clock, founding.cluster_id
+            meta, self.members, self.placements, self.reads, clock, initial_cluster.cluster_id
         )
         self.queries = Queries(
             self.reads,
-            self.closed_reads,
-            self.ages,
+            self.follower_reads,
+            self.staleness_bound,
             self.router,
             clock,
             config.limits,
             self.indexes,
-            has_peers=lambda: len(self.acquaintances.members.present) > 1,
+            has_peers=lambda: len(self.member_directory.members.present) > 1,
             require_kept=self._require_kept,
             mode=meta.mode,
         )
@@ -310,41 +314,41 @@ class ClusterNode:
             count,
             random,
             self.queries.locate_edges,
-            self.acquaintances.address_of,
+            self.member_directory.address_of,
             Merges(self.indexes, owners, delivery, config.limits, count, random),
             Format1Requests(engine, clock, config, count, delivery, self.queries.locate_edges),
         )
-        self.clearing = Clearing(self.queries, self.writes)
+        self.clearing = BulkDelete(self.queries, self.writes)
         self.liveness = Liveness(
-            self.mesh,
+            self.rpc,
             config.membership,
             random,
             up=self.peers_up,
-            present=lambda: self.acquaintances.members.present,
+            present=lambda: self.member_directory.members.present,
             on_change=self._report_transition,
         )
-        self.clocks = ClockWatch(
+        self.clocks = ClockSkewMonitor(
             wall,
-            self.mesh,
+            self.rpc,
             clock,
-            judges=lambda: self.acquaintances.members.timekeepers,
+            judges=lambda: self.member_directory.members.timekeepers,
             offset_ms_max=config.replication.clock_offset_ms_max,
             on_believed=self.host.flush_soon,
         )
-        self.arrival = Arrival(self.members, self.clocks, wall)
-        self.leaderships = Leaderships(self.router, self.peers_up)
-        self._mover = Mover(self.host, self.placements, self.peers_up)
+        self.join_progress = JoinProgress(self.members, self.clocks, wall)
+        self.leaderships = LeaderBalancer(self.router, self.peers_up)
+        self._replica_mover = ReplicaMover(self.host, self.placements, self.peers_up)
         self._on_storage_error = on_storage_error
         self._on_removed = on_removed
-        self.storage = StorageWatch(
-            engine, self.host, self.mesh, self._publish_detail, was_full=storage_was_full
+        self.storage = DiskMonitor(
+            engine, self.host, self.rpc, self._publish_detail, was_full=storage_was_full
         )
         self.rebalancer = Rebalancer(
             meta,
             self.members,
             self.placements,
             config,
-            founding.replication_factor,
+            initial_cluster.replication_factor,
             own=node_id,
             heard=self.peers_up,
             full=lambda: self.storage.without_room,
@@ -360,7 +364,7 @@ class ClusterNode:
         )
         self.feed = Feed(self.router, self.closed, engine, clock, config, bus, self._require_kept)
         self.backups = Backups(
-            founding=founding,
+            initial_cluster=initial_cluster,
             meta=meta,
             router=self.router,
             closed=self.closed,
@@ -373,9 +377,11 @@ class ClusterNode:
             is_full=lambda: "full" in self.storage.states().values(),
             publish=self._publish_detail,
         )
-        self._retention = Retention(self.host, self.closed, engine, clock, config)
+        self._retention = MvccGarbageCollector(self.host, self.closed, engine, clock, config)
         self._sweep = Sweep(self.router, recovery, clock, config)
-        self.mending = Mending(self.router, engine, clock, config, count, founding.cluster_id)
+        self.edge_repair = EdgeRepair(
+            self.router, engine, clock, config, count, initial_cluster.cluster_id
+        )
         self.restores = Restores(
             meta,
             self.router,
@@ -387,8 +393,8 @@ class ClusterNode:
             api_keys=self.api_keys,
             on_change=self._report_restore,
         )
-        self.following = Following(
-            founding=founding,
+        self.following = Standby(
+            initial_cluster=initial_cluster,
             meta=meta,
             router=self.router,
             closed=self.closed,
@@ -400,7 +406,7 @@ class ClusterNode:
             restores=self.restores,
             indexes=self.indexes,
             api_keys=self.api_keys,
-            size=lambda: len(self.acquaintances.members.present),
+            size=lambda: len(self.member_directory.members.present),
             on_change=self._report_following,
         )
         self._peers: dict[NodeId, Peer] = {}
@@ -417,12 +423,12 @@ class ClusterNode:
     @cached_property
     def statements(self) -> Statements:
         """Made, and loaded, for the first statement: a node starts without."""
-        from cluster_core.coordinator.statements.context import Rooms
+        from cluster_core.coordinator.statements.context import StatementContext
         from cluster_core.coordinator.statements.statements import Statements
         from cluster_core.coordinator.statements.statistics import Sampler
 
-        sampler = Sampler(self.host, self.engine, self.founding.partition_count)
-        rooms = Rooms(
+        sampler = Sampler(self.host, self.engine, self.initial_cluster.partition_count)
+        context = StatementContext(
             self.reads,
             self.queries,
             self.writes,
@@ -433,16 +439,16 @@ class ClusterNode:
             self._random,
             self.config.limits,
         )
-        return Statements(rooms)
+        return Statements(context)
 
     # Start and stop.
 
     def start(self) -> None:
         """Bring this node's replicas to life and connect to the others."""
-        self.tables[META_GROUP] = self.acquaintances.members.meta_table()
-        self._residence.load()
+        self.tables[META_GROUP] = self.member_directory.members.meta_table()
+        self._local_replicas.load()
         self.comparison.load(self.tables)
-        is_new = all(one.raft.term <= FOUNDING_TERM for one in self.host.replicas.values())
+        is_new = all(one.raft.term <= INITIAL_TERM for one in self.host.replicas.values())
         self.was_restarted = not is_new
         self._follow_members()
         self.host.start()
@@ -456,33 +462,35 @@ class ClusterNode:
             "index table": self.indexes.run,
             "API keys": self.api_keys.run,
             "index builder": self._index_builder.run,
-            "replica placement": self._residence.run,
-            "replica mover": self._mover.run,
+            "replica placement": self._local_replicas.run,
+            "replica mover": self._replica_mover.run,
             "restore": self.restores.driver.run,
             "standby replication": self.following.driver.run,
-            "restart fence": self.following.hearing.run,
+            "restart fence": self.following.restart_fence.run,
             "rebalancer": self.rebalancer.run,
             "replica comparison": self.comparison.run,
-            "member discovery": self.acquaintances.run,
+            "member discovery": self.member_directory.run,
             "cluster version": self.cluster_version.run,
             "housekeeping": self._keep_house,
         }
-        if self.founding.lost:
-            work["edge repair"] = self.mending.run
+        if self.initial_cluster.lost:
+            work["edge repair"] = self.edge_repair.run
         self._tasks = [self.supervisor.start(name, run) for name, run in work.items()]
-        self._tasks.append(self.supervisor.start("arrival", self.arrival.run, may_return=True))
-        if is_new or self.acquaintances.members.present == [self.node_id]:
+        self._tasks.append(
+            self.supervisor.start("arrival", self.join_progress.run, may_return=True)
+        )
+        if is_new or self.member_directory.members.present == [self.node_id]:
             loop.call_later(
-                self._random.uniform(0.3, 1.0) * FOUNDING_CAMPAIGN_S, self._campaign_for_own
+                self._random.uniform(0.3, 1.0) * FIRST_CAMPAIGN_S, self._campaign_for_own
             )
 
     def _require_kept(self, seen: Timestamp, who: str) -> None:
         """Raise HistoryLost for a time that a recovery or a restore has passed over."""
-        self.founding.require_kept(seen, who)
+        self.initial_cluster.require_kept(seen, who)
         self.mode().kept(seen, who)
 
     def _open_replica(self, group: GroupId) -> None:
-        self._residence.open(group)
+        self._local_replicas.open(group)
 
     def _campaign_for_own(self) -> None:
         """In a new cluster the preferred leader of each group is elected at once, and in one of a
@@ -504,49 +512,49 @@ class ClusterNode:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await self.clocks.close()
-        await self.acquaintances.close()
+        await self.member_directory.close()
         await self.outgoing.close()
         await self.incoming.close()
         await self.feed.close()
         await self.reads.close()
-        await self._settlement.close()
+        await self._resolver.close()
         await self.participant.close()
         await self.host.stop()
-        await self.mesh.close()
+        await self.rpc.close()
 
     # Members.
 
     def _follow_members(self) -> None:
         """Keep a stream to all who are members, as far as this node has heard."""
         self._report_members()
-        own = self.acquaintances.members.find(self.node_id)
+        own = self.member_directory.members.find(self.node_id)
         if own is None or own.state == "removed":
             self._on_removed()
             return
-        table = self.tables[META_GROUP] = self.acquaintances.members.meta_table()
+        table = self.tables[META_GROUP] = self.member_directory.members.meta_table()
         meta = self.host.find(META_GROUP)
         if meta is not None:
             meta.members = table.members
         leaving = () if meta is None else meta.raft.configuration.members
-        peers = self.acquaintances.peers(leaving)
+        peers = self.member_directory.peers(leaving)
         if peers != self._peers:
             self._peers = peers
-            watched = [member.node_id for member in self.acquaintances.members]
+            watched = [member.node_id for member in self.member_directory.members]
             watched.remove(self.node_id)
             self.liveness.set_members(watched)
             self.comparison.set_members(watched)
             self._transport.set_peers(peers)
-        self._transport.identify(self.acquaintances.hello())
+        self._transport.identify(self.member_directory.hello())
 
     # What the transport tells.
 
     def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
         self.liveness.heard(peer)
-        self.mesh.on_frames(peer, frames)
+        self.rpc.on_frames(peer, frames)
 
     def on_peer_up(self, peer: NodeId) -> None:
         self.peers_up[peer] = asyncio.get_running_loop().time()
-        self.mesh.on_peer_up(peer)
+        self.rpc.on_peer_up(peer)
         self.leaderships.on_peer_up(peer)
         self.liveness.heard(peer)
         self.clocks.on_peer_up(peer)
@@ -555,16 +563,16 @@ class ClusterNode:
         self.peers_up.pop(peer, None)
         self.liveness.lost(peer)
         self.host.on_peer_down(peer)
-        self.mesh.on_peer_down(peer)
+        self.rpc.on_peer_down(peer)
         self.router.on_peer_down(peer)
         self.leaders.forget(peer)
-        self.beats.on_peer_down(peer)
+        self.heartbeats.on_peer_down(peer)
         self.reads.on_peer_down(peer)
         self.storage.on_peer_down(peer)
         self.clocks.on_peer_down(peer)
 
     def _send(self, peer: NodeId, messages: list[Message]) -> None:
-        self.mesh.send_messages(peer, messages)
+        self.rpc.send_messages(peer, messages)
 
     def _on_messages(self, peer: NodeId, messages: list[Message]) -> None:
         self.host.on_messages(peer, messages)
@@ -592,7 +600,7 @@ class ClusterNode:
         return all(replica.members.get(other) in self.peers_up for other in others)
 
     async def _keep_house(self) -> None:
-        looks = Looks(LOOK_EVERY_S)
+        looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
             try:
@@ -603,7 +611,7 @@ class ClusterNode:
 
     def _tidy(self, now: float) -> None:
         self.liveness.look()
-        self.following.hearing.look()
+        self.following.restart_fence.look()
         self.storage.look()
         self._follow_members()
         self.clocks.look(now)
@@ -642,7 +650,7 @@ class ClusterNode:
             )
 
     def _report_members(self) -> None:
-        before, self._told = self._told, self.acquaintances.members
+        before, self._told = self._told, self.member_directory.members
         for news in member_news(before, self._told):
             log.info("%s", news)
             self._publish(news.type, news.node, detail=news.detail)

@@ -25,7 +25,7 @@ from cluster_core.common.types import ID_BYTES, EntityId, GroupId, Name, Timesta
 from cluster_core.storage import keys
 from cluster_core.storage.mvcc import newest, read_at
 
-__all__ = ["EVERY_LABEL", "Labels", "Run", "Warm", "span_of"]
+__all__ = ["EVERY_LABEL", "Labels", "RecordCache", "Run", "span_of"]
 
 PAIRS_MAX: Final = 1_024
 """Of a list that is kept: they are read without a pause, in about a millisecond. Of a *hub*, which
@@ -69,7 +69,7 @@ class _Kept:
             self.size += _RUN_BYTES + len(label) + len(fars) + len(edges)
 
 
-class Warm:
+class RecordCache:
     """See the module. Beyond ``bytes_max``, what was not read for the longest time goes."""
 
     def __init__(self, engine: Engine, bytes_max: int) -> None:

@@ -26,7 +26,7 @@ from rocksdict import BottommostLevelCompaction, CompactOptions, Rdict
 
 from cluster_core.common.ports import DATA, GATHERED, RAFT
 
-__all__ = ["LOOK_EVERY_S", "Tidying"]
+__all__ = ["LOOK_EVERY_S", "IdleCompaction"]
 
 LOOK_EVERY_S: Final = 10.0
 """Between two looks at how much is written."""
@@ -47,7 +47,7 @@ that begins with all files that are not sorted in yet."""
 _Range = tuple[bytes, bytes]
 
 
-class Tidying:
+class IdleCompaction:
     """Decides on the thread of the engine, and works on one of its own; rocksdict lets go of the
     GIL while it flushes and compacts."""
 

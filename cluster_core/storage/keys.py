@@ -87,7 +87,7 @@ COLLECTED: Final = b"G"
 STAGED: Final = b"Y"
 """Raft family: what has arrived of a snapshot, ``group · Y · 0`` and ``group · Y · 1 · chunk``.
 Not replicated."""
-RESIDENT: Final = b"R"
+REPLICA_RECORD: Final = b"R"
 """Raft family: the id of the replica that is here, and of the last one that was removed,
 ``group · R``. Not replicated."""
 
@@ -302,8 +302,8 @@ def first_gathered(key: bytes) -> bytes:
     return key[:2] + key[3:-12]
 
 
-def resident(group: GroupId) -> bytes:
-    return _GROUP(group) + RESIDENT
+def replica_record(group: GroupId) -> bytes:
+    return _GROUP(group) + REPLICA_RECORD
 
 
 def distrusted(group: GroupId) -> bytes:

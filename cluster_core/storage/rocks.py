@@ -31,7 +31,7 @@ from rocksdict import Cache, ColumnFamily, Rdict, RdictIter, ReadOptions, SstFil
 from cluster_core.common.data_format import begin_folder
 from cluster_core.common.ports import DATA, GATHERED, RAFT, Batch, StorageState
 from cluster_core.errors import KotobaError, StorageDamaged, StorageFailed, StorageFull
-from cluster_core.storage.compaction import LOOK_EVERY_S, Tidying
+from cluster_core.storage.compaction import LOOK_EVERY_S, IdleCompaction
 from cluster_core.storage.folder_lock import FolderLock
 from cluster_core.storage.inventory import Inventory
 from cluster_core.storage.leading import leading
@@ -46,7 +46,7 @@ from cluster_core.storage.rocks_options import (
     table_options,
 )
 from cluster_core.storage.scrub import Scrub, Scrubber
-from cluster_core.storage.sst import RocksTable, TableFiles
+from cluster_core.storage.sst import RocksSstWriter, SstFiles
 from cluster_core.storage.sync_thread import SyncThread
 from cluster_core.storage.watermark import WRITES_KEY, Watermark, read_write_count
 
@@ -80,11 +80,11 @@ _MEASURE_INTERVAL_S: Final = 1.0
 class RocksBatch:
     """A WriteBatch. It holds the engine's list of handles, not the handles: closing empties it."""
 
-    __slots__ = ("_batch", "_delete", "_handles", "_parts", "_put", "_tidying")
+    __slots__ = ("_batch", "_compaction", "_delete", "_handles", "_parts", "_put")
 
-    def __init__(self, handles: list[ColumnFamily], tidying: Tidying) -> None:
+    def __init__(self, handles: list[ColumnFamily], compaction: IdleCompaction) -> None:
         self._handles = handles
-        self._tidying = tidying
+        self._compaction = compaction
         self._parts: tuple[tuple[WriteBatch, bytes], ...] = ()
         """Before these writes: others, and a table behind them."""
         self._begin()
@@ -106,7 +106,7 @@ class RocksBatch:
         # A handle keeps the folder locked, and a batch that was refused lives on in a traceback.
         batch.set_default_column_family(None)
         if family == GATHERED:
-            self._tidying.are_tables_coming = True
+            self._compaction.are_tables_coming = True
 
     def delete(self, family: int, key: bytes) -> None:
         self._delete(key, self._handles[family])
@@ -114,7 +114,7 @@ class RocksBatch:
     def delete_range(self, family: int, begin: bytes, end: bytes) -> None:
         if begin < end:  # the reverse is an error that RocksDB finds only when it writes
             self._batch.delete_range(begin, end, self._handles[family])
-            self._tidying.deleted(family, begin, end)
+            self._compaction.deleted(family, begin, end)
 
     def ingest(self, table: bytes) -> None:
         self._parts += ((self._batch, table),)
@@ -181,8 +181,8 @@ class RocksEngine:
             self._families.append(self._db.get_column_family(name))
             self._handles.append(self._db.get_column_family_handle(name))
         self._thread = SyncThread()
-        self._tidying = Tidying(self._families)
-        self._tables = TableFiles(self._path, table_options())
+        self._compaction = IdleCompaction(self._families)
+        self._tables = SstFiles(self._path, table_options())
         self._scrubber = Scrubber(self._path, self._families, inventory, scrub or Scrub())
         try:
             self._writes = read_write_count(self._families[RAFT])
@@ -209,7 +209,7 @@ class RocksEngine:
         return self._reserve.room_bytes()
 
     def batch(self) -> RocksBatch:
-        return RocksBatch(self._handles, self._tidying)
+        return RocksBatch(self._handles, self._compaction)
 
     def write(self, batch: Batch) -> None:
         """See the port. 0.7 ms for 1,024 entries of 300 bytes, 20 us for four."""
@@ -245,7 +245,7 @@ class RocksEngine:
         self._writable()  # another sync may have failed first, and then ours proves nothing
         self._watermark.advance(writes)
 
-    def table(self) -> AbstractContextManager[RocksTable]:
+    def table(self) -> AbstractContextManager[RocksSstWriter]:
         return self._tables.draft()
 
     def is_crowded(self) -> bool:
@@ -315,20 +315,20 @@ class RocksEngine:
     def tidy(self) -> None:
         if self._state != "ok" or self._db is None:
             return
-        now, tidying = monotonic(), self._tidying
+        now, compaction = monotonic(), self._compaction
         try:
             self._scrubber.step(now)
         except StorageDamaged as error:
             self._note_damage(error.detail)
             return
-        if tidying.are_tables_coming and self.state == "ok":
-            tidying.make_way(self._room_to_merge())
+        if compaction.are_tables_coming and self.state == "ok":
+            compaction.make_way(self._room_to_merge())
         if now - self._looked_at >= LOOK_EVERY_S:
             self._looked_at = now
             if _free_bytes(self._path) >= _SOME_BYTES:  # also where a restore has filled the disk
-                tidying.drop_spent()
+                compaction.drop_spent()
             if self.state == "ok":
-                tidying.look(now, _log_bytes(self._path), self._room_to_merge())
+                compaction.look(now, _log_bytes(self._path), self._room_to_merge())
 
     def _room_to_merge(self) -> int:
         return _free_bytes(self._path) - self.reserve_bytes
@@ -355,9 +355,9 @@ class RocksEngine:
         if db is None:
             return
         self._thread.close()
-        if self._tidying.is_at_work:  # it may go on for long; what is in memory is in the log
+        if self._compaction.is_at_work:  # it may go on for long; what is in memory is in the log
             db.cancel_all_background(True)
-        self._tidying.close()
+        self._compaction.close()
         self._scrubber.close(flush=self._state == "ok")
         for scan in list(self._scans):
             scan.cut()

@@ -19,13 +19,13 @@ from rocksdict import IngestExternalFileOptions, Options, Rdict, SstFileWriter
 
 from cluster_core.errors import StorageFailed
 
-__all__ = ["RocksTable", "TableFiles"]
+__all__ = ["RocksSstWriter", "SstFiles"]
 
 _SUFFIX: Final = ".table"
 
 
-class RocksTable:
-    """A :class:`~cluster_core.common.ports.TableDraft`: 0.6 µs a pair, compressed as old data is."""
+class RocksSstWriter:
+    """A :class:`~cluster_core.common.ports.SstWriter`: 0.6 µs a pair, compressed as old data is."""
 
     def __init__(self, path: Path, options: Options) -> None:
         self._path = path
@@ -53,7 +53,7 @@ class RocksTable:
             raise StorageFailed(why, private=f"{self._path}: {error}") from error
 
 
-class TableFiles:
+class SstFiles:
     """Those that are on their way, in the folder of a store that is open. ``options`` are those of
     the family that they are for."""
 
@@ -65,10 +65,10 @@ class TableFiles:
             _remove(left)
 
     @contextmanager
-    def draft(self) -> Iterator[RocksTable]:
+    def draft(self) -> Iterator[RocksSstWriter]:
         path = next(self._paths)
         try:
-            yield RocksTable(path, self._options)
+            yield RocksSstWriter(path, self._options)
         finally:
             _remove(path)
 

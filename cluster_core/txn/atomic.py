@@ -38,16 +38,16 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
-from cluster_core.txn.idempotency import Remembered, recall, remember, require_memory
+from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, require_memory
 from cluster_core.txn.items import TransactionItem, result_of
 from cluster_core.txn.participant import PARTS_PER_TURN, LocksHeld, Participant, give_way
 from cluster_core.txn.read_validation import (
     holder_against,
-    premises_among,
+    read_set_among,
     require_untouched,
     writer_against,
 )
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 __all__ = ["AtomicExecutor"]
 
@@ -73,7 +73,7 @@ class AtomicExecutor:
         config: ClusterConfig,
         partition_count: int,
         participant: Participant,
-        transactions: Transactions,
+        transactions: TwoPhaseCommit,
         random: Random,
     ) -> None:
         self._router = router
@@ -171,7 +171,7 @@ class AtomicExecutor:
                 return _encode_wanted(self._participant.show(want))
             try:
                 body = _encode_wanted(want)
-                return await self._router.mesh.request(node, "txn.show", body, deadline=deadline)
+                return await self._router.rpc.request(node, "txn.show", body, deadline=deadline)
             except OutcomeUnknown as error:
                 raise NoLeader(error.detail) from error  # a question: nothing was executed
 
@@ -199,7 +199,7 @@ class AtomicExecutor:
         replica.require_open()
         if not item.operations:
             return self._remember(item, replica, draft, deadline)
-        parts: Parts = [(0, partition, premises) for partition, premises in item.premises]
+        parts: Parts = [(0, partition, read_set) for partition, read_set in item.read_set]
         parts += decomposed()
         if any(partition != item.partition for _, partition, _ in parts):
             request = Request(
@@ -214,7 +214,11 @@ class AtomicExecutor:
         return self._write(item, parts, replica, evaluation, draft, deadline)
 
     def _repeated(
-        self, item: TransactionItem, entry: Remembered, evaluation: Evaluation, replica: Replica
+        self,
+        item: TransactionItem,
+        entry: IdempotencyRecord,
+        evaluation: Evaluation,
+        replica: Replica,
     ) -> Begun:
         """This request was executed before, or is about to be."""
         if entry.transaction and self._transactions.undecided(evaluation, entry.transaction):
@@ -227,7 +231,7 @@ class AtomicExecutor:
         """What was asked, and with which error it ended, where it has."""
         now = self._clock.now()
         draft.advance(now)
-        entry = Remembered(
+        entry = IdempotencyRecord(
             item.fingerprint, [], now, refusal=item.refusal, answer=item.answer or b""
         )
         remember(replica, draft, item.dedupe, entry)
@@ -244,9 +248,9 @@ class AtomicExecutor:
     ) -> Awaitable[TransactionResult]:
         """Everything is in one partition: one entry of its log, and nothing to be decided."""
         own = [part for _, _, part in parts]
-        if (premises := premises_among(own)) is not None:
-            require_untouched(evaluation, premises)
-            give_way(writer_against(evaluation, premises))
+        if (read_set := read_set_among(own)) is not None:
+            require_untouched(evaluation, read_set)
+            give_way(writer_against(evaluation, read_set))
         if evaluation.locks:
             locks = locks_of_several(own) + guards_of(own, evaluation)
             conflict = evaluation.locks.conflict(locks, b"")
@@ -266,7 +270,9 @@ class AtomicExecutor:
             return _when_confirmed(replica, result)
         _fill(draft, evaluated, timestamp)
         if item.dedupe:
-            entry = Remembered(item.fingerprint, results, timestamp, answer=item.answer or b"")
+            entry = IdempotencyRecord(
+                item.fingerprint, results, timestamp, answer=item.answer or b""
+            )
             remember(replica, draft, item.dedupe, entry)
         return _when_applied(replica.propose(draft, deadline), result)
 

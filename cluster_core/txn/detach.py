@@ -94,7 +94,7 @@ class EdgeDeletion:
         self._running: set[bytes] = set()
         self._reached: dict[tuple[bytes, bytes], bytes] = {}
         """By transaction and table: up to here nothing is left, so who tries again begins here."""
-        router.mesh.handle("txn.edges", self._serve_edges)
+        router.rpc.handle("txn.edges", self._serve_edges)
 
     async def require_countable(self, home: GroupId, vertex: EntityId) -> None:
         """Raise TooLarge for a vertex with more edges than may be deleted with it, as of some
@@ -218,7 +218,7 @@ class EdgeDeletion:
                 return b""
             body = encode_message(request)
             deadline = self._deadline()
-            return await self._router.mesh.request(node, "txn.edges", body, deadline=deadline)
+            return await self._router.rpc.request(node, "txn.edges", body, deadline=deadline)
 
         async with turns:
             await self._router.at_leader(request.group, self._deadline(), ask)

@@ -39,7 +39,7 @@ from cluster_core.replication.router import Router
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.items import Item
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 __all__ = ["Bundled", "Bundles"]
 
@@ -101,7 +101,7 @@ class Bundles:
     def __init__(
         self,
         router: Router,
-        transactions: Transactions,
+        transactions: TwoPhaseCommit,
         clock: HybridClock,
         limits: LimitConfig,
         partition_count: int,

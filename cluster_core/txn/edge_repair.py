@@ -54,7 +54,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["MENDED", "Mending"]
+__all__ = ["MENDED", "EdgeRepair"]
 
 log = logging.getLogger("kotoba.mending")
 
@@ -102,7 +102,7 @@ _decode_question: Final = msgspec.msgpack.Decoder(_Question).decode
 _decode_answer: Final = msgspec.msgpack.Decoder(list[_Found]).decode
 
 
-class Mending:
+class EdgeRepair:
     """See the module. ``cluster_id`` is that of the recovered cluster."""
 
     def __init__(
@@ -120,8 +120,8 @@ class Mending:
         self._limits = config.limits
         self._partition_count = partition_count
         self._mark = cluster_id.encode()
-        router.mesh.handle("mend.edges", self._serve_edges)
-        router.mesh.handle("mend.entries", self._serve_entries)
+        router.rpc.handle("mend.edges", self._serve_edges)
+        router.rpc.handle("mend.entries", self._serve_entries)
 
     async def run(self) -> None:
         """Mend what is led here, until cancelled."""
@@ -233,7 +233,7 @@ class Mending:
         async def ask(node: NodeId) -> bytes:
             if node == self._router.node_id:
                 return await serve(node, body)
-            return await self._router.mesh.request(node, method, body, deadline=deadline)
+            return await self._router.rpc.request(node, method, body, deadline=deadline)
 
         return _decode_answer(await self._router.at_leader(question.group, deadline, ask))
 

@@ -45,7 +45,7 @@ from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.backoff import Backoff
 from cluster_core.txn.idempotency import (
-    Remembered,
+    IdempotencyRecord,
     recall,
     remember,
     remember_batch,
@@ -54,7 +54,7 @@ from cluster_core.txn.idempotency import (
 from cluster_core.txn.items import Item, answer_of, result_of
 from cluster_core.txn.participant import LocksHeld, give_way
 from cluster_core.txn.read_validation import holder_against
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 
 __all__ = ["Executor"]
 
@@ -118,7 +118,7 @@ class Executor:
         clock: HybridClock,
         config: ClusterConfig,
         partition_count: int,
-        transactions: Transactions,
+        transactions: TwoPhaseCommit,
         random: Random,
     ) -> None:
         self._router = router
@@ -394,7 +394,7 @@ class Executor:
         result = result_of(answer, item.partition, timestamp)
         job.result = result
         if item.dedupe:
-            entry = Remembered(item.fingerprint, [result], timestamp)
+            entry = IdempotencyRecord(item.fingerprint, [result], timestamp)
             remember(replica, draft, item.dedupe, entry)
         if item.batch:
             remember_batch(replica, draft, item.batch, item.fingerprint, timestamp)

@@ -32,10 +32,10 @@ from cluster_core.graph.operations import OWNER_BYTES, OperationResult, Transact
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
-from cluster_core.txn.items import Recalled
+from cluster_core.txn.items import StoredResponse
 
 __all__ = [
-    "Remembered",
+    "IdempotencyRecord",
     "decode_remembered",
     "encode_remembered",
     "forget",
@@ -49,7 +49,7 @@ __all__ = [
 ]
 
 
-class Remembered(msgspec.Struct, array_like=True, frozen=True):
+class IdempotencyRecord(msgspec.Struct, array_like=True, frozen=True):
     """The first answer to a request: the results of its operations, and when they were written.
     ``transaction`` is set when that may be undecided yet; ``refusal`` has the fields of an error
     that was the answer, ``answer`` what a statement answered."""
@@ -63,12 +63,12 @@ class Remembered(msgspec.Struct, array_like=True, frozen=True):
 
     def result(self) -> TransactionResult:
         if self.answer:
-            return Recalled([], self.timestamp, self.answer)
+            return StoredResponse([], self.timestamp, self.answer)
         return TransactionResult(self.results, self.timestamp)
 
 
 encode_remembered: Final = msgspec.msgpack.Encoder().encode
-decode_remembered: Final = msgspec.msgpack.Decoder(Remembered).decode
+decode_remembered: Final = msgspec.msgpack.Decoder(IdempotencyRecord).decode
 
 
 def remembered_key(group: GroupId, dedupe: bytes) -> bytes:
@@ -77,7 +77,7 @@ def remembered_key(group: GroupId, dedupe: bytes) -> bytes:
     return keys.answer(group, dedupe) if is_answer else keys.dedupe(group, dedupe)
 
 
-def recall(evaluation: Evaluation, dedupe: bytes, fingerprint: bytes) -> Remembered | None:
+def recall(evaluation: Evaluation, dedupe: bytes, fingerprint: bytes) -> IdempotencyRecord | None:
     """What is remembered under ``dedupe``. Raises IdempotencyKeyReused when that was another
     request, RefusedBefore when the answer was an error."""
     value = evaluation.plain(remembered_key(evaluation.group, dedupe))
@@ -118,7 +118,7 @@ def require_memory(replica: Replica, dedupe: bytes) -> None:
         )
 
 
-def remember(replica: Replica, draft: Draft, dedupe: bytes, entry: Remembered) -> None:
+def remember(replica: Replica, draft: Draft, dedupe: bytes, entry: IdempotencyRecord) -> None:
     """The answer to a request, in the command that writes what it asked for."""
     draft.put(remembered_key(replica.group, dedupe), encode_remembered(entry))
     draft.note_asked(dedupe, entry.timestamp)
@@ -131,7 +131,7 @@ def remember_batch(
     of them renews it: whoever saw it expire finds out that there is more below it now."""
     key = keys.dedupe(replica.group, batch)
     if not draft.has_put(key):
-        draft.put(key, encode_remembered(Remembered(fingerprint, [], timestamp)))
+        draft.put(key, encode_remembered(IdempotencyRecord(fingerprint, [], timestamp)))
         draft.note_asked(batch, timestamp)
 
 

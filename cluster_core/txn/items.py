@@ -11,12 +11,12 @@ from cluster_core.common.types import Digest, Partition, Timestamp
 from cluster_core.graph.multi_op import PlacedOperation
 from cluster_core.graph.operations import Operation, OperationResult, TransactionResult
 from cluster_core.graph.parts import Answer, Outcome
-from cluster_core.graph.read_set import Premises
+from cluster_core.graph.read_set import ReadSet
 from cluster_core.graph.unique import UniqueKey
 
 __all__ = [
     "Item",
-    "Recalled",
+    "StoredResponse",
     "TransactionItem",
     "answer_of",
     "decode_outcome",
@@ -71,7 +71,7 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
     workers: list[int] = []
     refusal: dict[str, Any] = {}
     asks: bool = False
-    premises: list[tuple[Partition, Premises]] = []
+    read_set: list[tuple[Partition, ReadSet]] = []
     answer: bytes | None = None
 
     def __post_init__(self) -> None:
@@ -86,13 +86,13 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
         return [(worker, partitions[worker]) for worker in self.workers or partitions]
 
 
-class Recalled(TransactionResult, frozen=True):
+class StoredResponse(TransactionResult, frozen=True):
     """What a statement under an Idempotency-Key has answered before, in the place of results."""
 
     answer: bytes = b""
 
 
-_decode_recalled = msgspec.msgpack.Decoder(Recalled).decode
+_decode_recalled = msgspec.msgpack.Decoder(StoredResponse).decode
 
 
 def decode_outcome(body: bytes) -> TransactionResult:

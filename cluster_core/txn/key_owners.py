@@ -23,7 +23,7 @@ from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.rpc import decoded
 
-__all__ = ["Owners"]
+__all__ = ["KeyOwners"]
 
 
 class _Question(msgspec.Struct, array_like=True, frozen=True):
@@ -38,13 +38,13 @@ _decode_answer: Final = msgspec.msgpack.Decoder(list[Digest | None]).decode
 """None where the index of a key is dropped."""
 
 
-class Owners:
+class KeyOwners:
     """See the module."""
 
     def __init__(self, router: Router, partition_count: int) -> None:
         self._router = router
         self._partition_count = partition_count
-        router.mesh.handle("txn.owners", self._serve)
+        router.rpc.handle("txn.owners", self._serve)
 
     async def find(self, keys: Iterable[UniqueKey], deadline: float) -> dict[UniqueKey, Digest]:
         """The owner of each of ``keys``, empty where there is none. Linearizable. Raises NoLeader,
@@ -88,7 +88,7 @@ class Owners:
                 return _encode(await self._owners(group, keys, deadline))
             body = _encode(_Question(group, keys, left_ms(deadline)))
             try:
-                return await self._router.mesh.request(node, "txn.owners", body, deadline=deadline)
+                return await self._router.rpc.request(node, "txn.owners", body, deadline=deadline)
             except OutcomeUnknown as error:
                 raise NoLeader(error.detail) from error  # a question: nothing was executed
 

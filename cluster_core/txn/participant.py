@@ -48,7 +48,7 @@ from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
 from cluster_core.txn.read_validation import (
     holder_against,
-    premises_among,
+    read_set_among,
     require_untouched,
     writer_against,
 )
@@ -142,11 +142,11 @@ def make_intent(
     nothing is locked as well, until the transaction is decided. Raises what the evaluation raises;
     LocksHeld when this transaction is older than the one in its way, Conflict when it is younger
     (wait-die: so nobody waits in a circle). Of a ``bundle`` it raises PartsRefused instead."""
-    premises, priority = premises_among(parts), (begin, transaction)
+    read_set, priority = read_set_among(parts), (begin, transaction)
     detach = b"" if bundle else _detached(parts)
-    if premises is not None:
-        require_untouched(evaluation, premises)
-        give_way(writer_against(evaluation, premises), priority)
+    if read_set is not None:
+        require_untouched(evaluation, read_set)
+        give_way(writer_against(evaluation, read_set), priority)
     locks = locks_of_several(parts) + guards_of(parts, evaluation)
     conflict = evaluation.locks.conflict(locks, transaction)
     if bundle:
@@ -173,7 +173,7 @@ def make_intent(
         pointers=evaluated.pointers,
         changes=[(id_of(change.entity), encode_change(change)) for change in evaluated.changes],
         detach=detach,
-        premises=premises,
+        read_set=read_set,
     )
     return intent, evaluated.answers
 
@@ -220,11 +220,11 @@ def _detached(parts: Sequence[Part]) -> EntityId:
 
 def _work_of(parts: Sequence[Part]) -> int:
     """In parts; what a sieve takes is not known before."""
-    premises = premises_among(parts)
-    if premises is None:
+    read_set = read_set_among(parts)
+    if read_set is None:
         return len(parts)
-    sifting = PARTS_PER_TURN // 4 if premises.sieves else 0
-    return len(parts) + len(premises.entries) + len(premises.lists) + sifting
+    sifting = PARTS_PER_TURN // 4 if read_set.sieves else 0
+    return len(parts) + len(read_set.entries) + len(read_set.lists) + sifting
 
 
 @dataclass
@@ -244,10 +244,10 @@ class Participant:
         self._clock = clock
         self._config = config
         self._tasks: set[asyncio.Task[None]] = set()
-        router.mesh.handle("txn.prepare", self._serve_prepare)
-        router.mesh.handle("txn.resolve", self._serve_resolve)
-        router.mesh.handle("txn.check", self._serve_check)
-        router.mesh.handle("txn.show", self._serve_show)
+        router.rpc.handle("txn.prepare", self._serve_prepare)
+        router.rpc.handle("txn.resolve", self._serve_resolve)
+        router.rpc.handle("txn.check", self._serve_check)
+        router.rpc.handle("txn.show", self._serve_show)
 
     async def close(self) -> None:
         for task in self._tasks:
@@ -388,11 +388,11 @@ class Participant:
         outcomes = await asyncio.gather(*applied, return_exceptions=True)
         for outcome in outcomes:
             if isinstance(outcome, KotobaError):
-                self._router.mesh.reply_error(peer, request_id, outcome)
+                self._router.rpc.reply_error(peer, request_id, outcome)
                 return
             if isinstance(outcome, BaseException):
                 raise outcome
-        self._router.mesh.reply(peer, request_id, b"")
+        self._router.rpc.reply(peer, request_id, b"")
 
     # Resolve.
 

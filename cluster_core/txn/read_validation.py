@@ -23,14 +23,14 @@ from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import Conflict, Outdated
 from cluster_core.graph.indexes import IndexState
 from cluster_core.graph.parts import Part, decode_change
-from cluster_core.graph.read_set import Footprint, Premises
+from cluster_core.graph.read_set import Footprint, ReadSet
 from cluster_core.graph.records import EDGE, VERTEX, edge_ends
 from cluster_core.graph.unique import index_of
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import Intent
 from cluster_core.storage import keys
 
-__all__ = ["holder_against", "premises_among", "require_untouched", "writer_against"]
+__all__ = ["holder_against", "read_set_among", "require_untouched", "writer_against"]
 
 WALKED_MAX: Final = 10_000
 """Entries of lists that are looked at, and as many changes: 1 to 10 µs each."""
@@ -38,31 +38,31 @@ WALKED_MAX: Final = 10_000
 Writes = Sequence[tuple[bytes, bytes]]
 
 
-def premises_among(parts: Sequence[Part]) -> Premises | None:
-    return parts[0] if parts and isinstance(parts[0], Premises) else None
+def read_set_among(parts: Sequence[Part]) -> ReadSet | None:
+    return parts[0] if parts and isinstance(parts[0], ReadSet) else None
 
 
 # 1. Nothing has touched them.
 
 
-def require_untouched(evaluation: Evaluation, premises: Premises) -> None:
+def require_untouched(evaluation: Evaluation, read_set: ReadSet) -> None:
     """Raises Outdated; with ``wide`` where the lists are too long to say."""
-    if premises.since < max(evaluation.horizon, evaluation.mode.begins):
+    if read_set.since < max(evaluation.horizon, evaluation.mode.begins):
         raise Outdated("what happened since its snapshot is no longer kept")
-    footprint = Footprint(premises)
+    footprint = Footprint(read_set)
     if (
-        _has_newer_entry(evaluation, premises)
-        or _has_newer_list(evaluation, premises)
+        _has_newer_entry(evaluation, read_set)
+        or _has_newer_list(evaluation, read_set)
         or _has_newer_change(evaluation, footprint)
         or _has_newer_in_flight(evaluation, footprint)
     ):
         raise Outdated("what it read has changed")
 
 
-def _has_newer_entry(evaluation: Evaluation, premises: Premises) -> bool:
-    for user_key in premises.entries:
+def _has_newer_entry(evaluation: Evaluation, read_set: ReadSet) -> bool:
+    for user_key in read_set.entries:
         found = evaluation.newest(user_key)
-        if found is not None and found[0] > premises.since:
+        if found is not None and found[0] > read_set.since:
             return True
         if not keys.is_entity(user_key):
             index = evaluation.definition(index_of(user_key[3:]))
@@ -71,11 +71,11 @@ def _has_newer_entry(evaluation: Evaluation, premises: Premises) -> bool:
     return False
 
 
-def _has_newer_list(evaluation: Evaluation, premises: Premises) -> bool:
+def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:
     walked = 0
-    for prefix in premises.lists:
+    for prefix in read_set.lists:
         for key, _ in evaluation.stored(prefix, keys.after(prefix)):
-            if keys.split_version(key)[1] > premises.since:
+            if keys.split_version(key)[1] > read_set.since:
                 return True
             walked += 1
             if walked > WALKED_MAX:
@@ -85,17 +85,17 @@ def _has_newer_list(evaluation: Evaluation, premises: Premises) -> bool:
 
 def _has_newer_change(evaluation: Evaluation, footprint: Footprint) -> bool:
     """What an entity was in between does not count: only what was read, and what is now."""
-    premises, group = footprint.premises, evaluation.group
-    if not premises.sieves:
+    read_set, group = footprint.read_set, evaluation.group
+    if not read_set.sieves:
         return False
     end = keys.after(keys.table_prefix(group, keys.CHANGE))
-    changes = evaluation.stored(keys.change(group, premises.since + 1, b""), end)
+    changes = evaluation.stored(keys.change(group, read_set.since + 1, b""), end)
     suspects: dict[bytes, None] = {}
     for key, value in islice(changes, WALKED_MAX):
         change = decode_change(key[-ID_BYTES:], value)
         kind = EDGE if change.op.endswith("edge") else VERTEX
         labels = change.labels + change.before
-        if any(sieve.admits(kind, labels) for sieve in premises.sieves):
+        if any(sieve.admits(kind, labels) for sieve in read_set.sieves):
             suspects[keys.entity(group, change.entity)] = None
     if next(changes, None) is not None:
         raise Outdated("more was written since its snapshot than can be compared")
@@ -104,8 +104,8 @@ def _has_newer_change(evaluation: Evaluation, footprint: Footprint) -> bool:
 
 
 def _has_newer_in_flight(evaluation: Evaluation, footprint: Footprint) -> bool:
-    since = footprint.premises.since
-    if footprint.premises.sieves and evaluation.hides_version(since):
+    since = footprint.read_set.since
+    if footprint.read_set.sieves and evaluation.hides_version(since):
         raise Conflict("this leader has yet to apply what was read")
     return _differs(evaluation, footprint, evaluation.in_flight(since))
 
@@ -114,7 +114,7 @@ def _differs(
     evaluation: Evaluation, footprint: Footprint, newer: Iterable[tuple[bytes, bytes]]
 ) -> bool:
     def as_read(user_key: bytes) -> bytes:
-        return evaluation.stored_at(user_key, footprint.premises.since)
+        return evaluation.stored_at(user_key, footprint.read_set.since)
 
     return any(footprint.is_touched(user_key, value, as_read) for user_key, value in newer)
 
@@ -122,9 +122,9 @@ def _differs(
 # 2. and 3. Nothing is about to, and nothing will.
 
 
-def writer_against(evaluation: Evaluation, premises: Premises) -> Intent | None:
+def writer_against(evaluation: Evaluation, read_set: ReadSet) -> Intent | None:
     """The oldest undecided intent that would touch ``premises``."""
-    footprint = Footprint(premises)
+    footprint = Footprint(read_set)
     return _oldest(
         intent
         for intent in evaluation.intents()
@@ -149,18 +149,18 @@ def _oldest(intents: Iterable[Intent]) -> Intent | None:
 def _would_touch(
     evaluation: Evaluation, footprint: Footprint, writes: Writes, detach: EntityId
 ) -> bool:
-    if detach and _has_edge_of(evaluation, footprint.premises, detach):
+    if detach and _has_edge_of(evaluation, footprint.read_set, detach):
         return True
     return any(footprint.is_touched(key, value, evaluation.record) for key, value in writes)
 
 
-def _has_edge_of(evaluation: Evaluation, premises: Premises, vertex: EntityId) -> bool:
+def _has_edge_of(evaluation: Evaluation, read_set: ReadSet, vertex: EntityId) -> bool:
     """A deletion in chunks lists no edges in its intents: it stands for all of ``vertex``."""
-    if premises.sifts_edges:
+    if read_set.sifts_edges:
         return True
-    for prefix in premises.lists:
+    for prefix in read_set.lists:
         for user_key in evaluation.edges(prefix, WALKED_MAX):
             if vertex in (keys.entity_id(user_key), keys.split_adjacency(user_key)[1]):
                 return True
-    entities = filter(keys.is_entity, premises.entries)
+    entities = filter(keys.is_entity, read_set.entries)
     return any(vertex in map(id_of, edge_ends(evaluation.record(one))) for one in entities)

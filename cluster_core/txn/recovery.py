@@ -44,7 +44,7 @@ from cluster_core.txn.records import (
     decode_transaction,
     encode_transaction,
 )
-from cluster_core.txn.resolution import Committed, Settlement
+from cluster_core.txn.resolution import Committed, IntentResolver
 
 __all__ = ["PAUSE_AFTER", "Recovery", "walk", "walk_records"]
 
@@ -88,20 +88,20 @@ class Recovery:
         self,
         router: Router,
         participant: Participant,
-        settlement: Settlement,
+        resolver: IntentResolver,
         clock: HybridClock,
         config: ClusterConfig,
     ) -> None:
         self._router = router
         self._participant = participant
-        self._settlement = settlement
+        self._resolver = resolver
         self._clock = clock
         self._config = config
         self._coordinated: dict[bytes, asyncio.Future[None]] = {}
         """Transactions whose coordinator is at work here, until it has done with them."""
         self._turns = asyncio.Semaphore(RECOVERIES_MAX)
-        router.mesh.handle("txn.decide", self._serve_decide)
-        router.mesh.handle("txn.in_hand", self._serve_in_hand)
+        router.rpc.handle("txn.decide", self._serve_decide)
+        router.rpc.handle("txn.in_hand", self._serve_in_hand)
 
     @contextmanager
     def coordinating(self, transactions: Sequence[bytes]) -> Iterator[None]:
@@ -130,7 +130,7 @@ class Recovery:
             if node == self._router.node_id:
                 commit = await self._decide_here(home, transaction, begin, deadline)
                 return msgspec.msgpack.encode(Decision(commit))
-            return await self._router.mesh.request(node, "txn.decide", body, deadline=deadline)
+            return await self._router.rpc.request(node, "txn.decide", body, deadline=deadline)
 
         return _decode_decision(await self._router.at_leader(home, deadline, ask)).commit
 
@@ -218,7 +218,7 @@ class Recovery:
             if node == self._router.node_id:
                 prepared = await self._participant.check(request, deadline)
                 return msgspec.msgpack.encode(Decision(1 if prepared else 0))
-            return await self._router.mesh.request(node, "txn.check", body, deadline=deadline)
+            return await self._router.rpc.request(node, "txn.check", body, deadline=deadline)
 
         answer = await self._router.at_leader(request.group, deadline, ask)
         return _decode_decision(answer).commit == 1
@@ -268,7 +268,7 @@ class Recovery:
 
     def _is_in_hand(self, transaction: bytes) -> bool:
         """This node coordinates it, or finishes it."""
-        return transaction in self._coordinated or self._settlement.is_under_way(transaction)
+        return transaction in self._coordinated or self._resolver.is_under_way(transaction)
 
     async def _orphans(self, replica: Replica, silent: Sequence[Intent]) -> list[Intent]:
         """Those that nobody has in hand where their home is led, as far as there is somebody to
@@ -294,7 +294,7 @@ class Recovery:
         body = msgspec.msgpack.encode([intent.transaction for intent in intents])
         deadline = in_ms(self._config.replication.coordinator_silence_ms)
         try:
-            answer = await self._router.mesh.request(node, "txn.in_hand", body, deadline=deadline)
+            answer = await self._router.rpc.request(node, "txn.in_hand", body, deadline=deadline)
         except KotobaError as error:
             log.debug("intents in group %d, next time: %s", replica.group, error.detail)
             return []
@@ -358,14 +358,14 @@ class Recovery:
                 elif record.state is RecordState.COMMITTED:
                     found = (replica.group, transaction, value)
                     if record.detach:
-                        self._settlement.finish_alone(found)
+                        self._resolver.finish_alone(found)
                     else:
                         committed.append(found)
                 if len(committed) == FINISH_MAX:
-                    await self._settlement.finish(committed)
+                    await self._resolver.finish(committed)
                     committed = []
         await asyncio.gather(
-            self._settlement.finish(committed), self._recover_staged(replica, staged)
+            self._resolver.finish(committed), self._recover_staged(replica, staged)
         )
 
     async def _recover_staged(

@@ -40,7 +40,7 @@ from cluster_core.txn.records import (
     decode_transaction,
 )
 
-__all__ = ["Committed", "Settlement"]
+__all__ = ["Committed", "IntentResolver"]
 
 log = logging.getLogger("kotoba.txn")
 
@@ -59,7 +59,7 @@ Change = Callable[[Evaluation, Draft, bytes, bytes], None]
 """Puts into a draft what is to become of the record of a transaction, given as it was seen."""
 
 
-class Settlement:
+class IntentResolver:
     """See the module."""
 
     def __init__(
@@ -244,7 +244,7 @@ class Settlement:
         if node == self._router.node_id:
             return await self._participant.resolve(items, deadline, holding=holding)
         body = encode_message(ResolveRequest(items, holding))
-        answer = await self._router.mesh.request(node, "txn.resolve", body, deadline=deadline)
+        answer = await self._router.rpc.request(node, "txn.resolve", body, deadline=deadline)
         return _decode_groups(answer)
 
     def _deadline(self) -> float:

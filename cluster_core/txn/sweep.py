@@ -14,7 +14,7 @@ from contextlib import aclosing
 from typing import Final
 
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import GroupId, Timestamp
@@ -69,7 +69,7 @@ class Sweep:
         """Each group for itself, so that none waits for what another one lacks."""
         under_way: dict[GroupId, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as tasks:
-            looks = Looks(self._config.sweep_interval_ms / 1000)
+            looks = Ticker(self._config.sweep_interval_ms / 1000)
             while True:
                 await looks.next()
                 for replica in self._led():
@@ -81,7 +81,7 @@ class Sweep:
 
     async def _forget_forever(self) -> None:
         """One group after the other: together they take the share of one."""
-        looks = Looks(FORGET_EVERY * self._config.sweep_interval_ms / 1000)
+        looks = Ticker(FORGET_EVERY * self._config.sweep_interval_ms / 1000)
         while True:
             await looks.next()
             for replica in self._led():

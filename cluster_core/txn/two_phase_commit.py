@@ -46,7 +46,7 @@ from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
 from cluster_core.txn.attempt import Request, Transaction
 from cluster_core.txn.detach import EdgeDeletion
-from cluster_core.txn.idempotency import Remembered, recall, remember, remember_batch
+from cluster_core.txn.idempotency import IdempotencyRecord, recall, remember, remember_batch
 from cluster_core.txn.participant import (
     LocksHeld,
     Participant,
@@ -63,9 +63,9 @@ from cluster_core.txn.records import (
     decode_transaction,
 )
 from cluster_core.txn.recovery import Recovery
-from cluster_core.txn.resolution import Settlement
+from cluster_core.txn.resolution import IntentResolver
 
-__all__ = ["Transactions"]
+__all__ = ["TwoPhaseCommit"]
 
 BUNDLE_PATIENCE: Final = 0.3
 """The share of its time that a bundle waits for its participants, to prepare and then to let go:
@@ -74,14 +74,14 @@ half of it is left for its edges to go alone, where one partition does not answe
 _decode_answers = message_decoder(list[Prepared])
 
 
-class Transactions:
+class TwoPhaseCommit:
     """See the module."""
 
     def __init__(
         self,
         router: Router,
         participant: Participant,
-        settlement: Settlement,
+        resolver: IntentResolver,
         recovery: Recovery,
         deletion: EdgeDeletion,
         clock: HybridClock,
@@ -90,7 +90,7 @@ class Transactions:
     ) -> None:
         self._router = router
         self._participant = participant
-        self._settlement = settlement
+        self._resolver = resolver
         self._recovery = recovery
         self._deletion = deletion
         self._clock = clock
@@ -109,7 +109,7 @@ class Transactions:
             transaction.add(index, partition, part)
         return transaction
 
-    def resume(self, home: int, entry: Remembered) -> Transaction:
+    def resume(self, home: int, entry: IdempotencyRecord) -> Transaction:
         """An earlier attempt of the same request, not known to be decided."""
         resumed = Transaction(Request(home, []), entry.transaction, 0)
         resumed.resumed = True
@@ -242,15 +242,15 @@ class Transactions:
     async def _prepare_remotely(
         self, node: NodeId, items: list[PrepareItem], deadline: float
     ) -> tuple[list[Prepared], asyncio.Future[bytes]]:
-        mesh = self._router.mesh
-        notify, done = mesh.expect(node, deadline=deadline)
+        rpc = self._router.rpc
+        notify, done = rpc.expect(node, deadline=deadline)
         unheeded(done)
         body = encode_message(PrepareRequest(items, notify, left_ms(deadline)))
         try:
-            answer = await mesh.request(node, "txn.prepare", body, deadline=deadline)
+            answer = await rpc.request(node, "txn.prepare", body, deadline=deadline)
             return decoded(answer, _decode_answers), done
         except KotobaError:
-            mesh.forget(notify)
+            rpc.forget(notify)
             raise
 
     # 2. Stage.
@@ -312,7 +312,7 @@ class Transactions:
         draft.put(key, transaction.record(RecordState.STAGING))
         if request.dedupe:
             results = transaction.result.results
-            entry = Remembered(
+            entry = IdempotencyRecord(
                 request.fingerprint, results, commit, transaction.id, answer=request.answer
             )
             remember(replica, draft, request.dedupe, entry)
@@ -403,7 +403,7 @@ class Transactions:
         items = [
             (group, transaction.id, transaction.begin, 0) for group in sorted(transaction.holding)
         ]
-        return self._settlement.resolve_later(items) if items else None
+        return self._resolver.resolve_later(items) if items else None
 
     # 4. Finish.
 
@@ -411,9 +411,9 @@ class Transactions:
         record = transaction.record(RecordState.COMMITTED)
         committed = (transaction.home, transaction.id, record)
         if transaction.request.detach:
-            transaction.finishing = self._settlement.finish_alone(committed)
+            transaction.finishing = self._resolver.finish_alone(committed)
         else:
-            self._settlement.finish_later(committed)
+            self._resolver.finish_later(committed)
 
 
 def _patience_s(deadline: float) -> float:

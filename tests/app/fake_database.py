@@ -11,7 +11,7 @@ import msgspec
 
 from cluster_core.catalog.api_keys import ANYBODY, ApiKey, Role
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.common.metrics import Durations, Measures
+from cluster_core.common.metrics import Durations, ServerMetrics
 from cluster_core.common.status import (
     BackupJobStatus,
     BackupStatus,
@@ -36,7 +36,7 @@ from cluster_core.common.status import (
     TaskStatus,
 )
 from cluster_core.common.types import Digest
-from cluster_core.coordinator.read.point_reads import Tell
+from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.statements.delete_all import Cleared
 from cluster_core.cypher.statements import Access, CypherResult
 from cluster_core.errors import DependencyFailed, KotobaError, NotFound, Unavailable
@@ -215,7 +215,7 @@ class FakeDatabase:
         if self.failure is not None:
             raise self.failure
 
-    def read_promptly(self, digest: Digest, timeout_ms: int, tell: Tell) -> bool:
+    def read_promptly(self, digest: Digest, timeout_ms: int, tell: ReadCallback) -> bool:
         return False
 
     async def execute_operation(
@@ -549,11 +549,11 @@ class FakeDatabase:
         self._note("ready")
         return self.ready
 
-    async def measure(self) -> Measures:
+    async def measure(self) -> ServerMetrics:
         self._note("measures")
         syncs = Durations()
         syncs.add(0.003)
-        return Measures(
+        return ServerMetrics(
             backups=[BACKUP_JOB],
             tasks=[TaskStatus("backups", 2, "KeyError", is_failing=True, is_fatal=False)],
             syncs=syncs,
@@ -566,9 +566,9 @@ class FakeDatabase:
             clock_ahead_ms=-12,
             subscribers=3,
             subscribers_dropped=1,
-            warm_hits=90,
-            warm_misses=10,
-            warm_bytes=7_000,
+            cache_hits=90,
+            cache_misses=10,
+            cache_bytes=7_000,
         )
 
     async def partitions(self) -> list[PartitionStatus]:

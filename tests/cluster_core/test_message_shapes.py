@@ -13,7 +13,7 @@ from cluster_core.graph.operations import DeleteNode
 from cluster_core.raft.messages import Append, Heartbeat
 from cluster_core.scan.tasks import ExpandTask, LoadTask
 from cluster_core.storage import MemoryEngine
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.txn.items import TransactionItem
 from cluster_core.txn.records import DecideRequest, PrepareItem
 
@@ -29,9 +29,15 @@ MEMBER = ("node1", "its store", "a:1")
         pytest.param(Append, (1, 1, 2, 3, 5, 3, 0, [(4, 6)]), id="an entry of a later term"),
         pytest.param(Append, (1, 1, 2, 3, 5, 3, 0, [(2, 6)]), id="an entry of an earlier term"),
         pytest.param(Heartbeat, (1, 1, 2, 3, -1), id="a negative index"),
-        pytest.param(Founding, ("c", [MEMBER], 1, 3, [([0], 1)]), id="a partition without a group"),
-        pytest.param(Founding, ("c", [MEMBER], 0, 3, [([1], 1)]), id="a replica at no member"),
-        pytest.param(Founding, ("c", [MEMBER], 0, 3, [([0], 2)]), id="more votes than replicas"),
+        pytest.param(
+            InitialCluster, ("c", [MEMBER], 1, 3, [([0], 1)]), id="a partition without a group"
+        ),
+        pytest.param(
+            InitialCluster, ("c", [MEMBER], 0, 3, [([1], 1)]), id="a replica at no member"
+        ),
+        pytest.param(
+            InitialCluster, ("c", [MEMBER], 0, 3, [([0], 2)]), id="more votes than replicas"
+        ),
         pytest.param(DecideRequest, (1 << 16, b"", 1), id="a group that no key can hold"),
         pytest.param(PrepareItem, (b"", 1, 1, 1, []), id="a transaction of nothing"),
         pytest.param(TransactionItem, (1, []), id="a transaction without operations"),

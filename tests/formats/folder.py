@@ -43,7 +43,7 @@ from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import Link, Value
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.plan import Blocks, FindEdges, FindNodes, Get, History, Neighbours, OrderBy
-from cluster_core.txn.resolution import Settlement
+from cluster_core.txn.resolution import IntentResolver
 
 __all__ = ["KEPT", "as_text", "opened", "read_all", "unpack"]
 
@@ -128,7 +128,7 @@ async def write_all(node: KotobaCluster) -> None:
         await asyncio.sleep(0.01)
     seat = MergeNode(label=SEAT.label, key=SEAT.key, properties={"free": True})
     await node.execute_operation(seat)
-    with patch.object(Settlement, "finish_later"):  # its intents stay
+    with patch.object(IntentResolver, "finish_later"):  # its intents stay
         await node.execute_transaction(
             [BatchOperation(UpdateNode(one, {"met": True})) for one in (ada, far)]
             + [BatchOperation(CreateEdge("met", far, ada))]

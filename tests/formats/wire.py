@@ -32,7 +32,12 @@ from cluster_core.replication.intents import Intent, encode_intent
 from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.snapshots.messages import Begin, Header
 from cluster_core.storage import MemoryDisk, MemoryEngine
-from cluster_core.topology.membership.bootstrap import Founding, Profile, Report, encode_report
+from cluster_core.topology.membership.bootstrap import (
+    InitialCluster,
+    Profile,
+    Report,
+    encode_report,
+)
 from cluster_core.topology.membership.gossip import Claim, Message
 from cluster_core.topology.membership.handshake import Welcome
 from cluster_core.txn.records import (
@@ -75,7 +80,7 @@ COMMAND: Final = Command(
     [(b"carried out", T)],
     T - 1,
 )
-FOUNDING: Final = Founding.of(
+INITIAL_CLUSTER: Final = InitialCluster.of(
     [Profile("node1", "its store", "a:1", "zone", "voter", "b:1")],
     config=cluster_core.ClusterConfig(),
 )
@@ -116,8 +121,8 @@ def _travel() -> Iterator[tuple[str, bytes]]:
     hello = Hello(Protocols(3, 4), "cluster", "node1", "its store")
     yield "hello", encode(hello)
     yield "welcome", encode(Welcome(hello, NONCE))
-    member = FOUNDING.members[0]
-    yield "report", encode_report(Report(member, 64, 3, (member,), FOUNDING, None, 100, ADA))
+    member = INITIAL_CLUSTER.members[0]
+    yield "report", encode_report(Report(member, 64, 3, (member,), INITIAL_CLUSTER, None, 100, ADA))
     append = Append(1, 2, 3, 4, 5, 4, 5, (Entry(4, 6, b"data"),))
     messages = [append, Heartbeat(1, 2, 3, 4, 5, 6, 7), Vote(1, 2, 3, 4, 5, 4, True, True), OFFER]
     yield "frame of Raft", encode(rpc.Frame(rpc.RAFT, 0, T, msgspec.Raw(encode(messages))))

@@ -20,7 +20,7 @@ from cluster_core.errors import KotobaError
 from cluster_core.graph.keyed_operations import MergeNode
 from cluster_core.graph.operations import CreateEdge, DeleteEdge, DeleteNode, UpdateNode
 from cluster_core.scan.plan import Count
-from cluster_core.txn.resolution import Settlement
+from cluster_core.txn.resolution import IntentResolver
 from tests.held import hold_back
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.pair import Pair
@@ -160,7 +160,7 @@ async def _mend(world: World, vertices: Sequence[Digest]) -> None:
 async def _mend_what_is_led(cluster: KotobaCluster) -> None:
     for group, replica in sorted(cluster.node.host.replicas.items()):
         if group != META_GROUP and replica.evaluation is not None:
-            await cluster.node.mending._mend(replica, replica.evaluation)
+            await cluster.node.edge_repair._mend(replica, replica.evaluation)
 
 
 async def _use_the_graph(node: SimNode, vertices: Sequence[Digest]) -> None:
@@ -221,7 +221,7 @@ async def _move_replicas(world: World) -> None:
 async def _lose_a_coordinator(world: World, vertices: Sequence[Digest]) -> None:
     """Others find what it has left undecided."""
     with pytest.MonkeyPatch.context() as patch:
-        told = hold_back(patch, Settlement, "_finish")
+        told = hold_back(patch, IntentResolver, "_finish")
         home, _ = leading(world, group_of(partition_of(vertices[0], LIFE.partition_count)))
         await write(home, *vertices)
         await home.crash()

@@ -16,12 +16,12 @@ from cluster_core.catalog.api_keys import ApiKey, id_of
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import InvalidRequest, KotobaError
 from cluster_core.graph.indexes import IndexDefinition, IndexState
-from cluster_core.jobs.standby.protocol import Answer, encode
-from cluster_core.jobs.standby.state import Tie
+from cluster_core.jobs.standby.protocol import PrimaryResponse, encode
+from cluster_core.jobs.standby.state import StandbyState
 from tests.fuzz.mutation import mutated_message
 from tests.simulation.harness.pair import Pair, in_pair
 from tests.simulation.harness.world import play
-from tests.simulation.schedules.standby import caught_up, come_to, insist, tie_of
+from tests.simulation.schedules.standby import caught_up, come_to, insist, standby_state_of
 from tests.simulation.schedules.steps import create, settle
 
 pytestmark = [pytest.mark.simulation, pytest.mark.operations]
@@ -37,14 +37,16 @@ LIES: Final[list[dict[str, Any]]] = [
     {"api_keys": [replace(KEY, id="a b")]},
     {"api_keys": [replace(KEY, name="a" * (1 << 20))]},
     {"api_keys": [replace(KEY, created_at=-(1 << 63))]},
-    {"tie": Tie(fenced_at=-(1 << 63))},
-    {"tie": Tie(refusal="no" * (1 << 20))},
+    {"tie": StandbyState(fenced_at=-(1 << 63))},
+    {"tie": StandbyState(refusal="no" * (1 << 20))},
 ]
 """They can be read, and no cluster says them."""
 
 
 def _telling(lie: dict[str, Any]) -> Callable[[bytes], bytes]:
-    return lambda answer: encode(replace(msgspec.msgpack.decode(answer, type=Answer), **lie))
+    return lambda answer: encode(
+        replace(msgspec.msgpack.decode(answer, type=PrimaryResponse), **lie)
+    )
 
 
 async def _follow(pair: Pair) -> None:
@@ -63,7 +65,9 @@ def test_what_no_cluster_says_is_not_taken() -> None:
         line.forge = None
         await _follow(pair)
         line.forge = _telling({"now": 1 << 61})
-        await pair.second.until(lambda: "clocks" in tie_of(pair.second).problem, 10, "it says so")
+        await pair.second.until(
+            lambda: "clocks" in standby_state_of(pair.second).problem, 10, "it says so"
+        )
         line.forge = None
         await caught_up(pair.first, pair.second)
 

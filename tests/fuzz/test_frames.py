@@ -46,7 +46,7 @@ async def test_streams() -> None:
 async def test_calls() -> None:
     async with serving(keys=False) as (cluster, at), httpx.AsyncClient(trust_env=False) as client:
         calls = Calls(ClusterSecret(""), client)
-        cluster_id = cluster.node.founding.cluster_id
+        cluster_id = cluster.node.initial_cluster.cluster_id
         header = Header(cluster_id, "node2", 0, b"one", SnapshotOffer(1, 2, 1, 3, 4, 3))
         honest: list[tuple[str, Any]] = [
             (HELLO, Hello(SPOKEN, cluster_id, "node2", "its store")),

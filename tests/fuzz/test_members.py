@@ -14,16 +14,16 @@ from typing import Any, Final
 import msgspec
 import pytest
 
-from cluster_core.catalog.member_directory import Acquaintances
+from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import within
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, RetryError
 from cluster_core.raft.messages import Message
-from cluster_core.replication.rpc import RAFT, REPLY, REQUEST, Frame, Mesh
+from cluster_core.replication.rpc import RAFT, REPLY, REQUEST, Frame, PeerRpc
 from cluster_core.replication.snapshots.messages import SNAPSHOT
-from cluster_core.server.lifecycle import Life
+from cluster_core.server.lifecycle import Lifecycle
 from tests.fuzz.life import LIFE, be_restored_and_followed, live
 from tests.fuzz.mutation import mutated_message
 from tests.fuzz.runs import fuzz
@@ -49,21 +49,21 @@ class Corpus:
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         self.frames: dict[tuple[int, str], list[Any]] = {}
         self.calls: dict[str, list[bytes]] = {}
-        on_frames, on_call = Mesh.on_frames, Life.on_call
+        on_frames, on_call = PeerRpc.on_frames, Lifecycle.on_call
 
-        def note_frames(mesh: Mesh, peer: NodeId, frames: list[bytes]) -> None:
+        def note_frames(rpc: PeerRpc, peer: NodeId, frames: list[bytes]) -> None:
             for kind, _, _, body in map(msgspec.msgpack.decode, frames):
                 known = self.frames.setdefault((kind, body[0] if kind == REQUEST else ""), [])
                 if len(known) < SAMPLES and body not in known:
                     known.append(body)
-            on_frames(mesh, peer, frames)
+            on_frames(rpc, peer, frames)
 
-        async def note_call(life: Life, method: str, body: bytes, **how: Any) -> bytes:
+        async def note_call(life: Lifecycle, method: str, body: bytes, **how: Any) -> bytes:
             self.calls.setdefault(method, []).append(body)
             return await on_call(life, method, body, **how)
 
-        patch.setattr(Mesh, "on_frames", note_frames)
-        patch.setattr(Life, "on_call", note_call)
+        patch.setattr(PeerRpc, "on_frames", note_frames)
+        patch.setattr(Lifecycle, "on_call", note_call)
 
 
 async def _is_well(node: SimNode) -> None:
@@ -82,8 +82,8 @@ async def _answers(node: SimNode) -> None:
 
 
 def _methods_of(world: World) -> set[str]:
-    mesh = world.nodes[0].cluster.node.mesh
-    return {*mesh._handlers, *mesh._prompt}
+    rpc = world.nodes[0].cluster.node.rpc
+    return {*rpc._handlers, *rpc._prompt}
 
 
 async def _hear_mutants(
@@ -111,17 +111,17 @@ async def _hear_mutants(
         node, peer = chance.sample(world.nodes, 2)
 
         async def hear(cluster: KotobaCluster) -> None:
-            mesh = cluster.node.mesh
-            number, answer = mesh.expect(peer.name, deadline=within(1))
+            rpc = cluster.node.rpc
+            number, answer = rpc.expect(peer.name, deadline=within(1))
             frames = [mutant(chance, number) for _ in range(MUTANTS)]
-            mesh.on_frames(peer.name, frames)
-            mesh.on_frames(peer.name, [msgspec.msgpack.encode((REPLY, number, 0, b""))])
+            rpc.on_frames(peer.name, frames)
+            rpc.on_frames(peer.name, [msgspec.msgpack.encode((REPLY, number, 0, b""))])
             with suppress(KotobaError):
                 await answer
             call = chance.choice(sorted(corpus.calls))
             body = mutated_message(chance, chance.choice(corpus.calls[call]))
             with suppress(KotobaError):
-                await cluster.life.on_call(call, body)
+                await cluster.lifecycle.on_call(call, body)
 
         await node.ask(hear)
         await is_well(node)
@@ -129,7 +129,7 @@ async def _hear_mutants(
 
     with pytest.MonkeyPatch.context() as patch:
         # Who belongs to the cluster, and where, is believed of a member: here it is read only.
-        patch.setattr(Acquaintances, "_take", lambda self, told: None)
+        patch.setattr(MemberDirectory, "_take", lambda self, told: None)
         await fuzz(run)
 
 
@@ -164,9 +164,9 @@ def test_streams_of_raft_messages() -> None:
     async def scenario(world: World) -> None:
         await settle(world)
         chance = random.Random()
-        on_frames = Mesh.on_frames
+        on_frames = PeerRpc.on_frames
 
-        def disturb(mesh: Mesh, peer: NodeId, frames: list[bytes]) -> None:
+        def disturb(rpc: PeerRpc, peer: NodeId, frames: list[bytes]) -> None:
             heard = []
             for frame in frames:
                 if frame[1] == RAFT:
@@ -174,7 +174,7 @@ def test_streams_of_raft_messages() -> None:
                     heard += [one for one in mutants if _raft(one) in (None, _raft(frame))]
                     heard += [frame] * chance.choice((0, 0, 1))
                 heard.append(frame)
-            on_frames(mesh, peer, heard)
+            on_frames(rpc, peer, heard)
 
         async def run(seeded: random.Random) -> None:
             chance.setstate(seeded.getstate())
@@ -182,7 +182,7 @@ def test_streams_of_raft_messages() -> None:
             assert not world.loop.failures, world.loop.failures
 
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(Mesh, "on_frames", disturb)
+            patch.setattr(PeerRpc, "on_frames", disturb)
             await fuzz(run)
 
     play(1, scenario)

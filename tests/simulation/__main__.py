@@ -39,11 +39,31 @@ def parser() -> argparse.ArgumentParser:
     add("--seconds", type=float, default=usual.seconds, help="virtual seconds of trouble")
     add("--pace", type=float, default=usual.pace, help="seconds between faults, on average")
     add("--clients", type=int, default=usual.clients)
-    add("--tellers", type=int, default=usual.tellers)
-    add("--surveyors", type=int, default=usual.surveyors, help="delete in chunks (detach.py)")
-    add("--registrars", type=int, default=usual.registrars, help="unique keys (unique_keys.py)")
-    add("--weavers", type=int, default=usual.weavers, help="edges in bundles (edge_batches.py)")
-    add("--scribes", type=int, default=usual.scribes, help="statements of Cypher (cypher.py)")
+    add("--bank-clients", type=int, default=usual.bank_clients)
+    add(
+        "--detach-clients",
+        type=int,
+        default=usual.detach_clients,
+        help="delete in chunks (detach.py)",
+    )
+    add(
+        "--unique-key-clients",
+        type=int,
+        default=usual.unique_key_clients,
+        help="unique keys (unique_keys.py)",
+    )
+    add(
+        "--edge-batch-clients",
+        type=int,
+        default=usual.edge_batch_clients,
+        help="edges in bundles (edge_batches.py)",
+    )
+    add(
+        "--cypher-clients",
+        type=int,
+        default=usual.cypher_clients,
+        help="statements of Cypher (cypher.py)",
+    )
     add("--impatient", action="store_true", help="decide at once for silent coordinators")
     add("--turnover", action="store_true", help="members come and go")
     add("--backups", action="store_true", help="backups are made all the while")
@@ -57,11 +77,11 @@ def plan_of(options: argparse.Namespace, seed: int) -> Plan:
         nodes=options.nodes[seed % len(options.nodes)],
         seconds=options.seconds,
         clients=options.clients,
-        tellers=options.tellers,
-        surveyors=options.surveyors,
-        registrars=options.registrars,
-        weavers=options.weavers,
-        scribes=options.scribes,
+        bank_clients=options.bank_clients,
+        detach_clients=options.detach_clients,
+        unique_key_clients=options.unique_key_clients,
+        edge_batch_clients=options.edge_batch_clients,
+        cypher_clients=options.cypher_clients,
         pace=options.pace,
         impatient=options.impatient,
         ids=options.ids,

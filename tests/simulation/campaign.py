@@ -54,7 +54,9 @@ def play(seed: int, plan: Plan) -> Outcome:
         plan,
         time.perf_counter() - started,
         virtual_s=made.world.loop.time(),
-        operations=len(made.history.events) + len(made.bank.transactions) + len(made.desk.happened),
+        operations=len(made.history.events)
+        + len(made.bank.transactions)
+        + len(made.cypher_history.happened),
         summary=made.summary,
     )
 

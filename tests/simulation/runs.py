@@ -13,14 +13,14 @@ from tests.simulation.checks.linearizability import check
 from tests.simulation.checks.models import EntityModel
 from tests.simulation.checks.past import compare_past
 from tests.simulation.checks.watch import Watch
-from tests.simulation.clients.backups import Archivist
-from tests.simulation.clients.bank import Bank, Teller
-from tests.simulation.clients.cypher import Desk, Scribe
-from tests.simulation.clients.detach import HUB_LIMITS, Hubs, Surveyor
-from tests.simulation.clients.edge_batches import Loom, Weaver
+from tests.simulation.clients.backups import BackupClient
+from tests.simulation.clients.bank import Bank, BankClient
+from tests.simulation.clients.cypher import CypherClient, CypherHistory
+from tests.simulation.clients.detach import HUB_LIMITS, DetachClient, Hubs
+from tests.simulation.clients.edge_batches import EdgeBatchClient, EdgeBatchHistory
 from tests.simulation.clients.feed_reader import FeedReader
-from tests.simulation.clients.indexes import Librarian
-from tests.simulation.clients.unique_keys import OwnerModel, Registrar
+from tests.simulation.clients.indexes import IndexClient
+from tests.simulation.clients.unique_keys import OwnerModel, UniqueKeyClient
 from tests.simulation.clients.workload import Client, History
 from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.id_collisions import few_ids
@@ -49,11 +49,11 @@ class Plan:
     nodes: int = 3
     seconds: float = 15.0
     clients: int = 6
-    tellers: int = 2
-    surveyors: int = 0
-    registrars: int = 0
-    weavers: int = 0
-    scribes: int = 0
+    bank_clients: int = 2
+    detach_clients: int = 0
+    unique_key_clients: int = 0
+    edge_batch_clients: int = 0
+    cypher_clients: int = 0
     chaos: bool = True
     pace: float = 1.0
     impatient: bool = False
@@ -66,10 +66,17 @@ class Plan:
         """What plays ``seed`` again."""
         usual = Plan()
         words = [
-            f" --{name} {getattr(self, name):g}"
+            f" --{name.replace('_', '-')} {getattr(self, name):g}"
             for name in (
-                *("nodes", "seconds", "clients", "tellers", "surveyors", "registrars"),
-                *("weavers", "scribes", "pace", "ids"),
+                *(
+                    "nodes",
+                    "seconds",
+                    "clients",
+                    "bank_clients",
+                    "detach_clients",
+                    "unique_key_clients",
+                ),
+                *("edge_batch_clients", "cypher_clients", "pace", "ids"),
             )
             if getattr(self, name) != getattr(usual, name)
         ]
@@ -90,8 +97,8 @@ class Run:
     configurations: int
     """Changes of the groups' configurations."""
     hubs: Hubs
-    loom: Loom
-    desk: Desk
+    edge_history: EdgeBatchHistory
+    cypher_history: CypherHistory
 
     @property
     def summary(self) -> str:
@@ -102,7 +109,7 @@ class Run:
             f"{len(events)} operations, {unknown} of unknown outcome, "
             f"{len(self.history.acknowledged)} writes acknowledged, "
             f"{len(self.bank.transactions)} transactions, "
-            f"{len(self.desk.happened)} of scribes, "
+            f"{len(self.cypher_history.happened)} of scribes, "
             f"{self.configurations} changes of configurations"
         )
 
@@ -113,11 +120,11 @@ def run(
     nodes: int = 3,
     seconds: float = 15.0,
     clients: int = 6,
-    tellers: int = 2,
-    surveyors: int = 0,
-    registrars: int = 0,
-    weavers: int = 0,
-    scribes: int = 0,
+    bank_clients: int = 2,
+    detach_clients: int = 0,
+    unique_key_clients: int = 0,
+    edge_batch_clients: int = 0,
+    cypher_clients: int = 0,
     chaos: bool = True,
     pace: float = 1.0,
     impatient: bool = False,
@@ -130,23 +137,23 @@ def run(
 
     With more ``nodes`` than a partition has replicas, no node has all of them. ``only`` names the
     kinds of faults that are wanted (``chaos.py``). Every third seed forgets its past soon; every
-    fifth is ``impatient``, and decides for coordinators that are still at work. With ``surveyors``
-    a vertex with three edges is deleted in chunks (``detach.py``). ``registrars`` work with vertices
+    fifth is ``impatient``, and decides for coordinators that are still at work. With ``detach_clients``
+    a vertex with three edges is deleted in chunks (``detach.py``). ``unique_key_clients`` work with vertices
     by their unique keys (``unique_keys.py``). With ``ids`` there are no more
     different ones, so that entities meet whose CIDs begin alike (``id_collisions.py``). With
-    ``turnover`` members come and go (``turnover.py``). ``weavers`` send batches of edges
-    (``edge_batches.py``), ``scribes`` statements (``cypher.py``). With ``backups`` some are made all the
+    ``turnover`` members come and go (``turnover.py``). ``edge_batch_clients`` send batches of edges
+    (``edge_batches.py``), ``cypher_clients`` statements (``cypher.py``). With ``backups`` some are made all the
     while (``backups.py``).
     """
     plan = Plan(
         nodes=nodes,
         seconds=seconds,
         clients=clients,
-        tellers=tellers,
-        surveyors=surveyors,
-        registrars=registrars,
-        weavers=weavers,
-        scribes=scribes,
+        bank_clients=bank_clients,
+        detach_clients=detach_clients,
+        unique_key_clients=unique_key_clients,
+        edge_batch_clients=edge_batch_clients,
+        cypher_clients=cypher_clients,
         chaos=chaos,
         pace=pace,
         impatient=impatient,
@@ -156,13 +163,13 @@ def run(
         only=tuple(only),
     )
     config = _config(seed, impatient=impatient)
-    if surveyors:
+    if detach_clients:
         config = replace(config, limits=HUB_LIMITS)
     banks: list[Bank] = []
     worlds: list[World] = []
     watches: list[Watch] = []
     history, registry = History(), History()
-    hubs, loom, desk = Hubs(), Loom(), Desk()
+    hubs, edge_history, cypher_history = Hubs(), EdgeBatchHistory(), CypherHistory()
 
     async def scenario(world: World) -> None:
         worlds.append(world)
@@ -170,21 +177,25 @@ def run(
         banks.append(Bank(world, history))
         watches.append(Watch(world))
         workers: list[Client] = [
-            Surveyor(hubs, world, history, f"surveyor{number}", home=world.nodes[number % nodes])
-            for number in range(1, surveyors + 1)
+            DetachClient(
+                hubs, world, history, f"surveyor{number}", home=world.nodes[number % nodes]
+            )
+            for number in range(1, detach_clients + 1)
         ]
         workers += [
-            Weaver(loom, world, history, f"weaver{number}", home=world.nodes[number % nodes])
-            for number in range(1, weavers + 1)
+            EdgeBatchClient(
+                edge_history, world, history, f"weaver{number}", home=world.nodes[number % nodes]
+            )
+            for number in range(1, edge_batch_clients + 1)
         ]
-        workers += [Archivist(world, history, "archivist")] if backups else []
+        workers += [BackupClient(world, history, "archivist")] if backups else []
         registering = [
-            Registrar(world, registry, f"registrar{number}", home=world.nodes[number % nodes])
-            for number in range(1, registrars + 1)
+            UniqueKeyClient(world, registry, f"registrar{number}", home=world.nodes[number % nodes])
+            for number in range(1, unique_key_clients + 1)
         ]
         workers += [
-            Scribe(desk, world, f"scribe{number}", home=world.nodes[number % nodes])
-            for number in range(1, scribes + 1)
+            CypherClient(cypher_history, world, f"scribe{number}", home=world.nodes[number % nodes])
+            for number in range(1, cypher_clients + 1)
         ]
         await _live(
             banks[0],
@@ -192,15 +203,15 @@ def run(
             trouble,
             workers,
             registering,
-            Scribe(desk, world, "notary") if scribes else None,
+            CypherClient(cypher_history, world, "notary") if cypher_clients else None,
             seconds=seconds,
             clients=clients,
-            tellers=tellers,
+            bank_clients=bank_clients,
         )
-        if weavers:
-            await Weaver(loom, world, history, "inspector", attempts=30).audit()
+        if edge_batch_clients:
+            await EdgeBatchClient(edge_history, world, history, "inspector", attempts=30).audit()
         if backups:
-            await Archivist(world, history, "examiner").audit(watches[0].closed.versions)
+            await BackupClient(world, history, "examiner").audit(watches[0].closed.versions)
 
     try:
         with few_ids(ids):
@@ -219,7 +230,9 @@ def run(
             f"replay: {plan.command(seed)}\n"
             f"the end of its trace:\n{tail}"
         ) from error
-    return Run(world, history, banks[0], watches[0].chain.changes, hubs, loom, desk)
+    return Run(
+        world, history, banks[0], watches[0].chain.changes, hubs, edge_history, cypher_history
+    )
 
 
 def _config(seed: int, *, impatient: bool) -> ClusterConfig:
@@ -237,20 +250,20 @@ async def _live(
     watch: Watch,
     trouble: Chaos | None,
     specialists: Sequence[Client],
-    registrars: Sequence[Registrar],
-    notary: Scribe | None,
+    unique_key_clients: Sequence[UniqueKeyClient],
+    notary: CypherClient | None,
     *,
     seconds: float,
     clients: int,
-    tellers: int,
+    bank_clients: int,
 ) -> None:
     world, history = bank.world, bank.history
     world.start_all()
     await world.until_ready()
-    if tellers:
-        await Teller(bank, "founder", attempts=20).open_accounts()
-    if registrars:
-        await registrars[0].open()
+    if bank_clients:
+        await BankClient(bank, "founder", attempts=20).open_accounts()
+    if unique_key_clients:
+        await unique_key_clients[0].open()
     if notary is not None:
         await notary.open()
     until = world.loop.time() + seconds
@@ -259,11 +272,11 @@ async def _live(
         for number in range(1, clients + 1)
     ]
     workers += [
-        Teller(bank, f"teller{number}", home=world.nodes[number % len(world.nodes)])
-        for number in range(1, tellers + 1)
+        BankClient(bank, f"teller{number}", home=world.nodes[number % len(world.nodes)])
+        for number in range(1, bank_clients + 1)
     ]
-    workers += [*specialists, *registrars]
-    workers.append(Librarian(world, history, "librarian", home=world.random.choice(world.nodes)))
+    workers += [*specialists, *unique_key_clients]
+    workers.append(IndexClient(world, history, "librarian", home=world.random.choice(world.nodes)))
     reader = FeedReader(world, "reader", entities=world.seed % 2 == 0)
     following = asyncio.ensure_future(reader.run())
     tasks: list[Coroutine[Any, Any, None]] = [worker.run(until) for worker in workers]
@@ -294,7 +307,7 @@ async def _recover(bank: Bank, watch: Watch) -> None:
             assert await client.read(entity, node), f"{node.name} does not answer a strong read"
     if bank.accounts:
         for node in world.nodes:
-            await Teller(bank, "supervisor", attempts=30).audit(node=node)
+            await BankClient(bank, "supervisor", attempts=30).audit(node=node)
     for _ in world.nodes:
         assert await client.create_vertex() is not None, "no write is acknowledged"
     assert world.loop.time() < deadline, "the cluster is slow without any fault"

@@ -16,7 +16,7 @@ from tests.simulation.runs import Plan
     [
         Plan(),
         Plan(nodes=5, seconds=8, pace=0.3),
-        Plan(clients=0, tellers=5, only=("crash", "pause")),
+        Plan(clients=0, bank_clients=5, only=("crash", "pause")),
     ],
 )
 def test_the_command_that_is_printed_plays_the_same_run(plan: Plan) -> None:
@@ -27,7 +27,7 @@ def test_the_command_that_is_printed_plays_the_same_run(plan: Plan) -> None:
 
 def test_seeds_that_failed_once_are_kept() -> None:
     kept = regressions(play_of)
-    assert (203, Plan(seconds=8, clients=0, tellers=5)) in kept
+    assert (203, Plan(seconds=8, clients=0, bank_clients=5)) in kept
     assert len({seed for seed, _ in kept}) == len(kept)
 
 

@@ -23,11 +23,11 @@ from uvicorn.server import ServerState
 from cluster_core.common.supervision import spawn
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, NOOP, Chunks, agree
-from kotoba_server.bolt.handler import OUT_BYTES, Conversation
+from kotoba_server.bolt.handler import OUT_BYTES, BoltHandler
 from kotoba_server.bolt.messages import RESET
 from kotoba_server.bolt.session import State
 from kotoba_server.gateway.main import Gateway
-from kotoba_server.http.connections import HEAD_S_MAX, Connections, Pace
+from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate
 from kotoba_server.http.protocol import Holding
 
 __all__ = ["BoltConnection"]
@@ -61,7 +61,7 @@ class BoltConnection(asyncio.Protocol):
         self._server: Any = server
         self._loop = asyncio.get_running_loop()
         self._handshake = b""
-        self._conversation: Conversation | None = None
+        self._conversation: BoltHandler | None = None
         self._chunks = Chunks()
         self._waiting: deque[bytes] = deque()
         self._refused: KotobaError | None = None
@@ -74,7 +74,7 @@ class BoltConnection(asyncio.Protocol):
         self._since = self._loop.time()
         """When an authenticated client last got or read output; before that, when it connected."""
         self._received = 0
-        self._sending = Pace()
+        self._sending = MinimumRate()
         self._taken: int | None = None
         """Bytes that the client had read at the last check; None if no output was pending."""
         self._keep_alive: asyncio.TimerHandle | None = None
@@ -164,10 +164,10 @@ class BoltConnection(asyncio.Protocol):
             else:
                 self.transport.write(bytes(version))
                 client = self.transport.get_extra_info("peername")
-                self._conversation = Conversation(self._gateway, version, client, self._flush)
+                self._conversation = BoltHandler(self._gateway, version, client, self._flush)
         return said[HANDSHAKE_BYTES:]
 
-    def _take_in(self, conversation: Conversation, size: int = 0) -> None:
+    def _take_in(self, conversation: BoltHandler, size: int = 0) -> None:
         """Make messages of what has come, as far as there is room; ``size`` bytes are new."""
         is_known = conversation.session.is_known
         limits = self._gateway.database.config.limits
@@ -199,7 +199,7 @@ class BoltConnection(asyncio.Protocol):
 
     # Going out.
 
-    async def _work(self, conversation: Conversation) -> None:
+    async def _work(self, conversation: BoltHandler) -> None:
         """For as long as the client asks for something, or something is kept for it."""
         try:
             while await self._next(conversation):
@@ -211,7 +211,7 @@ class BoltConnection(asyncio.Protocol):
             self._working = None
             self._rest(conversation)
 
-    async def _next(self, conversation: Conversation) -> bool:
+    async def _next(self, conversation: BoltHandler) -> bool:
         """Whether there is a message to answer."""
         session = conversation.session
         while session.state is not State.DEFUNCT and not self.transport.is_closing():
@@ -227,7 +227,7 @@ class BoltConnection(asyncio.Protocol):
             await self._news.wait()
         return False
 
-    async def _answer(self, conversation: Conversation) -> None:
+    async def _answer(self, conversation: BoltHandler) -> None:
         if conversation.session.is_known:
             self._all.asks(self)
         self._is_answering = True
@@ -244,7 +244,7 @@ class BoltConnection(asyncio.Protocol):
             await asyncio.sleep(0)  # who sends without end gets no turn without end
         self._take_in(conversation)
 
-    def _send(self, conversation: Conversation) -> None:
+    def _send(self, conversation: BoltHandler) -> None:
         if conversation.out:
             self.transport.write(bytes(conversation.out))
             conversation.out.clear()
@@ -266,7 +266,7 @@ class BoltConnection(asyncio.Protocol):
                 self.transport.write(NOOP)
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
 
-    def _rest(self, conversation: Conversation) -> None:
+    def _rest(self, conversation: BoltHandler) -> None:
         session = conversation.session
         if session.state is State.DEFUNCT or self._is_stopping or self.transport.is_closing():
             conversation.end()

@@ -36,12 +36,12 @@ from kotoba_server.gateway.access import READ
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.nested_json import write_nested
 from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, CypherTransaction
 
-__all__ = ["OUT_BYTES", "Conversation"]
+__all__ = ["OUT_BYTES", "BoltHandler"]
 
 VALUES_MAX: Final = 200_000
 """In one message: ten thousand rows of twenty fields."""
@@ -55,7 +55,7 @@ _COUNTED: Final = ("RUN", "COMMIT")
 """Among the requests of the metrics; so is whatever fails."""
 
 
-class Conversation:
+class BoltHandler:
     """Executes the requests of one connection and buffers the responses in ``out``.
 
     ``client`` is its host and port. ``flush`` sends ``out`` and waits for a slow reader.
@@ -76,7 +76,7 @@ class Conversation:
         self._database = gateway.database
         self._access = gateway.access
         self._metrics = gateway.metrics
-        self._pace = Pace(gateway.turns)
+        self._pace = TimeSlice(gateway.turns)
         self._scope: dict[str, Any] = {
             "type": "bolt",
             "method": "BOLT",

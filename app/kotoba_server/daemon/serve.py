@@ -220,7 +220,7 @@ def _compose(
     from cluster_core.cluster import KotobaCluster
     from cluster_core.server.diagnostics import Certificate, Surroundings
     from kotoba_server.gateway.main import create_app
-    from kotoba_server.peers.standby_client import HttpCluster
+    from kotoba_server.peers.standby_client import HttpPrimaryClient
 
     def surroundings() -> Surroundings:
         known = Surroundings(lacks, keys_bypassed=bool(keys_bypassed()))
@@ -237,7 +237,9 @@ def _compose(
         peer_address=settings.peer_advertised,
         bolt_address=settings.bolt_advertised,
         transport=transport,
-        other_cluster=HttpCluster(settings.follow_sources, settings.follow_key, settings.follow_ca),
+        other_cluster=HttpPrimaryClient(
+            settings.follow_sources, settings.follow_key, settings.follow_ca
+        ),
         surroundings=surroundings,
     )
 

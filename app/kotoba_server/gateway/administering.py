@@ -29,7 +29,7 @@ from kotoba_server.gateway.paths import (
     SWITCH_PATH,
 )
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import Answer, invalid
+from kotoba_server.gateway.problems import HttpResponse, invalid
 from kotoba_server.gateway.rendering import index_json, json_answer, key_json
 from kotoba_server.gateway.requests import headers_of, media_type_of, parameters_of, time_of
 from kotoba_server.gateway.schemas.backups import BACKUP_REQUEST, PIN_REQUEST
@@ -82,14 +82,14 @@ class Administering:
             LOAD_FINISH_PATH: self._finish_load,
         }
 
-    async def _index(self, scope: Scope, receive: Receive) -> Answer:
+    async def _index(self, scope: Scope, receive: Receive) -> HttpResponse:
         request = await self._bodies.request(scope, receive, INDEX_REQUEST, INDEX_BYTES_MAX)
         index, is_new = await self._database.declare_index(
             request.label, *request.names(), unique=request.unique
         )
         return json_answer(index_json(index), status=201 if is_new else 200)
 
-    async def _key(self, scope: Scope, receive: Receive) -> Answer:
+    async def _key(self, scope: Scope, receive: Receive) -> HttpResponse:
         request = await self._bodies.request(scope, receive, KEY_REQUEST, KEY_REQUEST_BYTES_MAX)
         expires = request.expires_at
         text = new_key()
@@ -101,7 +101,7 @@ class Administering:
         )
         return json_answer({**key_json(made), "key": text}, status=201)
 
-    async def _backup(self, scope: Scope, receive: Receive) -> Answer:
+    async def _backup(self, scope: Scope, receive: Receive) -> HttpResponse:
         request = await self._bodies.request(scope, receive, BACKUP_REQUEST, BACKUP_BYTES_MAX)
         job = await self._database.back_up(
             request.target,
@@ -113,14 +113,14 @@ class Administering:
         )
         return json_answer(msgspec.to_builtins(job), status=202)
 
-    async def _pin(self, scope: Scope, receive: Receive) -> Answer:
+    async def _pin(self, scope: Scope, receive: Receive) -> HttpResponse:
         request = await self._bodies.request(scope, receive, PIN_REQUEST, BACKUP_BYTES_MAX)
         timestamp = time_of(request.timestamp, "timestamp")
         name: str = scope["path_params"]["name"]
         pin = await self._database.put_pin(name, timestamp, lease_s=request.lease_s)
         return json_answer(msgspec.to_builtins(pin))
 
-    async def _leader(self, scope: Scope, receive: Receive) -> Answer:
+    async def _leader(self, scope: Scope, receive: Receive) -> HttpResponse:
         partition: str = scope["path_params"]["partition"]
         if not PARTITION_NUMBER.fullmatch(partition):
             raise invalid("path.partition", "is not the number of a partition")
@@ -128,7 +128,7 @@ class Administering:
         status = await self._database.transfer_leadership(int(partition), request.node_id)
         return json_answer(msgspec.to_builtins(status))
 
-    async def _member(self, scope: Scope, receive: Receive) -> Answer:
+    async def _member(self, scope: Scope, receive: Receive) -> HttpResponse:
         name: str = scope["path_params"]["node_id"]
         change = await self._bodies.request(scope, receive, MEMBER_CHANGE, MEMBER_BYTES_MAX)
         if change.state is None:
@@ -145,14 +145,14 @@ class Administering:
             raise invalid("state", "goes without the others: what it takes back is one decision")
         return json_answer(msgspec.to_builtins(member))
 
-    async def _rebalance(self, scope: Scope, receive: Receive) -> Answer:
+    async def _rebalance(self, scope: Scope, receive: Receive) -> HttpResponse:
         change = await self._bodies.request(scope, receive, REBALANCING_CHANGE, REBALANCE_BYTES_MAX)
         status = await self._database.change_rebalancing(
             paused=change.paused, leader_zones=change.leader_zones
         )
         return json_answer(msgspec.to_builtins(status))
 
-    async def _restore(self, scope: Scope, receive: Receive) -> Answer:
+    async def _restore(self, scope: Scope, receive: Receive) -> HttpResponse:
         request = await self._bodies.request(scope, receive, RESTORE_REQUEST, RESTORE_BYTES_MAX)
         status = await self._database.restore(
             request.target,
@@ -163,17 +163,17 @@ class Administering:
         )
         return json_answer(msgspec.to_builtins(status), status=202)
 
-    async def _insist(self, scope: Scope, receive: Receive) -> Answer:
+    async def _insist(self, scope: Scope, receive: Receive) -> HttpResponse:
         seen = await self._bodies.request(scope, receive, INSISTENCE, RESTORE_BYTES_MAX)
         status = await self._database.insist_on_restore(seen.state)
         return json_answer(msgspec.to_builtins(status), status=202)
 
-    async def _follow(self, scope: Scope, receive: Receive) -> Answer:
+    async def _follow(self, scope: Scope, receive: Receive) -> HttpResponse:
         request = await self._bodies.request(scope, receive, FOLLOW_REQUEST, FOLLOW_BYTES_MAX)
         status = await self._database.follow(request.source)
         return json_answer(msgspec.to_builtins(status), status=202)
 
-    async def _change_following(self, scope: Scope, receive: Receive) -> Answer:
+    async def _change_following(self, scope: Scope, receive: Receive) -> HttpResponse:
         """A body says nothing; the request has come when that has."""
         parameters_of(scope["query_string"], NoParameters)
         await self._bodies.read(scope, receive, headers_of(scope), FOLLOW_BYTES_MAX)
@@ -185,15 +185,15 @@ class Administering:
         }
         return json_answer(msgspec.to_builtins(await changes[scope["path"]]()), status=202)
 
-    async def _answer_follower(self, scope: Scope, receive: Receive) -> Answer:
+    async def _answer_follower(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         parameters_of(scope["query_string"], NoParameters)
         question = await self._bodies.read(scope, receive, headers, FOLLOW_BYTES_MAX)
         media_type_of(headers, _QUESTION_ONLY)
         answer = await self._database.answer_follower(question)
-        return Answer(200, [(b"content-type", QUESTION_TYPE.encode())], answer)
+        return HttpResponse(200, [(b"content-type", QUESTION_TYPE.encode())], answer)
 
-    async def _load_page(self, scope: Scope, receive: Receive) -> Answer:
+    async def _load_page(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         media_type_of(headers, _PAGE_ONLY)
         parameters_of(scope["query_string"], NoParameters)
@@ -202,7 +202,7 @@ class Administering:
         rows = await self._database.load_page(scope["path_params"]["initial"], page)
         return json_answer({"rows": rows})
 
-    async def _finish_load(self, scope: Scope, receive: Receive) -> Answer:
+    async def _finish_load(self, scope: Scope, receive: Receive) -> HttpResponse:
         end = await self._bodies.request(scope, receive, LOAD_END, RESTORE_BYTES_MAX)
         status = await self._database.finish_load(scope["path_params"]["initial"], int(end.sum, 16))
         return json_answer(msgspec.to_builtins(status), status=202)

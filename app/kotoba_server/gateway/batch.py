@@ -27,7 +27,7 @@ from kotoba_server.gateway.schemas.operations import (
     BatchOperation,
     read_operation,
 )
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = [
     "Batch",
@@ -99,7 +99,7 @@ Line = BatchOperation | Malformed
 
 
 async def read_json_batch(
-    body: bytes, operations_max: int, bytes_max: int, pace: Pace, *, what: str = "batch"
+    body: bytes, operations_max: int, bytes_max: int, pace: TimeSlice, *, what: str = "batch"
 ) -> Sequence[Line]:
     """The operations of ``{"operations": […]}``, of at most ``bytes_max`` each."""
     if len(body) <= SHORT_BYTES:
@@ -131,7 +131,7 @@ def _all_at_once(body: bytes) -> Sequence[Line] | None:
 
 
 async def _in_runs(
-    body: bytes, operations_max: int, bytes_max: int, pace: Pace
+    body: bytes, operations_max: int, bytes_max: int, pace: TimeSlice
 ) -> Sequence[Line] | None:
     """A long body as several short ones; None where something is wrong, or an operation long.
 
@@ -212,7 +212,7 @@ def _no_batch(body: bytes, why: str) -> KotobaError:
 
 
 async def read_ndjson_batch(
-    body: bytes, operations_max: int, bytes_max: int, pace: Pace
+    body: bytes, operations_max: int, bytes_max: int, pace: TimeSlice
 ) -> Sequence[Line]:
     """One operation a line, of at most ``bytes_max``; empty lines are nothing."""
     if len(body) > SHORT_BYTES:
@@ -225,7 +225,7 @@ async def read_ndjson_batch(
 
 
 async def _read_all(
-    texts: Sequence[bytes], read: Callable[[bytes], Line], pace: Pace
+    texts: Sequence[bytes], read: Callable[[bytes], Line], pace: TimeSlice
 ) -> Sequence[Line]:
     lines: list[Line] = []
     for text in texts:
@@ -238,7 +238,7 @@ def _work_in(text: bytes) -> int:
     return 1 + len(text) // BYTES_PER_OPERATION + text.count(b",") // VALUES_PER_OPERATION
 
 
-async def _lines(body: bytes, pace: Pace) -> AsyncIterator[bytes]:
+async def _lines(body: bytes, pace: TimeSlice) -> AsyncIterator[bytes]:
     """The lines that are not empty, one after the other: who has enough need not see millions."""
     position = skipped = 0
     while position < len(body):
@@ -381,7 +381,7 @@ class Batch:
         self._known: set[str] = set()
         self._failed: set[str] = set()
 
-    async def add_all(self, lines: Sequence[Line], pace: Pace) -> None:
+    async def add_all(self, lines: Sequence[Line], pace: TimeSlice) -> None:
         for line in lines:
             await pace.before(work_of(line))
             self._add(line)

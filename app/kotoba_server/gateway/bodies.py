@@ -14,7 +14,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.batch import refuse_repeated_keys, refuse_very_many_values
-from kotoba_server.gateway.problems import Answer, invalid_body
+from kotoba_server.gateway.problems import HttpResponse, invalid_body
 from kotoba_server.gateway.requests import (
     JSON,
     Headers,
@@ -30,7 +30,7 @@ from kotoba_server.gateway.schemas.values import RequestModel
 __all__ = ["JSON_ONLY", "Answering", "Bodies", "pause_after"]
 
 M = TypeVar("M", bound=RequestModel)
-Answering = Callable[[Scope, Receive], Coroutine[Any, Any, Answer]]
+Answering = Callable[[Scope, Receive], Coroutine[Any, Any, HttpResponse]]
 
 JSON_ONLY: Final = frozenset({JSON})
 
@@ -47,7 +47,7 @@ class Bodies:
         self._access = access
         self._limits = limits
         self.turns: Final = asyncio.Lock()
-        """See :class:`~kotoba_server.gateway.time_slice.Pace`."""
+        """See :class:`~kotoba_server.gateway.time_slice.TimeSlice`."""
 
     async def read(
         self, scope: Scope, receive: Receive, headers: Headers, bytes_max: int | None = None

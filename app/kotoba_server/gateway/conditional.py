@@ -6,14 +6,14 @@ from typing import Final
 
 from starlette.types import Scope
 
-from kotoba_server.gateway.problems import Answer
+from kotoba_server.gateway.problems import HttpResponse
 
 __all__ = ["IF_NONE_MATCH", "unless_cached"]
 
 IF_NONE_MATCH: Final = b"if-none-match"
 
 
-def unless_cached(answer: Answer, scope: Scope) -> Answer:
+def unless_cached(answer: HttpResponse, scope: Scope) -> HttpResponse:
     """Return 304 instead of ``answer`` if the request lists its entity tag.
 
     Our tags are CIDs, which contain no quotes or commas, so a substring search is the weak
@@ -22,5 +22,5 @@ def unless_cached(answer: Answer, scope: Scope) -> Answer:
     for name, tags in scope["headers"]:
         if name == IF_NONE_MATCH and (tags == b"*" or dict(answer.headers)[b"etag"] in tags):
             headers = [it for it in answer.headers if not it[0].startswith(b"content-")]
-            return Answer(304, headers, b"")
+            return HttpResponse(304, headers, b"")
     return answer

@@ -14,10 +14,10 @@ from cluster_core.common.hlc import format_timestamp
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.values import value_to_json
 from kotoba_server.gateway.nested_json import write_nested
-from kotoba_server.gateway.problems import Answer
+from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering import NO_STORE, entity_json, session_header
 from kotoba_server.gateway.requests import JSON, NDJSON
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
@@ -30,7 +30,7 @@ _SHORT: Final = 16
 _NO_NUMBER: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float":"-Infinity"}}'}
 
 
-async def cypher_answer(result: CypherResult, pace: Pace, *, as_lines: bool) -> Answer:
+async def cypher_answer(result: CypherResult, pace: TimeSlice, *, as_lines: bool) -> HttpResponse:
     """Columns, rows and the rest; ``as_lines`` gives each of them, and each row, a line."""
     out = bytearray()
     parts = _lines(result, out) if as_lines else _document(result, out)
@@ -42,7 +42,7 @@ async def cypher_answer(result: CypherResult, pace: Pace, *, as_lines: bool) -> 
         NO_STORE,
         session_header(result.session),
     ]
-    return Answer(200, headers, bytes(out))
+    return HttpResponse(200, headers, bytes(out))
 
 
 def _document(result: CypherResult, out: bytearray) -> Iterator[Datum]:

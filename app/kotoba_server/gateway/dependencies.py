@@ -16,7 +16,7 @@ from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.requests import given_in, headers_of, parameters_of
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = ["OwnPace", "ServedDatabase", "ServedMetrics", "Session", "given_once", "no_parameters"]
 
@@ -31,8 +31,8 @@ async def _metrics(request: Request) -> Metrics:
     return metrics
 
 
-async def _pace(request: Request) -> Pace:
-    return Pace(request.app.state.hot_path.turns)
+async def _pace(request: Request) -> TimeSlice:
+    return TimeSlice(request.app.state.hot_path.turns)
 
 
 async def _session(
@@ -59,6 +59,6 @@ async def no_parameters(request: Request) -> None:
 
 
 ServedDatabase = Annotated[Database, Depends(_database)]
-OwnPace = Annotated[Pace, Depends(_pace)]
+OwnPace = Annotated[TimeSlice, Depends(_pace)]
 ServedMetrics = Annotated[Metrics, Depends(_metrics)]
 Session = Annotated[Timestamp | None, Depends(_session)]

@@ -17,7 +17,7 @@ from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.scan.plan import Blocks, Get, Query
 from cluster_core.scan.results import BlockRow, QueryResult, ServedConsistency
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import Answer, invalid
+from kotoba_server.gateway.problems import HttpResponse, invalid
 from kotoba_server.gateway.rendering import entity_answer
 from kotoba_server.gateway.schemas.reads import EdgeParameters, NodeParameters, ReadParameters
 
@@ -82,7 +82,7 @@ async def read_entity(
     cid: str,
     parameters: NodeParameters,
     session: Timestamp | None,
-) -> Answer:
+) -> HttpResponse:
     """The vertex or edge that ``cid`` names, or the version of it that is asked for."""
     digest = parse_cid(cid, "path.cid")
     version, source = parameters.version, _source_of(parameters)

@@ -3,7 +3,7 @@
 Measured on this interpreter, uvicorn's protocol and the application without the socket: a POST of
 an operation takes 155 µs through a FastAPI endpoint and 20 µs here. What a framework would do is
 done by hand: media type, body limit, validation, problems. FastAPI keeps the documentation: the
-endpoints in ``routes/`` are :class:`HotRoute`, whose handler is the one of this table, so that a
+endpoints in ``routes/`` are :class:`FastRoute`, whose handler is the one of this table, so that a
 request that reaches the router after all (behind a path prefix) is answered by the same code.
 """
 
@@ -62,7 +62,13 @@ from kotoba_server.gateway.paths import (
     TRANSACTIONS_PATH,
 )
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.problems import Answer, ClientGone, error_answer, invalid, stopped_answer
+from kotoba_server.gateway.problems import (
+    ClientGone,
+    HttpResponse,
+    error_answer,
+    invalid,
+    stopped_answer,
+)
 from kotoba_server.gateway.rendering import (
     archive_answer,
     batch_answer,
@@ -94,10 +100,10 @@ from kotoba_server.gateway.schemas.operations import (
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
 from kotoba_server.gateway.schemas.reads import BLOCKS_REQUEST, NodeParameters
 from kotoba_server.gateway.spans import Handler, with_span
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 from kotoba_server.gateway.transactions import read_transaction
 
-__all__ = ["HotPath", "HotRoute"]
+__all__ = ["FastPath", "FastRoute"]
 
 
 _JSON_OR_LINES: Final = frozenset({JSON, NDJSON})
@@ -113,7 +119,7 @@ CYPHER_BYTES_MAX: Final = 8 << 20
 REMEMBERED_BYTES_MAX: Final = 100
 
 
-class HotPath:
+class FastPath:
     """The hot routes of one node: ``by_method_and_path``, and nodes by their prefix."""
 
     def __init__(
@@ -127,7 +133,7 @@ class HotPath:
         self._forward_default = forward_default
         self._bodies = Bodies(access, self._limits)
         self.turns: Final = self._bodies.turns
-        """See :class:`Pace`."""
+        """See :class:`TimeSlice`."""
         administering = Administering(database, self._bodies).by_route
         hot: dict[str, Answering] = {
             OPERATIONS_PATH: self._operation,
@@ -174,7 +180,7 @@ class HotPath:
             return with_span(handle, *counted_as)
         return handle
 
-    async def _operation(self, scope: Scope, receive: Receive) -> Answer:
+    async def _operation(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         media_type_of(headers, JSON_ONLY)
         parameters = _write_parameters(scope["query_string"])
@@ -202,7 +208,7 @@ class HotPath:
         )
         return operation_answer(result, session, eventual=parameters.consistency == "eventual")
 
-    async def _batch(self, scope: Scope, receive: Receive) -> Answer:
+    async def _batch(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         media_type = media_type_of(headers, _JSON_OR_LINES)
         query_string = scope["query_string"]
@@ -215,7 +221,7 @@ class HotPath:
         session = session_of(headers) or 0
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
         body = await self._bodies.read(scope, receive, headers)
-        pace = Pace(self.turns)
+        pace = TimeSlice(self.turns)
         read = read_ndjson_batch if media_type == NDJSON else read_json_batch
         lines = await read(body, self._limits.batch_operations_max, self._operation_bytes_max, pace)
         batch = Batch(self._limits.entity_items_max)
@@ -232,7 +238,7 @@ class HotPath:
         await asyncio.sleep(0)
         return await batch_answer(batch.results(tried), session, pace)
 
-    async def _transaction(self, scope: Scope, receive: Receive) -> Answer:
+    async def _transaction(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         media_type_of(headers, JSON_ONLY)
         query_string = scope["query_string"]
@@ -247,7 +253,7 @@ class HotPath:
         session = session_of(headers) or 0
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
         body = await self._bodies.read(scope, receive, headers)
-        pace = Pace(self.turns)
+        pace = TimeSlice(self.turns)
         result = await self._database.execute_transaction(
             await read_transaction(body, self._limits, self._operation_bytes_max, pace),
             idempotency_key=idempotency_key,
@@ -256,7 +262,7 @@ class HotPath:
         )
         return await transaction_answer(result, session, pace)
 
-    async def _query(self, scope: Scope, receive: Receive) -> Answer:
+    async def _query(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         request = await self._bodies.request(scope, receive, QUERY_REQUEST, QUERY_BYTES_MAX)
         times = _times_of(request, headers, self._limits)
@@ -270,13 +276,13 @@ class HotPath:
         )
         if names_strong(request):
             asking = of_the_present(asking)
-        return await query_answer(await while_connected(receive, asking), Pace(self.turns))
+        return await query_answer(await while_connected(receive, asking), TimeSlice(self.turns))
 
-    async def _cypher(self, scope: Scope, receive: Receive) -> Answer:
+    async def _cypher(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         request = await self._bodies.request(scope, receive, CYPHER_REQUEST, CYPHER_BYTES_MAX)
         times = _times_of(request, headers, self._limits)
-        idempotency_key, pace = idempotency_key_of(headers), Pace(self.turns)
+        idempotency_key, pace = idempotency_key_of(headers), TimeSlice(self.turns)
         parameters = await request.given(pace)
         kind = await self._database.cypher_access(request.statement)
         if kind == "read":  # clients send one with every statement, for they cannot tell
@@ -301,14 +307,14 @@ class HotPath:
         as_lines = NDJSON in headers.get(b"accept", b"")
         return await cypher_answer(result, pace, as_lines=as_lines)
 
-    async def _explain(self, scope: Scope, receive: Receive) -> Answer:
+    async def _explain(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         request = await self._bodies.request(scope, receive, QUERY_REQUEST, QUERY_BYTES_MAX)
         times = _times_of(request, headers, self._limits)
         asking = self._database.explain_query(await request.to_plan(), as_of=times.as_of)
         return plan_answer(await asking)
 
-    async def _blocks(self, scope: Scope, receive: Receive) -> Answer:
+    async def _blocks(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         request = await self._bodies.request(scope, receive, BLOCKS_REQUEST, QUERY_BYTES_MAX)
         asking = read_blocks(
@@ -319,7 +325,7 @@ class HotPath:
             raise NotFound("There is none of these blocks")
         return archive_answer(found.blocks, truncated=found.truncated)
 
-    async def _node(self, scope: Scope, receive: Receive) -> Answer:
+    async def _node(self, scope: Scope, receive: Receive) -> HttpResponse:
         query_string = scope["query_string"]
         answer = await read_entity(
             self._database,
@@ -401,14 +407,14 @@ def _nonce_of(parameters: WriteParameters, operation: Operation | FindingOperati
     return bytes.fromhex(parameters.nonce)
 
 
-class HotRoute(APIRoute):
+class FastRoute(APIRoute):
     """A route whose endpoint is documentation only: the handler of the same path answers."""
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         path = self.path
 
         async def handle(request: Request) -> Response:
-            hot_path: HotPath = request.app.state.hot_path
+            hot_path: FastPath = request.app.state.hot_path
             return _Handed(hot_path.by_route[path])
 
         return handle

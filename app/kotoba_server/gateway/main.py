@@ -31,11 +31,11 @@ from kotoba_server.gateway.access import OPEN, ROLES, Access
 from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
 from kotoba_server.gateway.dependencies import no_parameters
 from kotoba_server.gateway.docs import add_docs
-from kotoba_server.gateway.fast_path import HotPath
+from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
-from kotoba_server.gateway.origin_checks import Browsers, MemberPages, from_page
+from kotoba_server.gateway.origin_checks import MemberPages, OriginChecks, from_page
 from kotoba_server.gateway.paths import NODE_PREFIX
-from kotoba_server.gateway.point_reads import PromptNodes
+from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
     MethodNotAllowed,
@@ -124,13 +124,13 @@ def create_app(
     metrics = Metrics(certificate_expires_at)
     api = create_api()
     access = Access(database, api.routes, AuditLog(), wants_keys=wants_keys)
-    hot_path = HotPath(database, access, metrics, forward_default=forward_default)
+    hot_path = FastPath(database, access, metrics, forward_default=forward_default)
     api.state.database = database
     api.state.metrics = metrics
     api.state.cautions = cautions
     api.state.hot_path = hot_path
     proxy = ReverseProxy(root_path, trusted_proxies) if root_path or trusted_proxies else None
-    browsers = Browsers(hosts, database.addresses)
+    browsers = OriginChecks(hosts, database.addresses)
     return Gateway(api, access, hot_path, metrics, browsers, internal, proxy)
 
 
@@ -242,9 +242,9 @@ class Gateway:
         self,
         api: FastAPI,
         access: Access,
-        hot_path: HotPath,
+        hot_path: FastPath,
         metrics: Metrics,
-        browsers: Browsers,
+        browsers: OriginChecks,
         internal: ASGIApp | None = None,
         proxy: ReverseProxy | None = None,
     ) -> None:
@@ -259,7 +259,7 @@ class Gateway:
         self._proxy = proxy
         self._internal = internal
         self._pages = MemberPages(self._admit, browsers)
-        nodes = PromptNodes(self.database, (browsers, access), metrics, self._admitted)
+        nodes = PointReadHandler(self.database, (browsers, access), metrics, self._admitted)
         self.prompt: Final = None if is_traced() else nodes.take
         """For a server that can do without a task."""
 

@@ -23,7 +23,7 @@ from prometheus_client.core import (
     Metric,
 )
 
-from cluster_core.common.metrics import BUCKETS_S, Durations, Measures
+from cluster_core.common.metrics import BUCKETS_S, Durations, ServerMetrics
 from cluster_core.common.status import (
     BackupJobStatus,
     ClusterStatus,
@@ -43,7 +43,7 @@ class Seen(NamedTuple):
     is_ready: bool
     health: HealthStatus | None = None
     status: ClusterStatus | None = None
-    measures: Measures | None = None
+    measures: ServerMetrics | None = None
 
 
 class Metrics:
@@ -238,7 +238,7 @@ def _standby_lag_s(follow: FollowStatus | None) -> float:
     return math.nan if follow.state == "copying" else (follow.lag_ms or 0) / 1000
 
 
-def _of_work(measures: Measures) -> Iterator[Metric]:
+def _of_work(measures: ServerMetrics) -> Iterator[Metric]:
     failures = CounterMetricFamily(
         "kotoba_operations_failed",
         "Operations that failed for clients of this node, by the code of the problem.",
@@ -289,14 +289,14 @@ def _of_work(measures: Measures) -> Iterator[Metric]:
         measures.subscribers_dropped,
     )
     yield _counter(
-        "kotoba_warm_hits", "Records and lists of edges read from memory.", measures.warm_hits
+        "kotoba_warm_hits", "Records and lists of edges read from memory.", measures.cache_hits
     )
     yield _counter(
         "kotoba_warm_misses",
         "Records and lists of edges read from the store.",
-        measures.warm_misses,
+        measures.cache_misses,
     )
-    yield _gauge("kotoba_warm_bytes", "Memory taken of warm_bytes_max.", measures.warm_bytes)
+    yield _gauge("kotoba_warm_bytes", "Memory taken of warm_bytes_max.", measures.cache_bytes)
     yield from _of_backups(measures.backups)
     yield from _of_tasks(measures.tasks)
 

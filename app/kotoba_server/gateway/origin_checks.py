@@ -21,7 +21,7 @@ from starlette.types import ASGIApp, Scope
 from kotoba_server.gateway.problems import Forbidden
 from kotoba_server.request_ids import REQUEST_ID, note_id
 
-__all__ = ["Browsers", "MemberPages", "from_page", "guards", "page_headers"]
+__all__ = ["MemberPages", "OriginChecks", "from_page", "guards", "page_headers"]
 
 _LOOPBACK: Final = re.compile(r"(.+\.)?localhost|127(\.\d{1,3}){3}|::1")
 _HOST: Final = re.compile(r"(?:\[([0-9a-fA-F:.]+)\]|([^\[\]:/@\s]+))(?::\d*)?")
@@ -36,7 +36,7 @@ _TELLING: Final = frozenset((b"host", b"origin", REQUEST_ID))
 """Ids of requests are noted in passing: a look of its own at all headers would take 0.3 µs."""
 
 
-class Browsers:
+class OriginChecks:
     """Tells requests that a foreign page may have made.
 
     ``hosts`` are names, without ports. ``members`` has the addresses of the members:
@@ -109,7 +109,7 @@ def from_page(scope: Scope) -> bool:
 class MemberPages(CORSMiddleware):
     """Lets browsers give our answers to pages that another member has served, and to no others."""
 
-    def __init__(self, app: ASGIApp, browsers: Browsers) -> None:
+    def __init__(self, app: ASGIApp, browsers: OriginChecks) -> None:
         super().__init__(
             app,
             allow_methods=("GET", "POST", "PUT", "PATCH", "DELETE"),

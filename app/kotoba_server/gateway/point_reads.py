@@ -20,14 +20,14 @@ from cluster_core.graph.cid import parse_cid
 from kotoba_server.gateway.access import READ, Access
 from kotoba_server.gateway.conditional import IF_NONE_MATCH
 from kotoba_server.gateway.metrics import Metrics
-from kotoba_server.gateway.origin_checks import Browsers
+from kotoba_server.gateway.origin_checks import OriginChecks
 from kotoba_server.gateway.paths import NODE_PATH, NODE_PREFIX
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.rendering import entity_answer
 from kotoba_server.gateway.requests import headers_of, session_of
 from kotoba_server.request_ids import REQUEST_ID
 
-__all__ = ["Asked", "PromptNodes"]
+__all__ = ["Asked", "PointReadHandler"]
 
 SHOWN_MAX: Final = 8_192
 RECORD_BYTES_MAX: Final = 1 << 10
@@ -51,13 +51,13 @@ class Asked(Protocol):
     def pass_to(self, app: ASGIApp) -> None: ...
 
 
-class PromptNodes:
+class PointReadHandler:
     """See the module. ``admitted`` serves a request that was let in, and lets it leave."""
 
     def __init__(
         self,
         database: Database,
-        guards: tuple[Browsers, Access],
+        guards: tuple[OriginChecks, Access],
         metrics: Metrics,
         admitted: ASGIApp,
     ) -> None:

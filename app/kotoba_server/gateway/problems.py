@@ -50,9 +50,9 @@ from kotoba_server.settings import NodeSettings, option_of
 
 __all__ = [
     "ERRORS_BY_CODE",
-    "Answer",
     "ClientGone",
     "Forbidden",
+    "HttpResponse",
     "MethodNotAllowed",
     "RateLimited",
     "Unauthorized",
@@ -149,7 +149,7 @@ class ClientGone(Exception):
     """The client closed the connection before its request was complete: nobody to answer."""
 
 
-class Answer(NamedTuple):
+class HttpResponse(NamedTuple):
     """A whole HTTP answer, ready to be sent."""
 
     status: int
@@ -196,7 +196,7 @@ def problem_document(error: KotobaError) -> dict[str, Any]:
     return document
 
 
-def problem_answer(error: KotobaError, *headers: tuple[bytes, bytes]) -> Answer:
+def problem_answer(error: KotobaError, *headers: tuple[bytes, bytes]) -> HttpResponse:
     """The answer that reports ``error``; each 503 and 429 says when to come back."""
     body = orjson.dumps(problem_document(error), default=_plain)
     own = [
@@ -211,10 +211,10 @@ def problem_answer(error: KotobaError, *headers: tuple[bytes, bytes]) -> Answer:
         own.append((b"www-authenticate", b'Bearer realm="kotoba"'))
     if isinstance(error, MethodNotAllowed):
         own.append(ascii_header("Allow", ", ".join(error.extra.get("allow", ()))))
-    return Answer(error.status, own, body)
+    return HttpResponse(error.status, own, body)
 
 
-def stopped_answer(scope: Mapping[str, Any]) -> Answer:
+def stopped_answer(scope: Mapping[str, Any]) -> HttpResponse:
     """To a request that is given up: the server stops, and has waited for it as long as it can. No
     other one may follow on its connection."""
     error: KotobaError
@@ -228,7 +228,7 @@ def stopped_answer(scope: Mapping[str, Any]) -> Answer:
     return problem_answer(error, (b"connection", b"close"))
 
 
-def error_answer(exception: BaseException, scope: Scope) -> Answer:
+def error_answer(exception: BaseException, scope: Scope) -> HttpResponse:
     """The answer to the request ``scope`` when ``exception`` ended it."""
     request_id = request_id_of(scope)
     what = f"{scope['method']} {scope['path']!r}, request {request_id.decode()}"

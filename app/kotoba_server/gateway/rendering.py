@@ -37,9 +37,9 @@ from cluster_core.scan.results import (
     TraversedVertex,
     VersionRow,
 )
-from kotoba_server.gateway.problems import Answer, presentable, problem_document
+from kotoba_server.gateway.problems import HttpResponse, presentable, problem_document
 from kotoba_server.gateway.schemas.values import written_properties
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = [
     "NO_STORE",
@@ -72,30 +72,32 @@ _JSON: Final = (b"content-type", b"application/json")
 _CAR: Final = b"application/vnd.ipld.car; version=1"
 
 
-def json_answer(document: Any, *headers: tuple[bytes, bytes], status: int = 200) -> Answer:
+def json_answer(document: Any, *headers: tuple[bytes, bytes], status: int = 200) -> HttpResponse:
     """``document`` as an answer that nobody may keep."""
     body = orjson.dumps(document)
     own = [_JSON, (b"content-length", b"%d" % len(body)), NO_STORE, *headers]
-    return Answer(status, own, body)
+    return HttpResponse(status, own, body)
 
 
-def as_response(answer: Answer) -> Response:
+def as_response(answer: HttpResponse) -> Response:
     """``answer`` for a route that the framework serves."""
     response = Response(answer.body, answer.status)
     response.raw_headers = answer.headers
     return response
 
 
-def archive_answer(blocks: Sequence[tuple[Digest, bytes]], *, truncated: bool) -> Answer:
+def archive_answer(blocks: Sequence[tuple[Digest, bytes]], *, truncated: bool) -> HttpResponse:
     """Blocks as a CAR archive; a header says when a bound has cut it."""
     body = archive(blocks)
     headers = [(b"content-type", _CAR), (b"content-length", b"%d" % len(body)), NO_STORE]
     if truncated:
         headers.append((b"kotoba-truncated", b"bytes"))
-    return Answer(200, headers, body)
+    return HttpResponse(200, headers, body)
 
 
-def operation_answer(result: OperationResult, session: Timestamp, *, eventual: bool) -> Answer:
+def operation_answer(
+    result: OperationResult, session: Timestamp, *, eventual: bool
+) -> HttpResponse:
     """What an operation did: 201 for a creation, 202 where it is on the leader's disk only.
 
     ``session``, here and below, is what the client had seen before; 0: it did not say.
@@ -109,12 +111,12 @@ def operation_answer(result: OperationResult, session: Timestamp, *, eventual: b
         (b"etag", b'"%b"' % version.encode()),
         session_header(max(result.timestamp, session)),
     ]
-    return Answer(202 if eventual else 201 if result.created else 200, headers, body)
+    return HttpResponse(202 if eventual else 201 if result.created else 200, headers, body)
 
 
 async def batch_answer(
-    results: Sequence[OperationResult | KotobaError], session: Timestamp, pace: Pace
-) -> Answer:
+    results: Sequence[OperationResult | KotobaError], session: Timestamp, pace: TimeSlice
+) -> HttpResponse:
     """The results of a batch in order, each with what it did or why it failed."""
     done = [result.timestamp for result in results if isinstance(result, OperationResult)]
     document = {
@@ -126,7 +128,9 @@ async def batch_answer(
     return json_answer(document, *([session_header(latest)] if latest else []))
 
 
-async def transaction_answer(result: TransactionResult, session: Timestamp, pace: Pace) -> Answer:
+async def transaction_answer(
+    result: TransactionResult, session: Timestamp, pace: TimeSlice
+) -> HttpResponse:
     """What each operation of a transaction did, and when all of them happened."""
     document = {
         "results": await _array(result.results, _result_json, pace),
@@ -136,7 +140,7 @@ async def transaction_answer(result: TransactionResult, session: Timestamp, pace
 
 
 async def _array(
-    items: Iterable[T], render: Callable[[T], Mapping[str, Any]], pace: Pace
+    items: Iterable[T], render: Callable[[T], Mapping[str, Any]], pace: TimeSlice
 ) -> orjson.Fragment:
     """The JSON array of ``items``: with pauses, since 10,000 rows take a tenth of a second."""
     texts: list[bytes] = []
@@ -170,7 +174,9 @@ def _batch_result(result: OperationResult | KotobaError) -> dict[str, Any]:
     return {"error": problem_document(presentable(result, doing="executing a batch"))}
 
 
-def entity_answer(entity: Vertex | Edge, session: Timestamp, given: ServedConsistency) -> Answer:
+def entity_answer(
+    entity: Vertex | Edge, session: Timestamp, given: ServedConsistency
+) -> HttpResponse:
     """One entity, with its version as the entity tag."""
     document = entity_json(entity)
     etag = (b"etag", b'"%b"' % document["version"].encode())
@@ -178,7 +184,7 @@ def entity_answer(entity: Vertex | Edge, session: Timestamp, given: ServedConsis
     return json_answer(document, etag, session_header(session), consistency)
 
 
-async def query_answer(result: QueryResult, pace: Pace) -> Answer:
+async def query_answer(result: QueryResult, pace: TimeSlice) -> HttpResponse:
     """The rows of a query and what it cost."""
     document = {
         "rows": await _rows_json(result.rows, pace),
@@ -191,7 +197,7 @@ async def query_answer(result: QueryResult, pace: Pace) -> Answer:
     return json_answer(document, session_header(result.session))
 
 
-async def _rows_json(rows: Sequence[Row], pace: Pace) -> Any:
+async def _rows_json(rows: Sequence[Row], pace: TimeSlice) -> Any:
     match rows:
         case [GraphRow() as graph]:  # thousands of entities in one row
             nodes = await _array(graph.nodes, node_json, pace)
@@ -200,7 +206,7 @@ async def _rows_json(rows: Sequence[Row], pace: Pace) -> Any:
             return await _array(rows, _row_json, pace)
 
 
-def plan_answer(plan: Explanation) -> Answer:
+def plan_answer(plan: Explanation) -> HttpResponse:
     """How a query would be executed."""
     return json_answer({"plan": msgspec.to_builtins(plan)})
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-__all__ = ["OPERATIONS_PER_TURN", "Pace"]
+__all__ = ["OPERATIONS_PER_TURN", "TimeSlice"]
 
 OPERATIONS_PER_TURN: Final = 500
 """So many short operations are read in 5 ms: one piece."""
 
 
-class Pace:
+class TimeSlice:
     """Lets one request work on, piece by piece. Those that share ``turns`` do so one after another:
     each with a piece in the same turn of the event loop, they would hold it up for seconds."""
 

@@ -11,13 +11,13 @@ from cluster_core.graph.operations import BatchOperation as CoreBatchOperation
 from cluster_core.graph.operations import work_of
 from kotoba_server.gateway.batch import Malformed, read_json_batch
 from kotoba_server.gateway.schemas.operations import BatchOperation, read_operation
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = ["read_transaction"]
 
 
 async def read_transaction(
-    body: bytes, limits: LimitConfig, bytes_max: int, pace: Pace
+    body: bytes, limits: LimitConfig, bytes_max: int, pace: TimeSlice
 ) -> Sequence[CoreBatchOperation | FindingOperation]:
     """The operations of ``{"operations": […]}``. Raises what is wrong with the first bad one, with
     its ``index``."""

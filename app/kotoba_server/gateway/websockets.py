@@ -15,7 +15,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
-from kotoba_server.gateway.origin_checks import Browsers
+from kotoba_server.gateway.origin_checks import OriginChecks
 from kotoba_server.gateway.problems import ClientGone, Unauthorized, problem_answer
 
 __all__ = ["close_reason", "serve_socket"]
@@ -30,7 +30,7 @@ REASON_BYTES_MAX: Final = 123
 
 
 async def serve_socket(
-    app: ASGIApp, browsers: Browsers, access: Access, scope: Scope, receive: Receive, send: Send
+    app: ASGIApp, browsers: OriginChecks, access: Access, scope: Scope, receive: Receive, send: Send
 ) -> None:
     """Let ``app`` serve the socket while its key is good."""
     connect = await receive()

@@ -14,7 +14,7 @@ import socket
 from collections.abc import Collection, Iterator
 from typing import Any, Final, Protocol
 
-__all__ = ["HEAD_S_MAX", "Connections", "Guest", "Pace"]
+__all__ = ["HEAD_S_MAX", "Connections", "MinimumRate", "TrackedConnection"]
 
 IDLE_S_MAX: Final = 75.0
 """Longer than any client keeps an idle connection, so that none is closed under a request."""
@@ -32,7 +32,7 @@ LOOKS_PER_TURN: Final = 500
 """At about 1 µs each."""
 
 
-class Guest(Protocol):
+class TrackedConnection(Protocol):
     """What is at our end of a connection: a protocol of asyncio's."""
 
     transport: Any
@@ -41,7 +41,7 @@ class Guest(Protocol):
         """Whether the other end keeps us waiting for too long."""
 
 
-class Pace:
+class MinimumRate:
     """Whether somebody keeps up with the least that he must send or take."""
 
     __slots__ = ("_before", "_since")
@@ -69,52 +69,52 @@ class Connections:
         self.clients_max = clients_max
         self.arrivals_max = clients_max + clients_max // 8 + 1
         """So many are let in, to see whether they are peers."""
-        self.arriving: dict[Guest, tuple[float, socket.socket]] = {}
+        self.arriving: dict[TrackedConnection, tuple[float, socket.socket]] = {}
         """Accepted, since when, but not yet connected: that takes a turn, and with TLS a handshake,
         for which a stranger may let us wait. The longest first."""
-        self.streams: set[Guest] = set()
+        self.streams: set[TrackedConnection] = set()
         """Of peers: they last as long as both nodes."""
-        self.idle: dict[Guest, float] = {}
+        self.idle: dict[TrackedConnection, float] = {}
         """Who asks for nothing, since when; the longest first."""
-        self.pooled: dict[Guest, float] = {}
+        self.pooled: dict[TrackedConnection, float] = {}
         """The same of those that stay until their place is needed, and no idle one has it."""
         self._connected = connected
         self._now = asyncio.get_running_loop().time
 
-    def arrives(self, guest: Guest, accepted: socket.socket) -> None:
+    def arrives(self, guest: TrackedConnection, accepted: socket.socket) -> None:
         self.arriving[guest] = self._now(), accepted
 
-    def came(self, guest: Guest) -> None:
+    def came(self, guest: TrackedConnection) -> None:
         """A new one counts as idle at once: its request comes along with it, or it has none."""
         self.arriving.pop(guest, None)
         self.idle[guest] = self._now() - IDLE_S_MIN
 
-    def rests(self, guest: Guest) -> None:
+    def rests(self, guest: TrackedConnection) -> None:
         """``guest`` has its answer, which the stream of a peer has at its end only; or it gets one
         that is for everybody, and may take its time to read it."""
         self.streams.discard(guest)
         self._rests_from(self._now(), guest)
 
-    def _rests_from(self, moment: float, guest: Guest) -> None:
+    def _rests_from(self, moment: float, guest: TrackedConnection) -> None:
         self.idle.pop(guest, None)  # it goes to the end of them
         self.idle[guest] = moment
 
-    def pools(self, guest: Guest) -> None:
+    def pools(self, guest: TrackedConnection) -> None:
         """``guest`` has its answer, and is of a driver that expects to find it open in an hour."""
         self.asks(guest)
         self.pooled[guest] = self._now()
 
-    def asks(self, guest: Guest) -> None:
+    def asks(self, guest: TrackedConnection) -> None:
         self.idle.pop(guest, None)
         self.pooled.pop(guest, None)
 
-    def lasts(self, guest: Guest) -> None:
+    def lasts(self, guest: TrackedConnection) -> None:
         """``guest`` is the stream of a peer, and no client. Only who has proven it may be that: it
         is free of all bounds."""
         if guest in self._connected:
             self.streams.add(guest)
 
-    def left(self, guest: Guest) -> None:
+    def left(self, guest: TrackedConnection) -> None:
         self.asks(guest)
         self.streams.discard(guest)
 
@@ -150,12 +150,12 @@ class Connections:
         for guest in list(self.arriving):
             self._turn_away(guest)
 
-    def _turn_away(self, guest: Guest) -> None:
+    def _turn_away(self, guest: TrackedConnection) -> None:
         _, accepted = self.arriving.pop(guest)
         with contextlib.suppress(OSError):  # it may be gone already
             accepted.shutdown(socket.SHUT_RDWR)  # which ends the handshake, and that closes it
 
-    def _end_longest(self, resting: dict[Guest, float]) -> bool:
+    def _end_longest(self, resting: dict[TrackedConnection, float]) -> bool:
         longest = next(iter(resting), None)
         if longest is None or self._now() - resting[longest] < IDLE_S_MIN:
             return False
@@ -174,13 +174,13 @@ class Connections:
         for guest in list(self._idle_before(now - IDLE_S_MAX)):
             self._end(guest)
 
-    def _idle_before(self, moment: float) -> Iterator[Guest]:
+    def _idle_before(self, moment: float) -> Iterator[TrackedConnection]:
         for guest, since in self.idle.items():
             if since > moment:
                 return
             yield guest
 
-    def _end(self, guest: Guest) -> None:
+    def _end(self, guest: TrackedConnection) -> None:
         """At once: to close it would be to wait until it has taken all that is for it."""
         self.asks(guest)
         guest.transport.abort()

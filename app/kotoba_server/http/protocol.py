@@ -30,7 +30,7 @@ from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIO
 
 from cluster_core.common.types import NodeId
 from cluster_core.errors import HeadersTooLarge, KotobaError, Overloaded, RetryError
-from kotoba_server.http.connections import HEAD_S_MAX, Connections, Pace
+from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate
 from kotoba_server.http.exchange import (
     PEERS,
     Exchange,
@@ -79,7 +79,7 @@ class BoundedHttp(HttpToolsProtocol):
         super().__init__(**of_uvicorn)
         self._all = connections
         self._prompt = prompt
-        self._sending = Pace()
+        self._sending = MinimumRate()
         self._received = 0
         self._chunk_bytes = 0
         self._chunks = 0
@@ -413,7 +413,7 @@ class Holding:
         self._beneath = transport.get_extra_info("socket") if has_tls and _TCP_INFO else None
         self._held = b""
         self._written = 0
-        self._taking = Pace()
+        self._taking = MinimumRate()
 
     def is_late(self, now: float) -> bool:
         """Whether the other end takes what is for it too slowly."""

@@ -31,7 +31,7 @@ Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 ASGIApp = Callable[[Scope, Receive, Send], Awaitable[None]]
 Reception = Callable[[Connections, ServerState], Any]
-"""Makes what is at our end of a new connection: a :class:`~kotoba_server.http.connections.Guest` that has
+"""Makes what is at our end of a new connection: a :class:`~kotoba_server.http.connections.TrackedConnection` that has
 ``shutdown()``, and enters itself and its tasks in the server's state as uvicorn's protocols do."""
 
 MESSAGE_BYTES_MAX: Final = 4 << 10

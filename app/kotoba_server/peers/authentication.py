@@ -36,7 +36,7 @@ from hashlib import scrypt, sha256
 from secrets import token_hex
 from typing import Final, NamedTuple
 
-__all__ = ["CHALLENGE_HEADER", "PROOF_HEADER", "Asked", "ClusterSecret", "Door"]
+__all__ = ["CHALLENGE_HEADER", "PROOF_HEADER", "Asked", "ClusterSecret", "PeerAuthenticator"]
 
 PROOF_HEADER: Final = "kotoba-proof"
 CHALLENGE_HEADER: Final = "kotoba-challenge"
@@ -87,7 +87,7 @@ class ClusterSecret:
         return hmac.new(self._key, b"\0".join(parts), sha256).hexdigest().encode()
 
 
-class Door:
+class PeerAuthenticator:
     """What a node remembers to judge the proofs of those who ask it."""
 
     def __init__(self, *secrets: ClusterSecret) -> None:

@@ -18,7 +18,7 @@ from cluster_core.errors import KotobaError, NotFound, Unavailable, Unreachable
 if TYPE_CHECKING:
     import httpx
 
-__all__ = ["FOLLOWERS_PATH", "QUESTION_TYPE", "HttpCluster"]
+__all__ = ["FOLLOWERS_PATH", "QUESTION_TYPE", "HttpPrimaryClient"]
 
 FOLLOWERS_PATH: Final = "/v1/followers"
 QUESTION_TYPE: Final = "application/msgpack"
@@ -29,7 +29,7 @@ ANSWER_BYTES_MAX: Final = 20 << 20
 CONNECT_S: Final = 2.0
 
 
-class HttpCluster:
+class HttpPrimaryClient:
     """Implements ``ports.OtherCluster``. ``authorities`` are trusted beside the system's."""
 
     def __init__(self, addresses: Sequence[str], key: str | None, authorities: Path | None) -> None:

@@ -51,7 +51,7 @@ from kotoba_server.peers.authentication import (
     PROOF_HEADER,
     Asked,
     ClusterSecret,
-    Door,
+    PeerAuthenticator,
 )
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.duplex import CONNECT_TIMEOUT_S, DuplexTransport, socket_options
@@ -105,7 +105,7 @@ class HttpTransport:
         """Is offered plain requests before ``app``, and may be set as long."""
         self._secret = ClusterSecret(secret)
         also = [ClusterSecret(accepted_secret)] if accepted_secret else []
-        self._door = Door(self._secret, *also)
+        self._door = PeerAuthenticator(self._secret, *also)
         self._random = random
         self._keep_alive_s = KEEP_ALIVE_TICKS * config.tick_ms / 1000
         self._silence_s = config.election_ticks * config.tick_ms / 1000

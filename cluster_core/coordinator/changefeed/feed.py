@@ -176,12 +176,12 @@ class Feed:
         self._limit = max(16, UNIT_CHANGES // len(self._groups))
         self._publish_max = config.limits.event_queue_max // 2
         quarter = config.limits.event_queue_bytes_max // 4
-        self._versions = Versions(self._sources, router.mesh, engine, quarter)
+        self._versions = Versions(self._sources, router.rpc, engine, quarter)
         self._told_at = 0.0
         """When a Resolved was published last."""
         self._tasks: set[asyncio.Task[None]] = set()
-        router.mesh.handle("feed", self._serve)
-        router.mesh.handle("feed.piece", self._serve_piece)
+        router.rpc.handle("feed", self._serve)
+        router.rpc.handle("feed.piece", self._serve_piece)
 
     # Publishing.
 

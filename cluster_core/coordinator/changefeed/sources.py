@@ -35,7 +35,7 @@ class Sources:
 
     def reader_of(self, group: GroupId) -> NodeId:
         """Another node that has the partition, its leader if there is one."""
-        peers = self._router.mesh.peers
+        peers = self._router.rpc.peers
         leader = self._router.leader(group)
         if leader in peers:
             return leader
@@ -79,7 +79,7 @@ class Sources:
     async def ask(self, node: NodeId, method: str, body: bytes) -> bytes:
         """What the feed of ``node`` reads. Raises HistoryCollected, HistoryLost."""
         try:
-            return await self._router.mesh.request(
+            return await self._router.rpc.request(
                 node, method, body, deadline=within(REMOTE_TIMEOUT_S)
             )
         except (HistoryCollected, HistoryLost):

@@ -20,7 +20,7 @@ from cluster_core.coordinator.changefeed.sources import Sources
 from cluster_core.errors import NoLeader
 from cluster_core.graph.cid import parse_cid
 from cluster_core.graph.events import Change
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.storage import keys
 
 __all__ = ["Versions"]
@@ -47,12 +47,12 @@ _decode_records = msgspec.msgpack.Decoder(list[bytes]).decode
 class Versions:
     """See the module. ``bytes_max``: a reading ends with the record that passes it."""
 
-    def __init__(self, sources: Sources, mesh: Mesh, engine: Engine, bytes_max: int) -> None:
+    def __init__(self, sources: Sources, rpc: PeerRpc, engine: Engine, bytes_max: int) -> None:
         self._sources = sources
         self._engine = engine
         self._bytes_max = bytes_max
-        self._mesh = mesh
-        mesh.handle("feed.versions", self._serve)
+        self._rpc = rpc
+        rpc.handle("feed.versions", self._serve)
 
     async def add_to(self, changes: Sequence[Change]) -> list[Change]:
         """The first of ``changes``, with their records: at least one, and all unless they are too

@@ -14,14 +14,14 @@ from collections.abc import Sequence
 import msgspec
 
 from cluster_core.common.types import Consistency, Digest, Timestamp, group_of, id_of, partition_of
-from cluster_core.coordinator.read.staleness import Ages
+from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.graph.entities import Entity
 from cluster_core.graph.records import decode_record, is_named
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.scan.host import ReadPoint
 
-__all__ = ["ClosedReads", "Freshness"]
+__all__ = ["FollowerReads", "Freshness"]
 
 
 class Freshness(msgspec.Struct, frozen=True):
@@ -37,7 +37,7 @@ class Freshness(msgspec.Struct, frozen=True):
     max_staleness_ms: int | None = None
     in_pages: bool = False
 
-    def oldest(self, ages: Ages) -> Timestamp | None:
+    def oldest(self, staleness_bound: StalenessBound) -> Timestamp | None:
         """The lowest timestamp to serve at; 0: whatever there is, None: only the present."""
         if self.consistency == "strong":
             return None
@@ -45,14 +45,14 @@ class Freshness(msgspec.Struct, frozen=True):
             return None
         oldest = self.session or int(self.in_pages)
         if self.max_staleness_ms is not None:
-            young_enough = ages.oldest_within(self.max_staleness_ms)
+            young_enough = staleness_bound.oldest_within(self.max_staleness_ms)
             if young_enough is None:
                 return None
             oldest = max(oldest, young_enough, 1)
         return oldest
 
 
-class ClosedReads:
+class FollowerReads:
     """See the module."""
 
     def __init__(
@@ -111,7 +111,7 @@ class ClosedReads:
     def entity(self, digest: Digest, timestamp: Timestamp) -> tuple[Entity, Timestamp] | None:
         """The entity ``digest`` at a time of :meth:`time_for`, asked in this turn of the loop."""
         group = group_of(partition_of(digest, self._partition_count))
-        found = self._host.warm.record(group, digest, timestamp)
+        found = self._host.record_cache.record(group, digest, timestamp)
         if found is None or not is_named(digest, found[1]):
             return None
         return decode_record(id_of(digest), *found), timestamp

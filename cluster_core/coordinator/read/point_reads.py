@@ -14,13 +14,13 @@ from typing import Any, NamedTuple
 
 from cluster_core.common.deadlines import Expiry
 from cluster_core.common.types import Digest, Timestamp, group_of, id_of, partition_of
-from cluster_core.coordinator.read.read_index import Moment, Moments
+from cluster_core.coordinator.read.read_index import ReadIndex, ReadIndexBatcher
 from cluster_core.graph.entities import Entity
 from cluster_core.graph.records import VERTEX, decode_record, is_named, record_kind
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 
-__all__ = ["PromptReads", "Stored", "Tell"]
+__all__ = ["PointReads", "ReadCallback", "Stored"]
 
 
 class Stored(NamedTuple):
@@ -34,22 +34,22 @@ class Stored(NamedTuple):
         return decode_record(id_of(self.digest), self.written, self.record)
 
 
-Tell = Callable[[Stored | None, Timestamp], None]
+ReadCallback = Callable[[Stored | None, Timestamp], None]
 """Hears what was read and at which time, once and in a later turn; None: ask the usual way."""
 
 
-class PromptReads:
+class PointReads:
     """See the module."""
 
     def __init__(
-        self, host: ReplicationHost, moments: Moments, expiry: Expiry, partition_count: int
+        self, host: ReplicationHost, moments: ReadIndexBatcher, expiry: Expiry, partition_count: int
     ) -> None:
         self._host = host
         self._moments = moments
         self._expiry = expiry
         self._partition_count = partition_count
 
-    def read(self, digest: Digest, deadline: float, tell: Tell) -> bool:
+    def read(self, digest: Digest, deadline: float, tell: ReadCallback) -> bool:
         """False where it is not worth a try, and nobody will be told. Raises Unavailable."""
         replica = self._host.replicas.get(group_of(partition_of(digest, self._partition_count)))
         if replica is None or replica.intents:
@@ -63,8 +63,8 @@ class PromptReads:
         replica: Replica,
         digest: Digest,
         deadline: float,
-        tell: Tell,
-        asked: asyncio.Future[Moment],
+        tell: ReadCallback,
+        asked: asyncio.Future[ReadIndex],
     ) -> None:
         if asked.exception() is not None:
             tell(None, 0)
@@ -85,7 +85,7 @@ class PromptReads:
         if replica.intents or replica.failed is not None or replica.mode.name != "open":
             return None
         try:
-            written, record = self._host.warm.record(replica.group, digest) or (0, b"")
+            written, record = self._host.record_cache.record(replica.group, digest) or (0, b"")
             is_vertex = is_named(digest, record) and record_kind(record) == VERTEX
         except Exception:  # somebody has to be told; the usual way says what it is
             return None

@@ -12,15 +12,15 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from cluster_core.catalog.indexes import IndexTable
-from cluster_core.catalog.key_resolver import KeyFinder
+from cluster_core.catalog.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.hlc import HybridClock, first_of_ms, wall_of
 from cluster_core.common.types import Consistency, Digest, Timestamp, group_of
-from cluster_core.coordinator.read.follower_reads import ClosedReads, Freshness
-from cluster_core.coordinator.read.point_reads import Tell
+from cluster_core.coordinator.read.follower_reads import FollowerReads, Freshness
+from cluster_core.coordinator.read.point_reads import ReadCallback
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
-from cluster_core.coordinator.read.staleness import Ages
+from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.errors import (
     HistoryCollected,
     KotobaError,
@@ -30,7 +30,7 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.graph.entities import Edge
-from cluster_core.query.by_key import KeyedQuery, Sought
+from cluster_core.query.by_key import KeyedQuery, KeyLookup
 from cluster_core.query.execute import NOTHING_SOUGHT, execute
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.router import RETRY_DELAY_S, Router
@@ -49,8 +49,8 @@ class Queries:
     def __init__(
         self,
         reads: Reads,
-        closed_reads: ClosedReads,
-        ages: Ages,
+        follower_reads: FollowerReads,
+        staleness_bound: StalenessBound,
         router: Router,
         clock: HybridClock,
         limits: LimitConfig,
@@ -61,8 +61,8 @@ class Queries:
         mode: Callable[[], Mode],
     ) -> None:
         self._reads = reads
-        self._closed_reads = closed_reads
-        self._ages = ages
+        self._follower_reads = follower_reads
+        self._staleness_bound = staleness_bound
         self._router = router
         self._clock = clock
         self._limits = limits
@@ -107,18 +107,18 @@ class Queries:
         finally:
             self._inflight -= 1
 
-    def promptly(self, digest: Digest, deadline: float, tell: Tell) -> bool:
+    def promptly(self, digest: Digest, deadline: float, tell: ReadCallback) -> bool:
         """See ``point_reads.py``."""
         return self._mode().name == "open" and self._reads.prompt.read(digest, deadline, tell)
 
     async def _sought(
         self, asked: KeyedQuery, deadline: float
-    ) -> tuple[Query, Mapping[Digest, Sought]]:
+    ) -> tuple[Query, Mapping[Digest, KeyLookup]]:
         """The query, and the keys that digests in it stand for."""
-        sought, finder = {}, KeyFinder(self._indexes)
+        sought, finder = {}, KeyResolver(self._indexes)
         for digest, named in asked.keys.items():
             key, index = await finder.find(named, deadline)
-            sought[digest] = Sought(named, key, index.since)
+            sought[digest] = KeyLookup(named, key, index.since)
         return asked.query, sought
 
     async def _run(
@@ -127,7 +127,7 @@ class Queries:
         freshness: Freshness,
         as_of: Timestamp | None,
         deadline: float,
-        sought: Mapping[Digest, Sought] = NOTHING_SOUGHT,
+        sought: Mapping[Digest, KeyLookup] = NOTHING_SOUGHT,
     ) -> QueryResult:
         pinned = cursor_timestamp(query) if as_of is None else as_of
         if as_of is not None:
@@ -183,7 +183,7 @@ class Queries:
             self._require_kept(freshness.session, "this session")
         if as_of is not None:
             as_of = self._mode().kept(as_of, "as_of")
-        elif freshness.oldest(self._ages) == 0 and self._has_snapshot():
+        elif freshness.oldest(self._staleness_bound) == 0 and self._has_snapshot():
             freshness = self._in_pages(freshness)
         return await self._snapshot(freshness, as_of, deadline)
 
@@ -202,13 +202,13 @@ class Queries:
                 )
             await asyncio.sleep(RETRY_DELAY_S)
         if pinned is not None:
-            closed = self._closed_reads.at(pinned, partitions)
+            closed = self._follower_reads.at(pinned, partitions)
             return Snapshot(closed or await self._reads.at(pinned, deadline)), "as_of"
-        oldest = freshness.oldest(self._ages)
+        oldest = freshness.oldest(self._staleness_bound)
         if oldest == 0:
             return Snapshot(self._reads.eventual()), "eventual"
         if oldest is not None:
-            closed = self._closed_reads.newest(oldest, partitions)
+            closed = self._follower_reads.newest(oldest, partitions)
             if closed is not None:
                 return Snapshot(closed), freshness.consistency
         return await self._reads.snapshot(deadline), "strong"
@@ -217,11 +217,11 @@ class Queries:
         """In a cluster that follows only what is closed is whole. None while that is too old."""
         partitions = range(self._reads.partition_count)
         if pinned is not None:
-            return self._closed_reads.at(pinned, partitions)
+            return self._follower_reads.at(pinned, partitions)
         oldest = max(freshness.session or 0, self._mode().begins)
         if freshness.max_staleness_ms is not None:
             oldest = max(oldest, self._now() - first_of_ms(freshness.max_staleness_ms))
-        return self._closed_reads.newest(oldest, partitions)
+        return self._follower_reads.newest(oldest, partitions)
 
     def _now(self) -> Timestamp:
         """The age of another cluster's time is only as right as the clocks of both."""
@@ -236,7 +236,7 @@ class Queries:
     def _has_snapshot(self) -> bool:
         """Whether there is one at hand, or somebody to ask for it."""
         partitions = range(self._reads.partition_count)
-        return self._closed_reads.newest(0, partitions) is not None or all(
+        return self._follower_reads.newest(0, partitions) is not None or all(
             self._router.leader(group_of(partition)) for partition in partitions
         )
 
@@ -249,7 +249,7 @@ class Queries:
             leader = self._router.leader(group_of(partition))
             if self._reads.serving_node(partition, point) not in (self._reads.node_id, leader):
                 return 0
-        return self._closed_reads.complete_here()
+        return self._follower_reads.complete_here()
 
     def _as_given(
         self,
@@ -267,7 +267,7 @@ class Queries:
         elif given == "as_of" or not complete:
             staleness = None
         else:
-            staleness = self._ages.of(complete)
+            staleness = self._staleness_bound.of(complete)
         if point.skip_intents and result.cursor is not None:
             result = msgspec.structs.replace(
                 result, cursor=None, truncated=True, bound=result.bound or "limit"
@@ -286,19 +286,19 @@ class Queries:
         of all. None when it is not there: it may be an edge, or a version, of any partition."""
         begin_s = self._reads.steady_s()
         given: ServedConsistency = freshness.consistency
-        oldest = freshness.oldest(self._ages)
-        timestamp = None if oldest is None else self._closed_reads.time_for(digest, oldest)
+        oldest = freshness.oldest(self._staleness_bound)
+        timestamp = None if oldest is None else self._follower_reads.time_for(digest, oldest)
         if timestamp is None:
             if oldest is not None and not self._reads.has_home_of(digest):
                 return None  # any replica will do, not only the leader's
             given = "strong"
             found = await self._reads.entity(digest, deadline)
         else:
-            found = self._closed_reads.entity(digest, timestamp)
+            found = self._follower_reads.entity(digest, timestamp)
         if found is None:
             return None
         entity, timestamp = found
-        staleness = 0.0 if given == "strong" else self._ages.of(timestamp)
+        staleness = 0.0 if given == "strong" else self._staleness_bound.of(timestamp)
         elapsed_ms = (self._reads.steady_s() - begin_s) * 1000
         return QueryResult(
             rows=[entity],

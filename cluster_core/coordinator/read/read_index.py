@@ -33,9 +33,9 @@ from cluster_core.errors import KotobaError, NoLeader, Unavailable
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
-from cluster_core.replication.rpc import Mesh, read_answer
+from cluster_core.replication.rpc import PeerRpc, read_answer
 
-__all__ = ["Moment", "Moments"]
+__all__ = ["ReadIndex", "ReadIndexBatcher"]
 
 PATIENCE_S: Final = 1.0
 """For an answer. Who waits for a leader that stands still cannot have been told sooner."""
@@ -52,7 +52,7 @@ FLOOR_PATIENCE_S: Final = 0.005
 flight to be committed."""
 
 
-class Moment(msgspec.Struct, array_like=True, frozen=True):
+class ReadIndex(msgspec.Struct, array_like=True, frozen=True):
     """A read of one partition: at ``timestamp``, where ``index`` is applied."""
 
     index: int
@@ -70,7 +70,7 @@ class _Answer(msgspec.Struct, array_like=True, frozen=True):
     """``moments``: of those groups that are led here and may be read now."""
 
     version: int
-    moments: dict[GroupId, Moment]
+    moments: dict[GroupId, ReadIndex]
     table: list[Here] | None = None
 
 
@@ -78,7 +78,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode_question = msgspec.msgpack.Decoder(_Question).decode
 _decode_answer = msgspec.msgpack.Decoder(_Answer).decode
 
-_Readers = dict[GroupId, list[asyncio.Future[Moment]]]
+_Readers = dict[GroupId, list[asyncio.Future[ReadIndex]]]
 
 
 class _Round:
@@ -96,13 +96,13 @@ class _Round:
         self.answers: dict[NodeId, _Answer] = {}
 
 
-class Moments:
+class ReadIndexBatcher:
     """Both sides of the rounds at one node. See the module."""
 
     def __init__(self, router: Router, leaders: ConfirmedLeaders) -> None:
         self._router = router
         self._host = router.host
-        self._mesh: Mesh = router.mesh
+        self._rpc: PeerRpc = router.rpc
         self._leaders = leaders
         self._waiting: _Readers = {}
         """For the next round."""
@@ -111,9 +111,9 @@ class Moments:
         self._unsettled: dict[_Round, None] = {}
         """All rounds that have readers yet."""
         self._tasks: set[asyncio.Task[None]] = set()
-        self._mesh.handle_at_once("moments", self._serve)
+        self._rpc.handle_at_once("moments", self._serve)
 
-    def of(self, group: GroupId) -> asyncio.Future[Moment]:
+    def of(self, group: GroupId) -> asyncio.Future[ReadIndex]:
         """The present of ``group``. Fails with NoLeader, or Unavailable when this node stops."""
         if self._host.is_closed:
             raise Unavailable(f"{self._router.node_id} is stopping")
@@ -123,7 +123,7 @@ class Moments:
                 loop.call_soon(self._begin)
             else:
                 latest.timers.append(loop.call_at(latest.began + OVERTAKE_S, self._next, latest))
-        moment: asyncio.Future[Moment] = loop.create_future()
+        moment: asyncio.Future[ReadIndex] = loop.create_future()
         self._waiting.setdefault(group, []).append(moment)
         return moment
 
@@ -139,7 +139,7 @@ class Moments:
 
     def _begin(self) -> None:
         readers, self._waiting = self._waiting, {}
-        peers, first = self._mesh.peers, self._first_asked(readers)
+        peers, first = self._rpc.peers, self._first_asked(readers)
         round_ = self._latest = _Round(readers, peers - first)
         self._unsettled[round_] = None
         self._ask(round_, peers & first)
@@ -164,7 +164,7 @@ class Moments:
         groups = sorted(round_.readers)
         for peer in sorted(peers):
             question = _Question(self._leaders.known_version(peer), groups)
-            answer = self._mesh.ask(peer, "moments", _encode(question), deadline=within(PATIENCE_S))
+            answer = self._rpc.ask(peer, "moments", _encode(question), deadline=within(PATIENCE_S))
             round_.asked.add(peer)
             answer.add_done_callback(partial(self._answered, round_, peer))
 
@@ -230,7 +230,7 @@ class Moments:
             table = self._leaders.table_of(answer.version, question.known)
             if table is not None:
                 answer = msgspec.structs.replace(answer, table=table)
-            self._mesh.reply(peer, request_id, _encode(answer))
+            self._rpc.reply(peer, request_id, _encode(answer))
             for group in answer.moments:
                 replica = self._host.replicas.get(group)
                 if replica is not None and replica.raft.commit_untold:
@@ -275,7 +275,7 @@ class Moments:
     def _answer_of(self, led: list[Replica]) -> _Answer:
         """In one turn."""
         moments = {
-            replica.group: Moment(replica.applied, replica.applied_timestamp) for replica in led
+            replica.group: ReadIndex(replica.applied, replica.applied_timestamp) for replica in led
         }
         return _Answer(self._leaders.look(), moments)
 

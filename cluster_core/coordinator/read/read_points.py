@@ -28,8 +28,8 @@ from cluster_core.common.types import (
     id_of,
     partition_of,
 )
-from cluster_core.coordinator.read.point_reads import PromptReads
-from cluster_core.coordinator.read.read_index import Moments
+from cluster_core.coordinator.read.point_reads import PointReads
+from cluster_core.coordinator.read.read_index import ReadIndexBatcher
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot, SnapshotRounds
 from cluster_core.errors import (
     ClockCeiling,
@@ -98,19 +98,19 @@ class Reads:
     ) -> None:
         self._closed = closed
         self.engine = engine
-        self.warm = router.host.warm
+        self.record_cache = router.host.record_cache
         self.indexes = indexes
         self.steady_s = steady_s
         self.partition_count = partition_count
         self._router = router
         self._clock = clock
         self._config = config
-        self._moments = Moments(router, leaders)
+        self._moments = ReadIndexBatcher(router, leaders)
         self._expiry = Expiry(_unconfirmed)
-        self.prompt = PromptReads(router.host, self._moments, self._expiry, partition_count)
+        self.prompt = PointReads(router.host, self._moments, self._expiry, partition_count)
         self.rounds = SnapshotRounds(router, leaders, clock, partition_count)
-        router.mesh.handle("query", self._serve_query, cancellable=True)
-        router.mesh.handle("entity", self._serve_entity, cancellable=True)
+        router.rpc.handle("query", self._serve_query, cancellable=True)
+        router.rpc.handle("entity", self._serve_entity, cancellable=True)
 
     def on_peer_down(self, peer: NodeId) -> None:
         self.rounds.on_peer_down(peer)
@@ -195,7 +195,7 @@ class Reads:
         deadline = min(deadline, within(ELSEWHERE_S))
         node, body = self._node_with(partition), _encode(_Asked(digest, left_ms(deadline)))
         try:
-            answer = await self._router.mesh.request(node, "entity", body, deadline=deadline)
+            answer = await self._router.rpc.request(node, "entity", body, deadline=deadline)
             found: _Found | None = decoded(answer, _decode_found)
         except KotobaError as error:
             log.debug("partition %d is read as all others: %s", partition, error.detail)
@@ -222,7 +222,7 @@ class Reads:
             replica.require_readable()
             if replica.mode.name == "following":
                 return None  # its newest versions may be of half a window
-            found = self.warm.record(replica.group, digest)
+            found = self.record_cache.record(replica.group, digest)
             if found is not None and replica.intents.detaching:
                 ends = map(id_of, edge_ends(found[1]))
                 held = [end for end in ends if end in replica.intents.detaching]
@@ -280,14 +280,14 @@ class Reads:
 
     def _node_with(self, partition: int) -> NodeId:
         """Another node that has a replica, the leader if it is known."""
-        group, peers = group_of(partition), self._router.mesh.peers
+        group, peers = group_of(partition), self._router.rpc.peers
         nodes = self._router.tables[group].nodes
         in_reach = (node for node in nodes if node in peers)
         return self._router.leader(group) or next(in_reach, nodes[0])
 
     async def run_remote(self, node: NodeId, task: bytes) -> bytes:
         deadline = in_ms(self._config.limits.timeout_ms_max)  # the task has a bound of its own
-        return await self._router.mesh.request(node, "query", task, deadline=deadline)
+        return await self._router.rpc.request(node, "query", task, deadline=deadline)
 
     async def _serve_query(self, peer: NodeId, body: bytes) -> bytes:
         return await run_task_bytes(self, body)

@@ -66,7 +66,7 @@ from cluster_core.errors import KotobaError, NoLeader, OutcomeUnknown, Refused, 
 from cluster_core.replication.ack_barrier import HOLD_S_MAX, Reader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here, Leader
 from cluster_core.replication.router import RETRY_DELAY_S, Router
-from cluster_core.replication.rpc import Mesh, read_answer
+from cluster_core.replication.rpc import PeerRpc, read_answer
 from cluster_core.scan.host import ReadPoint
 
 __all__ = ["Snapshot", "SnapshotRounds"]
@@ -178,7 +178,7 @@ class SnapshotRounds:
     ) -> None:
         self._router = router
         self._leaders = leaders
-        self._mesh: Mesh = router.mesh
+        self._rpc: PeerRpc = router.rpc
         self._host = router.host
         self._clock = clock
         self._groups = range(META_GROUP + 1, META_GROUP + 1 + partition_count)
@@ -194,8 +194,8 @@ class SnapshotRounds:
         """Version and last indexes of each node that led in the last round of the present."""
         self._quiet = 0
         """Rounds in a row that found them as they were."""
-        self._mesh.handle_at_once("snapshot", self._serve_question)
-        self._mesh.handle_at_once("release", self._serve_release)
+        self._rpc.handle_at_once("snapshot", self._serve_question)
+        self._rpc.handle_at_once("release", self._serve_release)
 
     def on_peer_down(self, peer: NodeId) -> None:
         self._host.holds.end_all_of(peer)
@@ -330,9 +330,7 @@ class SnapshotRounds:
         for peer in sorted(self._to_ask()):
             known = self._leaders.known_version(peer)
             question = _Question(round_.number, timestamp, int(hold_s * 1000), known)
-            answer = self._mesh.ask(
-                peer, "snapshot", _encode(question), deadline=within(PATIENCE_S)
-            )
+            answer = self._rpc.ask(peer, "snapshot", _encode(question), deadline=within(PATIENCE_S))
             round_.asked.add(peer)
             answer.add_done_callback(partial(self._answered, round_, peer))
         own = self._answer_here((self._router.node_id, round_.number), timestamp, hold_s)
@@ -349,7 +347,7 @@ class SnapshotRounds:
             patience.cancel()
 
     def _to_ask(self) -> frozenset[NodeId]:
-        peers = self._mesh.peers
+        peers = self._rpc.peers
         if asyncio.get_running_loop().time() < self._ask_all_until:
             return peers
         return peers & self._router.electorate(self._groups)
@@ -416,10 +414,10 @@ class SnapshotRounds:
 
         for peer in sorted(waiting):
             body = _encode(_Release(round_.number, round_.answers[peer].version))
-            answer = self._mesh.ask(peer, "release", body, deadline=within(PATIENCE_S))
+            answer = self._rpc.ask(peer, "release", body, deadline=within(PATIENCE_S))
             answer.add_done_callback(partial(answered, peer))
         for peer in sorted(round_.asked):
-            self._mesh.tell(peer, "release", _encode(_Release(round_.number, 0)))
+            self._rpc.tell(peer, "release", _encode(_Release(round_.number, 0)))
         node = self._router.node_id
         own = round_.answers.get(node)
         stood = own is None or self._release_here((node, round_.number), own.version)
@@ -431,7 +429,7 @@ class SnapshotRounds:
         """Of a round that failed."""
         self._host.holds.end((self._router.node_id, round_.number))
         for peer in sorted({*round_.answers, *round_.asked} - {self._router.node_id}):
-            self._mesh.tell(peer, "release", _encode(_Release(round_.number, 0)))
+            self._rpc.tell(peer, "release", _encode(_Release(round_.number, 0)))
 
     # Whoever is asked.
 
@@ -441,17 +439,17 @@ class SnapshotRounds:
             (peer, question.number), question.timestamp, question.hold_ms / 1000
         )
         if answer is None:
-            self._mesh.reply_error(peer, request_id, NoLeader(_CEILING))
+            self._rpc.reply_error(peer, request_id, NoLeader(_CEILING))
             return
         table = self._leaders.table_of(answer.version, question.known)
         if table is not None:
             answer = msgspec.structs.replace(answer, table=table)
-        self._mesh.reply(peer, request_id, _encode(answer))
+        self._rpc.reply(peer, request_id, _encode(answer))
 
     def _serve_release(self, peer: NodeId, request_id: int, body: bytes) -> None:
         release = _decode_release(body)
         stood = self._release_here((peer, release.number), release.version)
-        self._mesh.reply(peer, request_id, YES if stood else NO)
+        self._rpc.reply(peer, request_id, YES if stood else NO)
 
     def _answer_here(self, reader: Reader, timestamp: Timestamp, hold_s: float) -> _Answer | None:
         """In one turn. None when a restart of this node would forget the promise."""

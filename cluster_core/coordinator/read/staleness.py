@@ -24,9 +24,9 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import NodeId, Timestamp
-from cluster_core.replication.clock_skew import BelievedWall, Reading
+from cluster_core.replication.clock_skew import Reading, VerifiedWallClock
 
-__all__ = ["Ages"]
+__all__ = ["StalenessBound"]
 
 QUESTIONS_MAX: Final = 64
 """The last beats, of six seconds. Whoever answers an earlier one has answered nothing since."""
@@ -57,13 +57,13 @@ class _Answer(NamedTuple):
     clock: Timestamp
 
 
-class Ages:
+class StalenessBound:
     """See the module. The cluster has ``size()`` nodes, and every quorum at least ``quorum()``."""
 
     def __init__(
         self,
         clock: HybridClock,
-        wall: BelievedWall,
+        wall: VerifiedWallClock,
         *,
         size: Callable[[], int],
         quorum: Callable[[], int],

@@ -15,12 +15,12 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from cluster_core.common.types import Timestamp
-from cluster_core.coordinator.statements.context import Rooms
+from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import is_new
 from cluster_core.coordinator.statements.results import give, stamp
 from cluster_core.coordinator.statements.retry import (
+    RetryLoop,
     Statement,
-    Tries,
     committed,
     in_time,
     lost,
@@ -51,16 +51,16 @@ GRACE_S: Final = 0.25
 class Batches:
     """See the module."""
 
-    def __init__(self, rooms: Rooms, deadline: float) -> None:
-        self._rooms = rooms
+    def __init__(self, context: StatementContext, deadline: float) -> None:
+        self._context = context
         self._deadline = deadline
         self._committed = 0
         self._is_in_doubt = False
         """The commit of a batch was sent, and its outcome is not known."""
         self._latest: Timestamp = 0
-        sight = rooms.sight(noting=False, lasting=True)
-        sight.begin(deadline)
-        self._store = SnapshotStore(rooms, sight, cache(rooms.origin), self._apart)
+        snapshot_reader = context.snapshot_reader(noting=False, lasting=True)
+        snapshot_reader.begin(deadline)
+        self._store = SnapshotStore(context, snapshot_reader, cache(context.origin), self._apart)
 
     async def run(self, statement: Statement) -> CypherResult:
         try:
@@ -82,9 +82,9 @@ class Batches:
 
     async def _run(self, statement: Statement) -> CypherResult:
         async with in_time(self._deadline + GRACE_S):
-            result = await run_once(self._rooms, statement, self._store)
+            result = await run_once(self._context, statement, self._store)
             operations = await self._store.naming.operations()
-        tries = Tries(self._rooms, self._deadline)
+        tries = RetryLoop(self._context, self._deadline)
         try:
             result = await committed(tries, None, self._store, result, operations)
         except (Outdated, NameTaken):
@@ -92,14 +92,14 @@ class Batches:
         return replace(result, timestamp=max(result.timestamp, self._latest))
 
     async def _apart(self, work: Callable[[Store], Awaitable[Any]]) -> Any:
-        tries = Tries(self._rooms, self._deadline)
+        tries = RetryLoop(self._context, self._deadline)
 
         async def whole(store: SnapshotStore) -> Any:
             return await work(store), await store.finish()
 
         async def end(store: SnapshotStore, done: Any, operations: list[PlacedOperation]) -> Any:
             outcome, effects = done
-            timestamp = store.sight.timestamp
+            timestamp = store.snapshot_reader.timestamp
             if operations:
                 timestamp = await self._commit(tries, store, operations)
             self._latest = max(self._latest, timestamp)
@@ -107,10 +107,10 @@ class Batches:
             await _give_records(store, timestamp)
             return outcome
 
-        return await tries.until_done(partial(writable, self._rooms), whole, end)
+        return await tries.until_done(partial(writable, self._context), whole, end)
 
     async def _commit(
-        self, tries: Tries, store: SnapshotStore, operations: list[PlacedOperation]
+        self, tries: RetryLoop, store: SnapshotStore, operations: list[PlacedOperation]
     ) -> Timestamp:
         self._is_in_doubt = True
         try:

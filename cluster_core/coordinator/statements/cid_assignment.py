@@ -18,10 +18,10 @@ from msgspec.structs import replace
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, partition_of
 from cluster_core.coordinator.statements.elements import identity_of, is_new
-from cluster_core.coordinator.statements.write_buffer import Changes, differences
+from cluster_core.coordinator.statements.write_buffer import WriteBuffer, differences
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.ids import integer_id_of
-from cluster_core.cypher.values import Element, Node, Relationship, Unread
+from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.blocks import NONCE_BYTES, digest_of, link_of, next_block
 from cluster_core.graph.entities import Edge, Entity, Vertex
@@ -44,7 +44,7 @@ from cluster_core.graph.parts import NOT_YET
 from cluster_core.graph.unique import UniqueIndexes, partition_of_key, unique_keys
 from cluster_core.graph.values import encode_message
 
-__all__ = ["Naming", "Origin"]
+__all__ = ["CidAssigner", "Origin"]
 
 TOGETHER_MAX: Final = 256
 """New vertices that are put into one partition, at 64 hashes each; further ones fall anywhere."""
@@ -60,12 +60,12 @@ class Origin:
     unique_indexes: UniqueIndexes
 
 
-class Naming:
+class CidAssigner:
     """See the module. ``origin`` is asked for where something is created."""
 
     def __init__(
         self,
-        changes: Changes,
+        changes: WriteBuffer,
         origin: Callable[[], Origin],
         limits: LimitConfig,
         partition_count: int,
@@ -93,7 +93,7 @@ class Naming:
             if not is_new(element):
                 if element.deleted and identity_of(element) not in self._changes.touched:
                     element.current_properties()  # raises: it was gone before it was read
-                raise Unread(element)
+                raise NotLoaded(element)
             self._name(element)
         return self._first[element.id][0]
 

@@ -15,19 +15,19 @@ from cluster_core.coordinator.read.queries import Queries
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
 from cluster_core.coordinator.statements.cid_assignment import Origin
-from cluster_core.coordinator.statements.snapshot_reader import Sight
+from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.coordinator.statements.statistics import Sampler
 from cluster_core.coordinator.write.writes import Writes
-from cluster_core.cypher.governor import Commons
+from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.graph.unique import unique_indexes
 from cluster_core.replication.router import Router
 from cluster_core.scan.results import ServedConsistency
 
-__all__ = ["Rooms"]
+__all__ = ["StatementContext"]
 
 
 @dataclass(frozen=True, slots=True)
-class Rooms:
+class StatementContext:
     reads: Reads
     queries: Queries
     writes: Writes
@@ -37,23 +37,25 @@ class Rooms:
     clock: HybridClock
     random: Random
     limits: LimitConfig
-    commons: Commons = field(default_factory=Commons)
+    governor: ResourceGovernor = field(default_factory=ResourceGovernor)
 
-    def sight(
+    def snapshot_reader(
         self,
         freshness: Freshness = Freshness(),  # noqa: B008 (it is frozen)
         as_of: Timestamp | None = None,
         *,
         noting: bool,
         lasting: bool = False,
-    ) -> Sight:
+    ) -> SnapshotReader:
         """However long a statement may take, it waits for its snapshot as long as any request."""
 
         async def take(deadline: float) -> tuple[Snapshot, ServedConsistency]:
             soon = min(deadline, in_ms(self.limits.timeout_ms))
             return await self.queries.lasting(freshness, as_of, soon)
 
-        return Sight(self.reads, self.indexes, self.limits, take, noting=noting, lasting=lasting)
+        return SnapshotReader(
+            self.reads, self.indexes, self.limits, take, noting=noting, lasting=lasting
+        )
 
     def origin(self, partition: int | None = None) -> Origin:
         """A new one; without ``partition``, of one that is led here if any is."""

@@ -37,7 +37,7 @@ from cluster_core.scan.plan import Count, FindEdges, FindNodes, Get, Query, Trav
 from cluster_core.scan.results import CountRow, QueryResult, TraversedEdge
 from cluster_core.scan.scatter_gather import in_chunks
 
-__all__ = ["Cleared", "Clearing"]
+__all__ = ["BulkDelete", "Cleared"]
 
 log = logging.getLogger("kotoba.clearing")
 
@@ -85,7 +85,7 @@ class _Tally:
         self.failure: KotobaError | None = None
 
 
-class Clearing:
+class BulkDelete:
     """See the module."""
 
     def __init__(self, queries: Queries, writes: Writes) -> None:

@@ -13,7 +13,7 @@ from typing import Final
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.coordinator.statements.results import give
-from cluster_core.coordinator.statements.snapshot_reader import Sight
+from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
@@ -50,8 +50,8 @@ def identity_of(element: Element) -> bytes:
 class Elements:
     """See the module."""
 
-    def __init__(self, sight: Sight, limits: LimitConfig, *, kept: bool) -> None:
-        self._sight = sight
+    def __init__(self, snapshot_reader: SnapshotReader, limits: LimitConfig, *, kept: bool) -> None:
+        self._snapshot_reader = snapshot_reader
         self._limits = limits
         self._is_kept = kept
         self._nodes: dict[EntityId, Node] = {}
@@ -127,7 +127,9 @@ class Elements:
 
     async def _load(self, kind: int, unread: dict[bytes, list[Element]]) -> None:
         ids, sources = [one[:ID_BYTES] for one in unread], [one[-ID_BYTES:] for one in unread]
-        found = zip(unread.values(), await self._sight.entities(kind, ids, sources), strict=True)
+        found = zip(
+            unread.values(), await self._snapshot_reader.entities(kind, ids, sources), strict=True
+        )
         for number, some in enumerate(in_chunks(found, CHUNK)):
             if number:
                 await asyncio.sleep(0)

@@ -18,14 +18,14 @@ from cluster_core.common.types import (
     partition_of,
     partition_of_group,
 )
-from cluster_core.graph.read_set import Premises, Ranges, Sieve
+from cluster_core.graph.read_set import PredicateRead, Ranges, ReadSet
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.unique import UniqueKey, partition_of_key
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Direction, Where
 from cluster_core.scan.ranges import bounds_of, covering
 from cluster_core.storage import keys
 
-__all__ = ["Notes"]
+__all__ = ["ReadTracker"]
 
 LISTED_MAX: Final = 20_000
 """Vertices with unique keys, and as many edges, and as many lists: 4 µs each at their leaders."""
@@ -40,7 +40,7 @@ _Shape = tuple[int, tuple[str, ...], tuple[str, ...]]
 """Kind, labels and names of properties: sieves of one shape become one."""
 
 
-class Notes:
+class ReadTracker:
     """See the module."""
 
     def __init__(self, partition_count: int) -> None:
@@ -118,17 +118,17 @@ class Notes:
     def _group(self, vertex: Name) -> GroupId:
         return group_of(partition_of(vertex, self._partition_count))
 
-    def premises(self, since: Timestamp) -> list[tuple[Partition, Premises]]:
+    def read_set(self, since: Timestamp) -> list[tuple[Partition, ReadSet]]:
         """Of each partition that was read; a sieve is of all."""
         sieves = [
-            Sieve(kind, labels, ranges if _size_of(ranges) <= SIEVE_BYTES_MAX else {})
+            PredicateRead(kind, labels, ranges if _size_of(ranges) <= SIEVE_BYTES_MAX else {})
             for (kind, labels, _), ranges in self._sieves.items()
         ]
-        found: dict[Partition, Premises] = {}
+        found: dict[Partition, ReadSet] = {}
 
-        def of(partition: Partition) -> Premises:
+        def of(partition: Partition) -> ReadSet:
             if partition not in found:
-                found[partition] = Premises(since, [], [], sieves)
+                found[partition] = ReadSet(since, [], [], sieves)
             return found[partition]
 
         for partition in range(self._partition_count if sieves else 0):

@@ -11,13 +11,13 @@ from typing import Final, NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from cluster_core.common.hlc import wall_of
-from cluster_core.coordinator.statements.context import Rooms
+from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.results import as_remembered, elements_in, recalled, stamp
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
 from cluster_core.cypher.errors import CypherError, StatementTimedOut
-from cluster_core.cypher.functions.signatures import World
+from cluster_core.cypher.functions.signatures import FunctionContext
 from cluster_core.cypher.statements import CypherResult, Program
 from cluster_core.cypher.values import Datum
 from cluster_core.errors import (
@@ -36,11 +36,11 @@ from cluster_core.graph.operations import TransactionResult
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
-from cluster_core.txn.items import Recalled, TransactionItem
+from cluster_core.txn.items import StoredResponse, TransactionItem
 
 __all__ = [
+    "RetryLoop",
     "Statement",
-    "Tries",
     "committed",
     "in_time",
     "lost",
@@ -83,23 +83,31 @@ def lost() -> Conflict:
 
 
 async def prepared_of(
-    rooms: Rooms, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool
+    context: StatementContext,
+    text: str,
+    parameters: Mapping[str, Datum] | None,
+    *,
+    integer_ids: bool,
 ) -> Statement:
     """Raises what is wrong with ``text``."""
     try:
-        program = await prepare(text, rooms.limits)
+        program = await prepare(text, context.limits)
     except CypherError as error:
         raise error.locate(text) from None
-    now_ms = wall_of(rooms.clock.beyond(margin=0, lead=0))
+    now_ms = wall_of(context.clock.beyond(margin=0, lead=0))
     return Statement(text, program, parameters or {}, now_ms, integer_ids)
 
 
-async def run_once(rooms: Rooms, statement: Statement, store: SnapshotStore) -> CypherResult:
+async def run_once(
+    context: StatementContext, statement: Statement, store: SnapshotStore
+) -> CypherResult:
     """Its answer, should it be committed; with the time of its snapshot."""
-    begin_s = rooms.reads.steady_s()
-    world = World(statement.now_ms, rooms.random, store.digest_of, statement.integer_ids)
+    begin_s = context.reads.steady_s()
+    world = FunctionContext(
+        statement.now_ms, context.random, store.digest_of, statement.integer_ids
+    )
     try:
-        table = await statement.program.run(store, statement.parameters, world, rooms.commons)
+        table = await statement.program.run(store, statement.parameters, world, context.governor)
         effects = await store.finish()
         rows = await store.presented(table.rows)
     except CypherError as error:
@@ -108,22 +116,22 @@ async def run_once(rooms: Rooms, statement: Statement, store: SnapshotStore) -> 
         columns=table.columns,
         rows=rows,
         access=statement.program.access,
-        timestamp=store.sight.timestamp or rooms.clock.latest,
+        timestamp=store.snapshot_reader.timestamp or context.clock.latest,
         effects=effects,
         bound=table.bound,
         plan=table.plan,
         explained_access=table.explained_access,
         scanned=store.scanned,
-        elapsed_ms=(rooms.reads.steady_s() - begin_s) * 1000,
-        consistency=store.sight.consistency,
+        elapsed_ms=(context.reads.steady_s() - begin_s) * 1000,
+        consistency=store.snapshot_reader.consistency,
     )
 
 
-class Tries:
+class RetryLoop:
     """Those of one transaction, until ``deadline``."""
 
-    def __init__(self, rooms: Rooms, deadline: float) -> None:
-        self._rooms = rooms
+    def __init__(self, context: StatementContext, deadline: float) -> None:
+        self._context = context
         self.deadline = deadline
         self._pause_s = PAUSE_S
         self._has_lost = False
@@ -161,40 +169,40 @@ class Tries:
     async def _try(
         self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
     ) -> tuple[T, list[PlacedOperation]] | None:
-        store.sight.begin(self.deadline)
+        store.snapshot_reader.begin(self.deadline)
         try:
             async with in_time(self.deadline):
                 outcome = await work(store)
                 operations = await store.naming.operations()
         except ReadAgain as again:
-            self._rooms.clock.merge(again.timestamp)
+            self._context.clock.merge(again.timestamp)
         except (NoLeader, HistoryCollected) as error:
             # A replica has moved, or the run took longer than history is kept.
             is_final = isinstance(error, HistoryCollected) and not is_present
-            if is_final or not self._rooms.router.may_try_again(self.deadline):
+            if is_final or not self._context.router.may_try_again(self.deadline):
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
         except OutcomeUnknown as error:
             if self._has_lost:
                 raise lost() from None
             # A schema command, which takes effect as it runs, has a store without notes.
-            if store.sight.notes is None or self._is_unsure:
+            if store.snapshot_reader.notes is None or self._is_unsure:
                 raise
             raise StatementTimedOut(error.detail, **error.extra) from None
         except KotobaError:
-            if await store.sight.stands():
+            if await store.snapshot_reader.stands():
                 raise
         else:
-            if operations or await store.sight.stands():
+            if operations or await store.snapshot_reader.stands():
                 return outcome, operations
         return None
 
     async def pause(self) -> None:
         """After a run that lost. Raises Conflict where there is no time for another."""
         self._has_lost = True
-        await asyncio.sleep(self._rooms.random.uniform(0, self._pause_s))
+        await asyncio.sleep(self._context.random.uniform(0, self._pause_s))
         self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
-        if not self._rooms.router.may_try_again(self.deadline):
+        if not self._context.router.may_try_again(self.deadline):
             raise lost()
 
     async def commit(
@@ -205,13 +213,13 @@ class Tries:
     ) -> TransactionResult:
         """``keyed`` names the home, and has the answer to remember there. Raises Outdated."""
         item = keyed or TransactionItem(operations[0].partition, operations, answer=b"")
-        notes = store.sight.notes
+        notes = store.snapshot_reader.notes
         assert notes is not None
         while True:
-            premises = notes.premises(store.sight.timestamp) if operations else []
-            item = replace(item, operations=operations, premises=premises)
+            read_set = notes.read_set(store.snapshot_reader.timestamp) if operations else []
+            item = replace(item, operations=operations, read_set=read_set)
             try:
-                return await self._rooms.writes.statement(item, self.deadline)
+                return await self._context.writes.statement(item, self.deadline)
             except RequestError as error:
                 self._is_unsure |= error.extra.pop("unsure", False)
                 error.extra.pop("index", None)  # of an operation that no client has seen
@@ -219,12 +227,14 @@ class Tries:
                     raise
 
 
-def writable(rooms: Rooms, partition: int | None = None) -> SnapshotStore:
-    return SnapshotStore(rooms, rooms.sight(noting=True), cache(partial(rooms.origin, partition)))
+def writable(context: StatementContext, partition: int | None = None) -> SnapshotStore:
+    return SnapshotStore(
+        context, context.snapshot_reader(noting=True), cache(partial(context.origin, partition))
+    )
 
 
 async def committed(
-    tries: Tries,
+    tries: RetryLoop,
     keyed: TransactionItem | None,
     store: SnapshotStore,
     result: CypherResult,
@@ -236,7 +246,7 @@ async def committed(
     elif not operations:
         return result
     done = await tries.commit(store, operations, keyed)
-    if isinstance(done, Recalled):
+    if isinstance(done, StoredResponse):
         return recalled(done.answer, done.timestamp)
     if not operations:
         return result

@@ -15,7 +15,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, Digest, EntityId, Name, NodeId, Timestamp
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import Snapshot
-from cluster_core.coordinator.statements.read_tracker import Notes
+from cluster_core.coordinator.statements.read_tracker import ReadTracker
 from cluster_core.cypher.ids import candidate_partitions, entity_id_range, integer_id_of
 from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.store import Links, Search
@@ -34,8 +34,8 @@ from cluster_core.scan.scatter_gather import (
     PIECE_GROWTH,
     Entries,
     Expansion,
-    Gather,
     Hop,
+    ScatterGather,
     decode_rows,
     in_chunks,
     together,
@@ -44,7 +44,7 @@ from cluster_core.scan.task_context import PAUSE_AFTER
 from cluster_core.scan.tasks import Stored, Task
 from cluster_core.storage import keys
 
-__all__ = ["KINDS", "Sight", "Take"]
+__all__ = ["KINDS", "SnapshotReader", "Take"]
 
 R = TypeVar("R")
 
@@ -63,7 +63,7 @@ _MEASURED_BYTES_MIN: Final = 512
 """The strings of a smaller record are not measured: that would slow down ordinary reads."""
 
 
-class _Steadfast(Gather):
+class _Steadfast(ScatterGather):
     """Stays with its snapshot where a transaction turns out to be committed above it: no leader
     had acknowledged that one when it confirmed the snapshot."""
 
@@ -77,7 +77,7 @@ class _Steadfast(Gather):
                 continue  # it is decided now, and passed over
 
 
-class Sight:
+class SnapshotReader:
     """See the module. ``lasting``: what is read is told before all is read, so nothing can begin
     again; the snapshot is verified before its first use."""
 
@@ -91,7 +91,7 @@ class Sight:
         noting: bool,
         lasting: bool = False,
     ) -> None:
-        self.notes: Final = Notes(reads.partition_count) if noting else None
+        self.notes: Final = ReadTracker(reads.partition_count) if noting else None
         self.snapshot: Snapshot | None = None
         self.consistency: ServedConsistency = "strong"
         self.deadline = 0.0
@@ -103,7 +103,7 @@ class Sight:
         self._take = take
         self._lasting = lasting
         self._taking = asyncio.Lock()
-        self._gather: Gather | None = None
+        self._gather: ScatterGather | None = None
 
     def begin(self, deadline: float) -> None:
         """Another statement reads, with budgets of its own."""
@@ -122,20 +122,20 @@ class Sight:
         """Whether what was read may be told."""
         return self.snapshot is None or await self._reads.stands(self.snapshot, self.deadline)
 
-    async def _reading(self) -> Gather:
+    async def _reading(self) -> ScatterGather:
         if self._gather is None:
             async with self._taking:
                 while self.snapshot is None:
                     snapshot, self.consistency = await self._take(self.deadline)
                     if not self._lasting or await self._reads.stands(snapshot, self.deadline):
                         self.snapshot = snapshot
-            kind = _Steadfast if self._lasting else Gather
+            kind = _Steadfast if self._lasting else ScatterGather
             gather = kind(self._reads, self.snapshot.point, self._limits, self.deadline)
             self._gather = self._gather or gather
         self._require_whole(self._gather)
         return self._gather
 
-    def _require_whole(self, gather: Gather, bound: str | None = None) -> None:
+    def _require_whole(self, gather: ScatterGather, bound: str | None = None) -> None:
         if gather.exhausted or "scanned" in (bound, gather.bound):
             most = self._limits.query_scanned_max
             detail = f"a statement may look at {most} stored entries; narrow it, or add an index"
@@ -186,7 +186,7 @@ class Sight:
         self._require_whole(gather, answer.bound)
         return cast("list[CountRow]", answer.rows)
 
-    async def _searching(self, search: Search) -> Gather:
+    async def _searching(self, search: Search) -> ScatterGather:
         if self.notes is not None:
             self.notes.search(KINDS[search.of], search.labels, search.where)
         return await self._reading()

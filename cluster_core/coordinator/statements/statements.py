@@ -20,11 +20,11 @@ from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.admission import Admission
 from cluster_core.coordinator.statements.batches import Batches
-from cluster_core.coordinator.statements.context import Rooms
+from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.results import as_remembered, recalled
 from cluster_core.coordinator.statements.retry import (
+    RetryLoop,
     Statement,
-    Tries,
     committed,
     prepared_of,
     run_once,
@@ -44,7 +44,7 @@ from cluster_core.errors import (
 )
 from cluster_core.graph.operations import keyed_partition, request_name
 from cluster_core.graph.values import encode_message, invalid
-from cluster_core.txn.items import Recalled, TransactionItem
+from cluster_core.txn.items import StoredResponse, TransactionItem
 
 __all__ = ["Statements"]
 
@@ -52,14 +52,14 @@ __all__ = ["Statements"]
 class Statements:
     """See the module."""
 
-    def __init__(self, rooms: Rooms) -> None:
-        self._rooms = rooms
-        self._admission = Admission(rooms.limits)
+    def __init__(self, context: StatementContext) -> None:
+        self._context = context
+        self._admission = Admission(context.limits)
 
     async def prepare(
         self, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool = False
     ) -> Statement:
-        return await prepared_of(self._rooms, text, parameters, integer_ids=integer_ids)
+        return await prepared_of(self._context, text, parameters, integer_ids=integer_ids)
 
     def begin(
         self,
@@ -71,7 +71,7 @@ class Statements:
         integer_ids: bool,
     ) -> OpenTransaction:
         return OpenTransaction(
-            self._rooms,
+            self._context,
             self._admission,
             freshness,
             read_only=read_only,
@@ -89,50 +89,52 @@ class Statements:
         principal: str,
         deadline: float,
     ) -> CypherResult:
-        access, begin_s = statement.program.access, self._rooms.reads.steady_s()
+        access, begin_s = statement.program.access, self._context.reads.steady_s()
         if access != "read":
             _require_present(freshness, as_of)
         with self._admission.statement():
             if access != "write":
                 result = await self._read(statement, freshness, as_of, deadline)
             elif idempotency_key is None:
-                result = await self._write(statement, None, Tries(self._rooms, deadline))
+                result = await self._write(statement, None, RetryLoop(self._context, deadline))
             else:
                 result = await self._write_once(
-                    statement, idempotency_key, principal, Tries(self._rooms, deadline)
+                    statement, idempotency_key, principal, RetryLoop(self._context, deadline)
                 )
-        elapsed_ms = (self._rooms.reads.steady_s() - begin_s) * 1000
+        elapsed_ms = (self._context.reads.steady_s() - begin_s) * 1000
         return replace(result, elapsed_ms=elapsed_ms, asked_session=freshness.session or 0)
 
     async def _read(
         self, statement: Statement, freshness: Freshness, as_of: Timestamp | None, deadline: float
     ) -> CypherResult:
-        rooms = self._rooms
+        context = self._context
 
         def make_store() -> SnapshotStore:
-            return SnapshotStore(rooms, rooms.sight(freshness, as_of, noting=False), rooms.origin)
+            return SnapshotStore(
+                context, context.snapshot_reader(freshness, as_of, noting=False), context.origin
+            )
 
         async def end(_store: SnapshotStore, result: CypherResult, _none: object) -> CypherResult:
             return result
 
-        work = partial(run_once, rooms, statement)
-        return await Tries(rooms, deadline).until_done(
+        work = partial(run_once, context, statement)
+        return await RetryLoop(context, deadline).until_done(
             make_store, work, end, is_present=as_of is None
         )
 
     # Writing.
 
     async def _write(
-        self, statement: Statement, keyed: TransactionItem | None, tries: Tries
+        self, statement: Statement, keyed: TransactionItem | None, tries: RetryLoop
     ) -> CypherResult:
         if statement.program.in_transactions:
-            return await Batches(self._rooms, tries.deadline).run(statement)
-        make_store = partial(writable, self._rooms, None if keyed is None else keyed.partition)
-        work = partial(run_once, self._rooms, statement)
+            return await Batches(self._context, tries.deadline).run(statement)
+        make_store = partial(writable, self._context, None if keyed is None else keyed.partition)
+        work = partial(run_once, self._context, statement)
         return await tries.until_done(make_store, work, partial(committed, tries, keyed))
 
     async def _write_once(
-        self, statement: Statement, key: str, principal: str, tries: Tries
+        self, statement: Statement, key: str, principal: str, tries: RetryLoop
     ) -> CypherResult:
         keyed = self._keyed(statement, key, principal)
         try:
@@ -149,7 +151,7 @@ class Statements:
 
     def _keyed(self, statement: Statement, key: str, principal: str) -> TransactionItem:
         asked = encode_message(["statement", statement.text, dict(statement.parameters)])
-        home = keyed_partition(principal, key, 0, self._rooms.reads.partition_count)
+        home = keyed_partition(principal, key, 0, self._context.reads.partition_count)
         return TransactionItem(home, [], request_name(principal, key), sha256(asked).digest()[:16])
 
     async def _or_refuse(
@@ -162,22 +164,26 @@ class Statements:
             raise
         except RequestError as error:
             refusal = replace(keyed, refusal=error.fields())
-            earlier = await self._rooms.writes.statement(refusal, deadline)
-            if not isinstance(earlier, Recalled):
+            earlier = await self._context.writes.statement(refusal, deadline)
+            if not isinstance(earlier, StoredResponse):
                 raise
             return recalled(earlier.answer, earlier.timestamp)
 
     async def _write_batches_once(
-        self, statement: Statement, keyed: TransactionItem, ending: TransactionItem, tries: Tries
+        self,
+        statement: Statement,
+        keyed: TransactionItem,
+        ending: TransactionItem,
+        tries: RetryLoop,
     ) -> CypherResult:
         """Several commits cannot be remembered with one. So it is remembered who has begun, and
         nobody else does; and under another name how it ended."""
-        deliver, mark = self._rooms.writes.statement, self._rooms.random.randbytes(16)
+        deliver, mark = self._context.writes.statement, self._context.random.randbytes(16)
         deadline = tries.deadline
         begun = await deliver(replace(keyed, answer=mark), deadline)
-        if isinstance(begun, Recalled) and begun.answer != mark:
+        if isinstance(begun, StoredResponse) and begun.answer != mark:
             ended = await deliver(replace(ending, asks=True), deadline)
-            if not isinstance(ended, Recalled):
+            if not isinstance(ended, StoredResponse):
                 raise OutcomeUnknown("it was begun under this Idempotency-Key, and has not ended")
             return recalled(ended.answer, ended.timestamp)
         try:

@@ -8,19 +8,19 @@ from contextlib import aclosing
 from typing import Any, TypeVar, cast
 
 from cluster_core.common.types import Digest, EntityId, id_of
-from cluster_core.coordinator.statements.cid_assignment import Naming, Origin
-from cluster_core.coordinator.statements.context import Rooms
+from cluster_core.coordinator.statements.cid_assignment import CidAssigner, Origin
+from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import Elements, is_new
 from cluster_core.coordinator.statements.results import element_of, elements_in, with_elements
 from cluster_core.coordinator.statements.schema import Schema
-from cluster_core.coordinator.statements.snapshot_reader import KINDS, PAGE_MAX, Sight
+from cluster_core.coordinator.statements.snapshot_reader import KINDS, PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.uniqueness import UniquenessCheck
-from cluster_core.coordinator.statements.write_buffer import Changes
-from cluster_core.coordinator.statements.write_overlay import Finding
+from cluster_core.coordinator.statements.write_buffer import WriteBuffer
+from cluster_core.coordinator.statements.write_overlay import WriteOverlay
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN
 from cluster_core.cypher.errors import NeedsImplicitTransaction, StillConnected
 from cluster_core.cypher.statements import Effects
-from cluster_core.cypher.store import Census, Index, Links, Of, Search, Store
+from cluster_core.cypher.store import GraphStatistics, Index, Links, Of, Search, Store
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.records import EDGE, VERTEX
@@ -42,42 +42,48 @@ class SnapshotStore:
 
     def __init__(
         self,
-        rooms: Rooms,
-        sight: Sight,
+        context: StatementContext,
+        snapshot_reader: SnapshotReader,
         origin: Callable[[], Origin],
         apart: Apart | None = None,
         *,
         eager_constraints: bool = False,
     ) -> None:
-        self._rooms = rooms
+        self._context = context
         self._origin = origin
         self._apart = apart
-        self._schema = Schema(rooms.indexes)
+        self._schema = Schema(context.indexes)
         self._effects = Effects()
         """Of the statement at work, beside those of its changes."""
         self._scanned_before = 0
         self._undetached: list[EntityId] = []
-        self._show(sight)
+        self._show(snapshot_reader)
         self._uniqueness = (
-            UniquenessCheck(sight, self.changes, self.digest_of) if eager_constraints else None
+            UniquenessCheck(snapshot_reader, self.changes, self.digest_of)
+            if eager_constraints
+            else None
         )
 
-    def _show(self, sight: Sight) -> None:
-        limits, writes = self._rooms.limits, sight.notes is not None
-        self.sight = sight
-        self._elements = Elements(sight, limits, kept=writes)
-        self.changes = Changes(self._elements, limits, allowed=writes)
-        self.naming = Naming(self.changes, self._origin, limits, self._rooms.reads.partition_count)
-        self._finding = Finding(sight, self._elements, self.changes, self._rooms.sampler, limits)
+    def _show(self, snapshot_reader: SnapshotReader) -> None:
+        limits, writes = self._context.limits, snapshot_reader.notes is not None
+        self.snapshot_reader = snapshot_reader
+        self._elements = Elements(snapshot_reader, limits, kept=writes)
+        self.changes = WriteBuffer(self._elements, limits, allowed=writes)
+        self.naming = CidAssigner(
+            self.changes, self._origin, limits, self._context.reads.partition_count
+        )
+        self._finding = WriteOverlay(
+            snapshot_reader, self._elements, self.changes, self._context.sampler, limits
+        )
 
     @property
     def scanned(self) -> int:
-        return self._scanned_before + self.sight.scanned
+        return self._scanned_before + self.snapshot_reader.scanned
 
-    async def census(self, labels: Iterable[str], types: Iterable[str]) -> Census:
-        sampler = self._rooms.sampler
+    async def graph_stats(self, labels: Iterable[str], types: Iterable[str]) -> GraphStatistics:
+        sampler = self._context.sampler
         nodes, edges = await sampler.of_each(VERTEX, labels), await sampler.of_each(EDGE, types)
-        return Census(nodes, edges, self._schema.ready())
+        return GraphStatistics(nodes, edges, self._schema.ready())
 
     # Reading.
 
@@ -102,9 +108,9 @@ class SnapshotStore:
         known = {one: named[one] for one in digests if one in named}
         asked = [one for one in dict.fromkeys(digests) if one not in known]
         if of == "nodes":
-            stored = await self.sight.entities(VERTEX, asked, asked)
+            stored = await self.snapshot_reader.entities(VERTEX, asked, asked)
         else:
-            stored = await self.sight.edges(asked)
+            stored = await self.snapshot_reader.edges(asked)
         known |= {one.digest: self._elements.of(one) for one in stored if one is not None}
         kind = Node if of == "nodes" else Relationship
         found = map(known.get, digests)
@@ -117,7 +123,7 @@ class SnapshotStore:
             for number in ids
         ]
         unknown = [number for number, new in zip(ids, own, strict=True) if not new]
-        stored = await self.sight.by_integer_id(KINDS[of], unknown)
+        stored = await self.snapshot_reader.by_integer_id(KINDS[of], unknown)
         found = (
             new or map(self._elements.of, stored[number])
             for number, new in zip(ids, own, strict=True)
@@ -200,10 +206,10 @@ class SnapshotStore:
 
     def renew(self) -> None:
         assert not self.changes.touched
-        sight = self._rooms.sight(noting=True, lasting=True)
-        sight.begin(self.sight.deadline)
+        snapshot_reader = self._context.snapshot_reader(noting=True, lasting=True)
+        snapshot_reader.begin(self.snapshot_reader.deadline)
         self._scanned_before = self.scanned
-        self._show(sight)
+        self._show(snapshot_reader)
 
     def adopt(self, value: Datum) -> Datum:
         return with_elements(value, self._adopted)
@@ -225,17 +231,17 @@ class SnapshotStore:
     # Indexes and constraints.
 
     async def indexes(self) -> list[Index]:
-        return await self._schema.declared(self.sight.deadline)
+        return await self._schema.declared(self.snapshot_reader.deadline)
 
     async def create_index(self, index: Index) -> Index | None:
-        existing = await self._schema.create(index, self.sight.deadline)
+        existing = await self._schema.create(index, self.snapshot_reader.deadline)
         is_new = existing is None
         self._effects.constraints_added += is_new and index.unique
         self._effects.indexes_added += is_new and not index.unique
         return existing
 
     async def drop_index(self, index: Index) -> bool:
-        was_there = await self._schema.drop(index, self.sight.deadline)
+        was_there = await self._schema.drop(index, self.snapshot_reader.deadline)
         self._effects.constraints_removed += was_there and index.unique
         self._effects.indexes_removed += was_there and not index.unique
         return was_there
@@ -253,20 +259,20 @@ class SnapshotStore:
         if self.changes.touched:
             await self.load(self.naming.unread_ends())
             if self._uniqueness is not None:
-                await self._uniqueness.check_statement(self._rooms.indexes.known())
+                await self._uniqueness.check_statement(self._context.indexes.known())
             effects.add(self.changes.take_effects())
         return effects
 
     async def presented(self, rows: list[list[Datum]]) -> list[list[Datum]]:
         """``rows`` as a client gets them: what comes after changes nothing in them."""
-        most, before = self._rooms.limits.query_bytes_max, self.sight.loaded_bytes
+        most, before = self._context.limits.query_bytes_max, self.snapshot_reader.loaded_bytes
         presented: list[list[Datum]] = []
         copies: dict[int, Element] = {}
         for some in in_chunks(rows, PAGE_MAX):
             if presented:
                 await asyncio.sleep(0)
             await self.load(elements_in(some))
-            if self.sight.loaded_bytes - before > most:
+            if self.snapshot_reader.loaded_bytes - before > most:
                 detail = f"the nodes and relationships of an answer may take {most} bytes"
                 raise TooLarge.beyond("query_bytes_max", most, detail)
             await self._copy(elements_in(some), copies)
@@ -276,7 +282,7 @@ class SnapshotStore:
     async def _copy(self, elements: Iterable[Element], copies: dict[int, Element]) -> None:
         """Where nothing can be changed, nothing is copied."""
         for number, element in enumerate(elements, 1):
-            if self.sight.notes is None:
+            if self.snapshot_reader.notes is None:
                 self.naming.digest_of(element)  # raises where it is gone
             elif id(element) not in copies:
                 copies[id(element)] = element_of(self.naming.record_of(element))

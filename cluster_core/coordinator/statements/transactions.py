@@ -19,11 +19,11 @@ from cluster_core.common.deadlines import in_ms
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.admission import Admission
-from cluster_core.coordinator.statements.context import Rooms
+from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.results import encode_answer
 from cluster_core.coordinator.statements.retry import (
+    RetryLoop,
     Statement,
-    Tries,
     in_time,
     lost,
     prepared_of,
@@ -54,7 +54,7 @@ class OpenTransaction:
 
     def __init__(
         self,
-        rooms: Rooms,
+        context: StatementContext,
         admission: Admission,
         freshness: Freshness,
         *,
@@ -66,24 +66,24 @@ class OpenTransaction:
         """Without ``timeout_ms`` it has the most that a request may ask for, and each step as much
         as a request has. Raises Overloaded."""
         admission.open()
-        self._rooms = rooms
+        self._context = context
         self._admission = admission
         self._is_read_only = read_only
         self._integer_ids = integer_ids
         self._session = freshness.session or 0
-        self._origin = cache(rooms.origin)
-        sight = rooms.sight(
+        self._origin = cache(context.origin)
+        snapshot_reader = context.snapshot_reader(
             freshness if read_only else Freshness(), noting=not read_only, lasting=True
         )
         self._store: SnapshotStore | None = SnapshotStore(
-            rooms, sight, self._origin, eager_constraints=eager_constraints
+            context, snapshot_reader, self._origin, eager_constraints=eager_constraints
         )
         """None once it has ended."""
         self._said: list[tuple[Statement, bytes]] | None = None if read_only else []
         """Each statement with its answer; None where they are too many."""
         self._said_bytes = 0
-        self._whole_ms = timeout_ms or rooms.limits.timeout_ms_max
-        self._step_ms = timeout_ms or rooms.limits.timeout_ms
+        self._whole_ms = timeout_ms or context.limits.timeout_ms_max
+        self._step_ms = timeout_ms or context.limits.timeout_ms
         self._deadline = in_ms(self._whole_ms)
         self._timer = asyncio.get_running_loop().call_at(self._deadline, self._expire)
         self._has_expired = False
@@ -94,13 +94,13 @@ class OpenTransaction:
         store = self._require_open()
         try:
             prepared = await prepared_of(
-                self._rooms, statement, parameters, integer_ids=self._integer_ids
+                self._context, statement, parameters, integer_ids=self._integer_ids
             )
             self._require_allowed(prepared)
-            store.sight.begin(self._step())
+            store.snapshot_reader.begin(self._step())
             with self._admission.statement():
-                async with in_time(store.sight.deadline):
-                    result = await run_once(self._rooms, prepared, store)
+                async with in_time(store.snapshot_reader.deadline):
+                    result = await run_once(self._context, prepared, store)
         except BaseException:
             self.rollback()
             raise
@@ -111,14 +111,14 @@ class OpenTransaction:
         store, said = self._require_open(), self._said
         self.rollback()  # whatever comes of it, it is the end
         if not store.changes.touched:
-            return max(store.sight.timestamp, self._session) or self._rooms.clock.latest
-        tries = Tries(self._rooms, self._step())
+            return max(store.snapshot_reader.timestamp, self._session) or self._context.clock.latest
+        tries = RetryLoop(self._context, self._step())
 
         async def end(
             store: SnapshotStore, _: None, operations: list[PlacedOperation]
         ) -> Timestamp:
             if not operations:
-                return store.sight.timestamp or self._rooms.clock.latest
+                return store.snapshot_reader.timestamp or self._context.clock.latest
             return (await tries.commit(store, operations)).timestamp
 
         with self._admission.statement():
@@ -172,14 +172,16 @@ class OpenTransaction:
             self._said.append((statement, answer))
 
     def _another(self) -> SnapshotStore:
-        return SnapshotStore(self._rooms, self._rooms.sight(noting=True), self._origin)
+        return SnapshotStore(
+            self._context, self._context.snapshot_reader(noting=True), self._origin
+        )
 
     async def _replay(self, said: list[tuple[Statement, bytes]], store: SnapshotStore) -> None:
         """Raises Conflict unless all is answered as before."""
         for statement, answer in said:
-            store.sight.begin(store.sight.deadline)
+            store.snapshot_reader.begin(store.snapshot_reader.deadline)
             try:
-                result = await run_once(self._rooms, statement, store)
+                result = await run_once(self._context, statement, store)
             except RequestError:
                 raise lost() from None
             if encode_answer(result) != answer:

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from cluster_core.common.types import Digest, id_of
-from cluster_core.coordinator.statements.snapshot_reader import Sight
-from cluster_core.coordinator.statements.write_buffer import Changes
+from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
+from cluster_core.coordinator.statements.write_buffer import WriteBuffer
 from cluster_core.cypher.values import Element, Node
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.key_ownership import key_taken
@@ -35,9 +35,12 @@ class UniquenessCheck:
     """Tracks the unique keys of the nodes that one transaction has changed."""
 
     def __init__(
-        self, sight: Sight, changes: Changes, digest_of: Callable[[Element], Digest]
+        self,
+        snapshot_reader: SnapshotReader,
+        changes: WriteBuffer,
+        digest_of: Callable[[Element], Digest],
     ) -> None:
-        self._sight = sight
+        self._snapshot_reader = snapshot_reader
         self._changes = changes
         self._digest_of = digest_of
         self._claims: dict[UniqueKey, Node] = {}
@@ -50,7 +53,7 @@ class UniquenessCheck:
         labels = [label for label in constrained if any(label in (it.labels or ()) for it in nodes)]
         if not labels:
             return  # without taking a snapshot
-        definitions = {one.id: one for one in await self._sight.indexes_on(labels)}
+        definitions = {one.id: one for one in await self._snapshot_reader.indexes_on(labels)}
         indexes = unique_indexes(definitions.values())
         for some in in_chunks(nodes, _NODES_PER_TURN):
             if duplicate := await self._find_duplicate(some, indexes):
@@ -71,7 +74,7 @@ class UniquenessCheck:
                     unclaimed.append(key)
                 elif holder is not node and key in _keys_of(holder, indexes):
                     return key, self._digest_of(holder)
-        owners = await self._sight.peek_owners(unclaimed)
+        owners = await self._snapshot_reader.peek_owners(unclaimed)
         for key, owner in zip(unclaimed, owners, strict=True):
             # An owner that this transaction has changed keeps the key only if it claims it.
             if owner is not None and id_of(owner) not in self._changes.touched:

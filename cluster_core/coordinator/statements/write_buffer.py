@@ -19,7 +19,7 @@ from cluster_core.graph.ordering import order_key
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction
 
-__all__ = ["Changes", "differences", "values_key"]
+__all__ = ["WriteBuffer", "differences", "values_key"]
 
 _PLAIN: Final = (str, int, bool, float, bytes)
 _KEY_BYTES_PER_TURN: Final = 32 << 10
@@ -93,7 +93,7 @@ class _ValueIndex:
                 del self._nodes[key]
 
 
-class Changes:
+class WriteBuffer:
     """See the module. Without ``allowed`` there are none, and all are refused."""
 
     def __init__(self, elements: Elements, limits: LimitConfig, *, allowed: bool) -> None:

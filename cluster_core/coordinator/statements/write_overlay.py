@@ -10,9 +10,9 @@ from typing import Final, cast
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId
 from cluster_core.coordinator.statements.elements import Elements, identity_of, is_new, weight_of
-from cluster_core.coordinator.statements.snapshot_reader import PAGE_MAX, Sight
+from cluster_core.coordinator.statements.snapshot_reader import PAGE_MAX, SnapshotReader
 from cluster_core.coordinator.statements.statistics import Sampler
-from cluster_core.coordinator.statements.write_buffer import Changes, values_key
+from cluster_core.coordinator.statements.write_buffer import WriteBuffer, values_key
 from cluster_core.cypher.store import Links, Of, Search
 from cluster_core.cypher.values import Datum, Element, Node, Relationship
 from cluster_core.errors import TooLarge
@@ -36,7 +36,7 @@ from cluster_core.scan.ranges import RANGES_MAX
 from cluster_core.scan.scatter_gather import Hop, in_chunks, together
 from cluster_core.scan.task_context import PAUSE_AFTER
 
-__all__ = ["Finding"]
+__all__ = ["WriteOverlay"]
 
 SOUGHT_MAX: Final = 2_000
 """Values that are sought by one scan, or by one look for unique keys."""
@@ -52,23 +52,23 @@ _Wanted = dict[bytes, dict[str, Value]]
 _Pair = tuple[EntityId, EntityId, tuple[str, ...] | None]
 
 
-class Finding:
+class WriteOverlay:
     """The reading half of ``cypher.store.Store``, which says what the methods do."""
 
     def __init__(
         self,
-        sight: Sight,
+        snapshot_reader: SnapshotReader,
         elements: Elements,
-        changes: Changes,
+        changes: WriteBuffer,
         sampler: Sampler,
         limits: LimitConfig,
     ) -> None:
-        self._sight = sight
+        self._snapshot_reader = snapshot_reader
         self._elements = elements
         self._changes = changes
         self._sampler = sampler
         self._limits = limits
-        self._remembers = sight.notes is not None
+        self._remembers = snapshot_reader.notes is not None
         self._sought: dict[tuple[tuple[str, ...], ...], dict[bytes, list[Node]]] = {}
         self._paired: dict[_Pair, list[Relationship]] = {}
 
@@ -109,17 +109,21 @@ class Finding:
         """Of the snapshot."""
         index = await self._unique_for(search)
         if index is None:
-            async for page in self._sight.pages(search, first, order):
+            async for page in self._snapshot_reader.pages(search, first, order):
                 yield list(map(self._elements.of, page))
             return
         fits, equal = _fitting(search), _equalities(search.where)
-        owners = await self._sight.owners(index, [[equal[name] for name in index.unique]])
+        owners = await self._snapshot_reader.owners(index, [[equal[name] for name in index.unique]])
         yield [self._elements.of(one) for one in owners if fits(one.labels, one.properties)]
 
     async def _unique_for(self, search: Search) -> IndexDefinition | None:
         """One in which it names a key."""
         equal = _equalities(search.where) if search.of == "nodes" else {}
-        return _unique_among(await self._sight.indexes_on(search.labels), equal) if equal else None
+        return (
+            _unique_among(await self._snapshot_reader.indexes_on(search.labels), equal)
+            if equal
+            else None
+        )
 
     def _touched(self, of: Of) -> list[Element]:
         kind = Node if of == "nodes" else Relationship
@@ -147,7 +151,7 @@ class Finding:
             return 0
         if await self._unique_for(search) is not None:
             return sum([len(page) async for page in self.scan(search, 1, None)])
-        (row,) = await self._sight.counts(search)
+        (row,) = await self._snapshot_reader.counts(search)
         if not self._changes.touched:
             return row.count
         fits, replaced = _fitting(search), await self._replaced(search.of)
@@ -155,7 +159,7 @@ class Finding:
         return row.count - gone + len(await self._changed(search))
 
     async def count_by_label(self, of: Of) -> dict[str, int]:
-        rows = await self._sight.counts(Search(of), GROUP_BY_LABEL)
+        rows = await self._snapshot_reader.counts(Search(of), GROUP_BY_LABEL)
         counts = Counter({row.group: row.count for row in rows if isinstance(row.group, str)})
         for entity in await self._replaced(of):
             counts.subtract(_stored_labels(entity))
@@ -199,7 +203,7 @@ class Finding:
         """In the snapshot. What one round finds may be what another is for."""
         found: dict[bytes, list[Node]] = {key: [] for key in wanted}
         held = 0
-        indexes = await self._sight.indexes_on(labels)
+        indexes = await self._snapshot_reader.indexes_on(labels)
         unique = _unique_among(indexes, names)
         size = SOUGHT_MAX if unique else await self._values_per_scan(indexes, names, len(wanted))
         for some in map(dict, in_chunks(wanted.items(), size)):
@@ -236,13 +240,15 @@ class Finding:
     ) -> AsyncGenerator[list[Vertex], None]:
         if unique is not None:
             values = [[one[name] for name in unique.unique] for one in wanted]
-            yield await self._sight.owners(unique, values)
+            yield await self._snapshot_reader.owners(unique, values)
             return
         # The list of an ``in`` may have lists here: it is not checked as a client's would be.
         among = [
             Comparison(name, "in", cast("Value", [one[name] for one in wanted])) for name in names
         ]
-        async for page in self._sight.pages(Search("nodes", labels, AllOf(tuple(among))), PAGE_MAX):
+        async for page in self._snapshot_reader.pages(
+            Search("nodes", labels, AllOf(tuple(among))), PAGE_MAX
+        ):
             yield cast("list[Vertex]", page)
 
     def _as_left(
@@ -271,7 +277,7 @@ class Finding:
         labels = None if types is None else tuple(filter(self._is_label, types))
         if stored and labels != ():
             hop = Hop(direction=direction, labels=labels, labelled=typed)
-            async for links in self._sight.adjacent(stored, hop, first):
+            async for links in self._snapshot_reader.adjacent(stored, hop, first):
                 if (left := self._changes.without_deleted(links)).edges:
                     yield left
         for links in own:
@@ -320,7 +326,7 @@ class Finding:
         return [
             self._elements.relationship(edge, label, source, target)
             for label in dict.fromkeys(filter(self._is_label, types))
-            for edge in await self._sight.between(source.id, label, target.id)
+            for edge in await self._snapshot_reader.between(source.id, label, target.id)
         ]
 
     async def _of_any_type(
@@ -331,7 +337,7 @@ class Finding:
         if not sources:
             return found
         hop = Hop(direction="out", labelled=True)
-        async for links in self._sight.adjacent(sources, hop, PAGE_MAX):
+        async for links in self._snapshot_reader.adjacent(sources, hop, PAGE_MAX):
             for near, far, edge, label in _each_of(links):
                 if (pair := (near, far, None)) in pairs:
                     found[pair].append(self._elements.relationship(edge, label, *pairs[pair]))

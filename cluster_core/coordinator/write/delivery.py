@@ -87,8 +87,8 @@ class Delivery:
         self._atomic = atomic
         self._bundles = bundles
         self._partition_count = partition_count
-        router.mesh.handle("execute", self._serve_execute)
-        router.mesh.handle("transact", self._serve_transact)
+        router.rpc.handle("execute", self._serve_execute)
+        router.rpc.handle("transact", self._serve_transact)
 
     async def one(self, item: Item, eventual: bool, deadline: float) -> OperationResult:
         """The first try of a single item goes the short way where this node leads."""
@@ -137,7 +137,7 @@ class Delivery:
         if node == self._router.node_id:
             return await self._atomic.execute(item, deadline)
         body = encode_message(_TransactRequest(item, left_ms(deadline)))
-        answer = await self._router.mesh.request(node, "transact", body, deadline=deadline)
+        answer = await self._router.rpc.request(node, "transact", body, deadline=deadline)
         return decoded(answer, decode_outcome)
 
     async def _serve_transact(self, peer: NodeId, body: bytes) -> bytes:
@@ -264,7 +264,7 @@ class Delivery:
     ) -> Sequence[Outcome]:
         body = encode_message(_ExecuteRequest(items, left_ms(deadline), eventual))
         try:
-            answer = await self._router.mesh.request(node, "execute", body, deadline=deadline)
+            answer = await self._router.rpc.request(node, "execute", body, deadline=deadline)
             executed = decoded(answer, _decode_answer)
         except KotobaError as error:
             return [error] * len(items)

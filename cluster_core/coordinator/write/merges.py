@@ -14,14 +14,14 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from cluster_core.catalog.indexes import IndexTable
-from cluster_core.catalog.key_resolver import KeyFinder
+from cluster_core.catalog.key_resolver import KeyResolver
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Random
 from cluster_core.common.types import Digest
 from cluster_core.coordinator.write.assembly import CREATIONS_PER_TURN, Found
 from cluster_core.coordinator.write.delivery import Delivery, Outcome
-from cluster_core.coordinator.write.pending_writes import Between, Foreseen, Led
+from cluster_core.coordinator.write.pending_writes import Between, Led, PendingWrites
 from cluster_core.errors import (
     AlreadyExists,
     Conflict,
@@ -60,7 +60,7 @@ from cluster_core.graph.operations import (
 from cluster_core.graph.unique import UniqueKey, partition_of_key
 from cluster_core.graph.values import invalid
 from cluster_core.txn.items import Item
-from cluster_core.txn.key_owners import Owners
+from cluster_core.txn.key_owners import KeyOwners
 
 __all__ = ["LATE", "PAUSE_S", "Findings", "Merges"]
 
@@ -107,7 +107,7 @@ class Merges:
     def __init__(
         self,
         indexes: IndexTable,
-        owners: Owners,
+        owners: KeyOwners,
         delivery: Delivery,
         limits: LimitConfig,
         partition_count: int,
@@ -153,8 +153,8 @@ class Merges:
             except KotobaError as error:
                 one.outcome = error
 
-    def finder(self) -> KeyFinder:
-        return KeyFinder(self._indexes)
+    def finder(self) -> KeyResolver:
+        return KeyResolver(self._indexes)
 
     async def _round(self, tries: list[_Try], eventual: bool, deadline: float) -> None:
         soon = min(deadline, within(LOOK_S))
@@ -257,22 +257,24 @@ class Findings:
             for key, node_key in zip(ones, one.node_keys(), strict=True)
         }
         owners = await self._merges.owners.find(asked, deadline)
-        foreseen = Foreseen(asked, owners)
+        pending_writes = PendingWrites(asked, owners)
         found: dict[int, Led] = {}
         self._executed = []
         for index, one in enumerate(self._operations):
             if isinstance(one, FindingOperation):
-                resolved, found[index] = self._resolved(one, keys[index], owners, foreseen, index)
+                resolved, found[index] = self._resolved(
+                    one, keys[index], owners, pending_writes, index
+                )
             else:
                 resolved = one
             try:
-                self._executed.append(foreseen.note(resolved, _own_ref(index)))
+                self._executed.append(pending_writes.note(resolved, _own_ref(index)))
             except KotobaError as error:
                 error.extra["index"] = index
                 raise
         return self._executed, found
 
-    async def _keys_of(self, index: int, finder: KeyFinder, deadline: float) -> list[UniqueKey]:
+    async def _keys_of(self, index: int, finder: KeyResolver, deadline: float) -> list[UniqueKey]:
         one = self._operations[index]
         if not isinstance(one, FindingOperation):
             return []
@@ -288,23 +290,25 @@ class Findings:
         asked: FindingOperation,
         keys: Sequence[UniqueKey],
         owners: Mapping[UniqueKey, Digest],
-        foreseen: Foreseen,
+        pending_writes: PendingWrites,
         index: int,
     ) -> tuple[BatchOperation, Led]:
         merge, refs = asked.operation, dict(asked.refs)
         if isinstance(merge, MergeNode):
             (key,) = keys
-            holder = foreseen.holder(key)
+            holder = pending_writes.holder(key)
             if not holder:
                 return BatchOperation(node_creation(merge), asked.ref or _own_ref(index), refs), ()
             if isinstance(holder, str):
                 refs["cid"] = holder
                 return BatchOperation(node_update(merge, b""), asked.ref, refs), ()
-            return BatchOperation(node_update(merge, holder), asked.ref, refs), foreseen.led(key)
+            return BatchOperation(node_update(merge, holder), asked.ref, refs), pending_writes.led(
+                key
+            )
         fields: dict[str, Digest] = {}
         found: Led = ()
         for name, key in zip(sorted(asked.keys), keys, strict=True):
-            holder = foreseen.holder(key)
+            holder = pending_writes.holder(key)
             if isinstance(holder, str):
                 refs[name] = holder
             elif owners[key]:  # whoever had it before: so two vertices may swap their keys
@@ -314,7 +318,7 @@ class Findings:
                 raise nothing_has(asked.keys[name], name, index=index)
         operation = with_found(merge, fields)
         if isinstance(operation, MergeEdge):
-            return self._merged_edge(operation, asked.ref, refs, foreseen, index), found
+            return self._merged_edge(operation, asked.ref, refs, pending_writes, index), found
         return BatchOperation(operation, asked.ref, refs), found
 
     def _merged_edge(
@@ -322,14 +326,14 @@ class Findings:
         merge: MergeEdge,
         ref: str | None,
         refs: dict[str, str],
-        foreseen: Foreseen,
+        pending_writes: PendingWrites,
         index: int,
     ) -> BatchOperation:
         """One that the transaction has made, one that is there, or else a new one."""
         creation = BatchOperation(edge_creation(merge), ref, refs)
-        between = foreseen.between(creation)
+        between = pending_writes.between(creation)
         self._merged[index] = merged = (between, encode_content(merge.key))
-        made = foreseen.edge(between, merge.key)
+        made = pending_writes.edge(between, merge.key)
         if isinstance(made, str):
             return BatchOperation(UpdateEdge(b"", merge.properties), ref, {"cid": made})
         if edge := self._edges.get((index, merged)):
@@ -379,7 +383,9 @@ class Findings:
                 self._edges[index, merged] = latest[merged]
 
 
-async def _keys_of(asked: FindingOperation, finder: KeyFinder, deadline: float) -> list[UniqueKey]:
+async def _keys_of(
+    asked: FindingOperation, finder: KeyResolver, deadline: float
+) -> list[UniqueKey]:
     return [(await finder.find(one, deadline))[0] for one in asked.node_keys()]
 
 

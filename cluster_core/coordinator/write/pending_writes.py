@@ -25,7 +25,7 @@ from cluster_core.graph.operations import (
 from cluster_core.graph.unique import UniqueKey, index_of, unique_key
 from cluster_core.graph.values import Value, invalid
 
-__all__ = ["Between", "Entity", "Foreseen", "Led"]
+__all__ = ["Between", "Entity", "Led", "PendingWrites"]
 
 Entity = Digest | str
 """What is there already, by its digest; what the transaction makes, by the ref of its creation."""
@@ -39,7 +39,7 @@ Led = tuple[tuple[UniqueKey, Digest], ...]
 _NOBODY: Final = b""
 
 
-class Foreseen:
+class PendingWrites:
     """``asked``: the keys that operations name; ``owners``: who has them before."""
 
     def __init__(

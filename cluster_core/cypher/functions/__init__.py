@@ -20,11 +20,19 @@ from cluster_core.cypher.functions.signatures import (
     Accumulator,
     Aggregate,
     Function,
+    FunctionContext,
     Signature,
-    World,
 )
 
-__all__ = ["AGGREGATES", "FUNCTIONS", "Accumulator", "Aggregate", "Function", "Signature", "World"]
+__all__ = [
+    "AGGREGATES",
+    "FUNCTIONS",
+    "Accumulator",
+    "Aggregate",
+    "Function",
+    "FunctionContext",
+    "Signature",
+]
 
 FUNCTIONS: Final[dict[str, Function]] = {
     function.name.lower(): function

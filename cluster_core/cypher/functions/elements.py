@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.common.types import ID_BYTES, Name
-from cluster_core.cypher.functions.signatures import Function, World
+from cluster_core.cypher.functions.signatures import Function, FunctionContext
 from cluster_core.cypher.ids import integer_id
 from cluster_core.cypher.values import Datum, Element, Kind, Relationship
 from cluster_core.graph.cid import cid_text
@@ -17,18 +17,18 @@ def _properties(value: Element | dict[str, Datum]) -> dict[str, Datum]:
     return value.current_properties() if isinstance(value, Element) else value
 
 
-def _cid(world: World, element: Element) -> str:
+def _cid(world: FunctionContext, element: Element) -> str:
     return cid_text(world.digest_of(element))
 
 
-def _id(world: World, element: Element) -> str | int:
+def _id(world: FunctionContext, element: Element) -> str | int:
     if not world.integer_ids:
         return _cid(world, element)
     home = element.source if isinstance(element, Relationship) else element
     return integer_id(_name(world, element), _name(world, home))
 
 
-def _name(world: World, element: Element) -> Name:
+def _name(world: FunctionContext, element: Element) -> Name:
     """A stored element needs no read; a new one has only a temporary id until it gets its CID."""
     return element.id if len(element.id) == ID_BYTES else world.digest_of(element)
 

@@ -12,11 +12,11 @@ from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.values import KINDS, Datum, Element, Kind, kind_of
 
-__all__ = ["Accumulator", "Aggregate", "Function", "Signature", "World"]
+__all__ = ["Accumulator", "Aggregate", "Function", "FunctionContext", "Signature"]
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class FunctionContext:
     """What a function may know beside its arguments. It comes from the ports, so that a simulation
     replays."""
 
@@ -62,7 +62,7 @@ class Function(Signature):
     takes_null: bool = False
     """Else it is null where any argument is."""
     needs_world: bool = False
-    """Its first argument is a :class:`World`, which ``takes`` does not count. No constant."""
+    """Its first argument is a :class:`FunctionContext`, which ``takes`` does not count. No constant."""
     random: bool = False
     """Two calls in one statement differ."""
     reads_records: bool = False

@@ -8,7 +8,7 @@ from typing import Final
 from uuid import UUID
 
 from cluster_core.cypher.errors import argument_error, type_error
-from cluster_core.cypher.functions.signatures import Function, World
+from cluster_core.cypher.functions.signatures import Function, FunctionContext
 from cluster_core.cypher.sizes import ITEM_BYTES, bounded, character_bytes, require_room, text_bytes
 from cluster_core.cypher.values import Datum, Kind
 from cluster_core.errors import TooLarge
@@ -65,7 +65,7 @@ def _trimming(strip: Callable[[str, str | None], str]) -> Callable[..., str]:
     return lambda text, of=None: strip(text, of and _few(of, "characters"))
 
 
-def _random_uuid(world: World) -> str:
+def _random_uuid(world: FunctionContext) -> str:
     return str(UUID(bytes=world.random.randbytes(16), version=4))
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from cluster_core.cypher.errors import argument_error
-from cluster_core.cypher.functions.signatures import Function, World
+from cluster_core.cypher.functions.signatures import Function, FunctionContext
 from cluster_core.cypher.temporal import arithmetic, constructors
 from cluster_core.cypher.values import KINDS, Datum, Kind
 from cluster_core.graph.temporal import TEMPORAL_TYPES, Duration, Instant, from_text, zoned
@@ -37,7 +37,7 @@ def _function(
 
 
 def _of_instants(name: str) -> Iterator[Function]:
-    def make(world: World, source: Datum = None) -> Datum:
+    def make(world: FunctionContext, source: Datum = None) -> Datum:
         now_ns = world.now_ms * _MILLISECOND_NS
         if source is None:
             return constructors.now(name, now_ns)
@@ -47,10 +47,12 @@ def _of_instants(name: str) -> Iterator[Function]:
             name, source, now_ns
         )
 
-    def now(world: World, zone: str = "Z") -> Instant:
+    def now(world: FunctionContext, zone: str = "Z") -> Instant:
         return constructors.now(name, world.now_ms * _MILLISECOND_NS, zone_from_text(zone))
 
-    def truncate(world: World, unit: str, value: Datum = None, fields: Datum = None) -> Instant:
+    def truncate(
+        world: FunctionContext, unit: str, value: Datum = None, fields: Datum = None
+    ) -> Instant:
         now_ns = world.now_ms * _MILLISECOND_NS
         return constructors.truncated(name, unit, value or zoned(now_ns, 0), fields or {}, now_ns)
 

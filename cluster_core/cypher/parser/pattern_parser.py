@@ -16,7 +16,7 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.parser.lexer import NUMBER, PARAMETER
 from cluster_core.cypher.parser.numbers import number_of
-from cluster_core.cypher.parser.token_stream import Reader
+from cluster_core.cypher.parser.token_stream import TokenStream
 
 __all__ = ["SHORTEST", "PatternParser"]
 
@@ -27,7 +27,7 @@ SHORTEST: Final[dict[str, Literal["one", "all"]]] = {
 _LABEL_NESTING: Final = 2
 
 
-class PatternParser(Reader, ABC):
+class PatternParser(TokenStream, ABC):
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self.bars: set[int] = set()

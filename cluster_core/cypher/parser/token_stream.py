@@ -14,7 +14,7 @@ from cluster_core.cypher.parser.expressions import Placed, Variable
 from cluster_core.cypher.parser.lexer import END, Token, tokens_of
 from cluster_core.cypher.parser.unsupported import advice_at
 
-__all__ = ["NESTING_MAX", "Reader", "too_deep"]
+__all__ = ["NESTING_MAX", "TokenStream", "too_deep"]
 
 NESTING_MAX: Final = 100
 """Expressions in each other; a level takes up to six of Python's thousand frames."""
@@ -31,7 +31,7 @@ def too_deep(offset: int) -> CypherError:
     return syntax_error("NestedTooDeeply", sentence, offset)
 
 
-class Reader:
+class TokenStream:
     def __init__(self, text: str) -> None:
         self.text = text
         self.tokens = tokens_of(text)

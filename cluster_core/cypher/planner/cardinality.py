@@ -9,7 +9,7 @@ from typing import Final
 from cluster_core.cypher.binder.bound_tree import Link
 from cluster_core.cypher.parser.expressions import Constant, ListOf
 from cluster_core.cypher.planner.conditions import Compared
-from cluster_core.cypher.store import Census, Index, Of, Population
+from cluster_core.cypher.store import Cardinality, GraphStatistics, Index, Of
 from cluster_core.scan.plan import Comparison
 
 __all__ = ["LIST_ITEMS", "ROWS_MAX", "SHARE_UNKNOWN", "Estimates"]
@@ -22,22 +22,22 @@ _SHARES: Final = {"starts_with": 0.05, "contains": 0.1, "exists": 0.9}
 _SHARE_OF_RANGE: Final = 0.3
 _HOPS_MAX: Final = 6
 """A longer trail is taken to be so long."""
-_WITHOUT_CENSUS: Final = 1_000.0
+_WITHOUT_GRAPH_STATS: Final = 1_000.0
 
 
 class Estimates:
-    def __init__(self, census: Census | None) -> None:
-        self._census = census or Census({}, {}, ())
+    def __init__(self, graph_stats: GraphStatistics | None) -> None:
+        self._graph_stats = graph_stats or GraphStatistics({}, {}, ())
 
-    def _population(self, of: Of, labels: Iterable[str]) -> Population | None:
+    def _population(self, of: Of, labels: Iterable[str]) -> Cardinality | None:
         """Of the rarest of the labels."""
-        known = self._census.nodes if of == "nodes" else self._census.edges
+        known = self._graph_stats.nodes if of == "nodes" else self._graph_stats.edges
         found = [known[label] for label in labels if label in known]
         return min(found, key=lambda it: it.count) if found else known.get(None)
 
     def count(self, of: Of, labels: Iterable[str] = ()) -> float:
         population = self._population(of, labels)
-        return _WITHOUT_CENSUS if population is None else max(population.count, 1.0)
+        return _WITHOUT_GRAPH_STATS if population is None else max(population.count, 1.0)
 
     def share(self, of: Of, labels: Iterable[str], compared: Compared) -> float:
         """Of those with the labels, that satisfy it."""
@@ -62,14 +62,14 @@ class Estimates:
         ranged = {it.property for it in compared if it.operator not in ("contains", "exists")}
         fitting = [
             index
-            for index in self._census.indexes
+            for index in self._graph_stats.indexes
             if index.label in labels and (equal if index.unique else ranged) >= {*index.properties}
         ]
         return max(fitting, key=lambda it: (it.unique, it.properties[0] in equal), default=None)
 
     def is_indexed(self, labels: Iterable[str], name: str) -> bool:
         """Whether there is an index that has the property in order."""
-        ordered = (index for index in self._census.indexes if not index.unique)
+        ordered = (index for index in self._graph_stats.indexes if not index.unique)
         return any(index.label in labels and index.properties == (name,) for index in ordered)
 
     def share_with(self, labels: Iterable[str]) -> float:

@@ -9,13 +9,13 @@ from cluster_core.cypher.binder.bound_tree import Link, Nested
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Expression, Labels
 
-__all__ = ["Wording"]
+__all__ = ["ExplainFormatter"]
 
 _CHARACTERS_MAX: Final = 200
 _BAR: Final = {"all": "&", "any": "|"}
 
 
-class Wording:
+class ExplainFormatter:
     def __init__(self, text: str, names: Sequence[str]) -> None:
         self._text = text
         self._names = names

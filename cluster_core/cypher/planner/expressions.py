@@ -9,18 +9,18 @@ from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Slot
 from cluster_core.cypher.planner.ids import id_comparison, is_id
-from cluster_core.cypher.planner.plan_builder import Draft
+from cluster_core.cypher.planner.plan_builder import PlanBuilder
 from cluster_core.cypher.runtime import evaluators
 from cluster_core.cypher.runtime.closures import Closure, closure_of, reader_of
-from cluster_core.cypher.runtime.evaluators import Formula, Plain
+from cluster_core.cypher.runtime.evaluators import Evaluator, Plain
 
-__all__ = ["conjunction", "formula_of", "optional_formula"]
+__all__ = ["conjunction", "evaluator_of", "optional_evaluator"]
 
 _MAKING_NOTHING: Final = (Slot, expressions.Constant, expressions.Parameter)
 _PICKING: Final = (expressions.Property, expressions.Subscript, expressions.Case)
 
 
-def formula_of(expression: Expression, draft: Draft) -> Formula:
+def evaluator_of(expression: Expression, draft: PlanBuilder) -> Evaluator:
     match expression:
         case Nested():
             return draft.statement.nested(expression, draft)
@@ -30,7 +30,7 @@ def formula_of(expression: Expression, draft: Draft) -> Formula:
             return _case_of(subject, expression, draft)
         case expressions.Binary():
             expression = id_comparison(expression, draft.statement.id_aliases) or expression
-    parts = {id(part): formula_of(part, draft) for part in expression.parts()}
+    parts = {id(part): evaluator_of(part, draft) for part in expression.parts()}
     if not all(isinstance(part, Plain) for part in parts.values()):
         if isinstance(expression, expressions.Case):
             return _choice(expression, parts)
@@ -40,22 +40,22 @@ def formula_of(expression: Expression, draft: Draft) -> Formula:
     return _composed(expression, parts, draft)
 
 
-def optional_formula(expression: Expression | None, draft: Draft) -> Formula | None:
-    return None if expression is None else formula_of(expression, draft)
+def optional_evaluator(expression: Expression | None, draft: PlanBuilder) -> Evaluator | None:
+    return None if expression is None else evaluator_of(expression, draft)
 
 
-def conjunction(conditions: list[Expression], draft: Draft) -> Formula:
+def conjunction(conditions: list[Expression], draft: PlanBuilder) -> Evaluator:
     whole = conditions[0] if len(conditions) == 1 else expressions.Connective("AND", conditions)
-    return formula_of(replace(whole, start=conditions[0].start), draft)
+    return evaluator_of(replace(whole, start=conditions[0].start), draft)
 
 
-def _composed(expression: Expression, parts: dict[int, Formula], draft: Draft) -> Formula:
-    ahead: list[tuple[int, Formula]] = []
+def _composed(expression: Expression, parts: dict[int, Evaluator], draft: PlanBuilder) -> Evaluator:
+    ahead: list[tuple[int, Evaluator]] = []
 
     def closure(part: Expression) -> Closure:
-        if isinstance(formula := parts[id(part)], Plain):
-            return formula.closure
-        ahead.append((draft.statement.slot(), formula))
+        if isinstance(evaluator := parts[id(part)], Plain):
+            return evaluator.closure
+        ahead.append((draft.statement.slot(), evaluator))
         return reader_of(ahead[-1][0])
 
     plain = [part for part in parts.values() if isinstance(part, Plain)]
@@ -69,7 +69,7 @@ def _terms(labels: expressions.Labels | str) -> int:
     return 1 if isinstance(labels, str) else 1 + sum(map(_terms, labels.terms))
 
 
-def _case_of(subject: Expression, case: expressions.Case, draft: Draft) -> Formula:
+def _case_of(subject: Expression, case: expressions.Case, draft: PlanBuilder) -> Evaluator:
     slot = Slot(draft.statement.slot())
     conditions: list[Expression] = [
         expressions.Binary("=", slot, value, start=value.start, end=value.end)
@@ -77,11 +77,11 @@ def _case_of(subject: Expression, case: expressions.Case, draft: Draft) -> Formu
     ]
     if is_id(subject, draft.statement.id_aliases):
         draft.statement.id_aliases.add(slot.index)
-    rest = formula_of(replace(case, subject=None, conditions=conditions), draft)
-    return evaluators.Prepared([(slot.index, formula_of(subject, draft))], rest)
+    rest = evaluator_of(replace(case, subject=None, conditions=conditions), draft)
+    return evaluators.Prepared([(slot.index, evaluator_of(subject, draft))], rest)
 
 
-def _choice(case: expressions.Case, parts: dict[int, Formula]) -> Formula:
+def _choice(case: expressions.Case, parts: dict[int, Evaluator]) -> Evaluator:
     pairs = zip(case.conditions, case.results, strict=True)
     branches = [(parts[id(condition)], parts[id(result)]) for condition, result in pairs]
     if case.otherwise is not None:
@@ -90,17 +90,18 @@ def _choice(case: expressions.Case, parts: dict[int, Formula]) -> Formula:
 
 
 def _loop(
-    loop: expressions.Comprehension | expressions.Quantifier | expressions.Reduce, draft: Draft
-) -> Formula:
+    loop: expressions.Comprehension | expressions.Quantifier | expressions.Reduce,
+    draft: PlanBuilder,
+) -> Evaluator:
     assert isinstance(loop.variable, Slot)
-    source, slot = formula_of(loop.source, draft), loop.variable.index
+    source, slot = evaluator_of(loop.source, draft), loop.variable.index
     if isinstance(loop, expressions.Quantifier):
-        return evaluators.Quantifier(source, slot, loop.name, formula_of(loop.condition, draft))
+        return evaluators.Quantifier(source, slot, loop.name, evaluator_of(loop.condition, draft))
     if isinstance(loop, expressions.Comprehension):
-        result = formula_of(loop.result or loop.variable, draft)
+        result = evaluator_of(loop.result or loop.variable, draft)
         return evaluators.Comprehension(
-            source, slot, optional_formula(loop.condition, draft), result
+            source, slot, optional_evaluator(loop.condition, draft), result
         )
     assert isinstance(loop.accumulator, Slot)
-    initial, step = formula_of(loop.initial, draft), formula_of(loop.step, draft)
+    initial, step = evaluator_of(loop.initial, draft), evaluator_of(loop.step, draft)
     return evaluators.Reduce(source, slot, loop.accumulator.index, initial, step)

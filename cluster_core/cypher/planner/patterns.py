@@ -11,12 +11,12 @@ from cluster_core.cypher.binder.expressions import slots_of
 from cluster_core.cypher.parser import expressions as tree
 from cluster_core.cypher.parser.expressions import Slot
 from cluster_core.cypher.planner.conditions import Condition, Pattern
-from cluster_core.cypher.planner.expressions import conjunction, formula_of, optional_formula
+from cluster_core.cypher.planner.expressions import conjunction, evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.optimizer import Find, Follow, best_order
-from cluster_core.cypher.planner.plan_builder import Demand, Draft
+from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.runtime import expand, scans
 from cluster_core.cypher.runtime.context import BATCH
-from cluster_core.cypher.runtime.hops import OPPOSITE, Way
+from cluster_core.cypher.runtime.hops import OPPOSITE, HopSpec
 from cluster_core.cypher.runtime.rows import Filter, PatternFilter
 from cluster_core.cypher.runtime.shortest_path import Shortest
 from cluster_core.cypher.runtime.var_length import Reach, Trails
@@ -42,12 +42,14 @@ class Supply(NamedTuple):
     """The slot that says whether the rows come in the order that is demanded."""
 
 
-def plan_graph(graph: Graph, draft: Draft, demand: Demand, *, merging: bool = False) -> Supply:
+def plan_graph(
+    graph: Graph, draft: PlanBuilder, demand: Demand, *, merging: bool = False
+) -> Supply:
     return _GraphPlanner(graph, draft, demand).plan(merging)
 
 
 class _GraphPlanner:
-    def __init__(self, graph: Graph, draft: Draft, demand: Demand) -> None:
+    def __init__(self, graph: Graph, draft: PlanBuilder, demand: Demand) -> None:
         self.draft = draft
         self.demand = demand
         self.wording = draft.statement.wording
@@ -125,13 +127,13 @@ class _GraphPlanner:
             self._filter(ready, draft, rows)
             return
         safe = [it.expression for it in ready if not it.may_fail]
-        formulas = [conjunction(safe, draft)] if safe else []
-        formulas += [conjunction([it.expression], draft) for it in fallible]
+        evaluators = [conjunction(safe, draft)] if safe else []
+        evaluators += [conjunction([it.expression], draft) for it in fallible]
         slot = draft.statement.slot() if self.error_slot is None else self.error_slot
         self.error_slot = None if last else slot
         draft.rows = draft.rows / 2 if rows is None else rows
         details = self.wording.all_of((it.expression for it in ready), " AND ")
-        draft.add("Filter", details, partial(PatternFilter, formulas, slot, last))
+        draft.add("Filter", details, partial(PatternFilter, evaluators, slot, last))
 
     def _take_ready(self) -> list[Condition]:
         ready = [it for it in self.pending if not it.random and it.needs.isdisjoint(self.unbound)]
@@ -142,14 +144,16 @@ class _GraphPlanner:
         dropped = set(conditions)
         self.pending = [it for it in self.pending if it not in dropped]
 
-    def _filter(self, conditions: list[Condition], draft: Draft, rows: float | None = None) -> None:
+    def _filter(
+        self, conditions: list[Condition], draft: PlanBuilder, rows: float | None = None
+    ) -> None:
         if conditions:
             draft.rows = draft.rows / 2 if rows is None else rows
             expressions = [condition.expression for condition in conditions]
             stage = partial(Filter, conjunction(expressions, draft))
             draft.add("Filter", self.wording.all_of(expressions, " AND "), stage)
 
-    def _make_paths(self, draft: Draft) -> list[NamedPath]:
+    def _make_paths(self, draft: PlanBuilder) -> list[NamedPath]:
         ready = [path for path in self.paths if self.unbound.isdisjoint((path.first, *path.links))]
         if ready:
             slots = [path.slot for path in ready]
@@ -196,7 +200,7 @@ class _GraphPlanner:
         noun = "Relationship" if find.link else "Node"
         if find.identified is not None:
             it = find.identified
-            cids = formula_of(it.value, draft)
+            cids = evaluator_of(it.value, draft)
             stage = partial(scans.ByCid, slot, _of(find), cids, it.several, it.by_id)
             draft.add(f"{noun}ByCid", self.wording.of(it.condition.expression), stage, binds=[slot])
             self._drop([it.condition])
@@ -221,7 +225,7 @@ class _GraphPlanner:
     def _search(self, find: Find) -> partial[Any]:
         if find.how == "seek":
             names = tuple(it.property for it in find.compared)
-            values = [formula_of(it.value, self.draft) for it in find.compared if it.value]
+            values = [evaluator_of(it.value, self.draft) for it in find.compared if it.value]
             return partial(scans.Seek, find.slot, find.labels, names, values)
         first = BATCH if self.demand.order else self._first
         row_by_row = find.by_index is not None and any(
@@ -243,14 +247,14 @@ class _GraphPlanner:
         fits = slot == find.slot and find.how == "scan" and not graph.links and not better
         return order if fits and estimates.is_indexed(find.labels, order.property) else None
 
-    def _sought(self, find: Find) -> scans.Sought:
+    def _sought(self, find: Find) -> scans.ScanSpec:
         pushed = [
             scans.Pushed(
-                it.property, it.operator, optional_formula(it.value, self.draft), bool(it.needs)
+                it.property, it.operator, optional_evaluator(it.value, self.draft), bool(it.needs)
             )
             for it in find.compared[:_PUSHED_MAX]
         ]
-        return scans.Sought(_of(find), find.labels, pushed)
+        return scans.ScanSpec(_of(find), find.labels, pushed)
 
     def _details(self, find: Find) -> str:
         details = ":".join((self.wording.name(find.slot), *find.labels))
@@ -259,17 +263,17 @@ class _GraphPlanner:
 
     # Links
 
-    def _way(self, follow: Follow, *, each: bool = True) -> Way:
+    def _way(self, follow: Follow, *, each: bool = True) -> HopSpec:
         link, backwards = follow
         near, far = (link.right, link.left) if backwards else (link.left, link.right)
         conditions = []
         for slot, condition in link.each:
             if each and self.unbound.isdisjoint(slots_of(condition)):
-                conditions.append((slot, formula_of(condition, self.draft)))
+                conditions.append((slot, evaluator_of(condition, self.draft)))
             else:
                 whole = tree.Quantifier("all", Slot(slot), Slot(link.slot), condition)
                 self.pending.append(Condition(whole, slots_of(whole) & self.pattern.graph.declares))
-        way = Way(
+        way = HopSpec(
             near,
             far,
             OPPOSITE[link.direction] if backwards else link.direction,
@@ -319,7 +323,7 @@ class _GraphPlanner:
         else:
             self._add("Expand", follow, partial(expand.Expand, way))
 
-    def _nobody_looks(self, way: Way) -> bool:
+    def _nobody_looks(self, way: HopSpec) -> bool:
         return way.slot is None and not (self.pending or self.paths or self._is_demanded(way.far))
 
     def _trails(self, follow: Follow, last: bool) -> None:
@@ -342,7 +346,7 @@ class _GraphPlanner:
         paths = [path for path in self.paths if path.links == [link.slot]]
         unknown = self.unbound - {link.slot, *(path.slot for path in paths)}
         conditions = [it for it in self.pending if it.needs.isdisjoint(unknown) and not it.random]
-        test = Draft(self.draft.statement, self.draft.rows)
+        test = PlanBuilder(self.draft.statement, self.draft.rows)
         outside = self.pattern.on_the_way | self.pattern.post_filters
         if conditions := [it for it in conditions if it not in outside]:
             test = self.draft.branch()

@@ -10,24 +10,24 @@ from typing import Any, cast
 
 from cluster_core.cypher.binder.bound_tree import Nested
 from cluster_core.cypher.planner.cardinality import Estimates
-from cluster_core.cypher.planner.explain_text import Wording
-from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.planner.explain_text import ExplainFormatter
+from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Operator, Pipeline, Stage, Subplan
 from cluster_core.scan.plan import OrderBy
 
-__all__ = ["Demand", "Draft", "Statement"]
+__all__ = ["Demand", "PlanBuilder", "Statement"]
 
 
 @dataclass(slots=True)
 class Statement:
-    wording: Wording
+    wording: ExplainFormatter
     estimates: Estimates
     uses: Counter[int]
     """How often each slot is mentioned."""
     writes: bool
     width: int
     """Of a row."""
-    nested: Callable[[Nested, Draft], Formula]
+    nested: Callable[[Nested, PlanBuilder], Evaluator]
     id_aliases: set[int] = field(default_factory=set)
     """The slots that hold a result of ``id()``."""
 
@@ -55,7 +55,7 @@ class Demand:
 
 
 @dataclass(slots=True)
-class Draft:
+class PlanBuilder:
     statement: Statement
     rows: float = 1.0
     """How many are expected at its end."""
@@ -73,9 +73,9 @@ class Draft:
         )
         self.inner = []
 
-    def branch(self) -> Draft:
+    def branch(self) -> PlanBuilder:
         """For a pipeline that the next operator runs for its rows."""
-        draft = Draft(self.statement, self.rows)
+        draft = PlanBuilder(self.statement, self.rows)
         self.inner.append(draft.operators)
         return draft
 

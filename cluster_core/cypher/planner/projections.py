@@ -11,10 +11,10 @@ from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.functions import AGGREGATES
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
 from cluster_core.cypher.planner.cardinality import SHARE_UNKNOWN
-from cluster_core.cypher.planner.expressions import formula_of
+from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.ids import is_id
 from cluster_core.cypher.planner.patterns import Supply
-from cluster_core.cypher.planner.plan_builder import Demand, Draft
+from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder
 from cluster_core.cypher.runtime import aggregation, rows
 from cluster_core.scan.plan import OrderBy
 
@@ -75,7 +75,7 @@ def _guess(amount: Expression) -> int:
     return value if isinstance(value, int) else _LIMIT_UNKNOWN
 
 
-def plan_projection(projection: Projection, draft: Draft, supply: Supply) -> None:
+def plan_projection(projection: Projection, draft: PlanBuilder, supply: Supply) -> None:
     wording = draft.statement.wording
     aliases = draft.statement.id_aliases
     for slot, value in (*projection.values, *projection.results):
@@ -96,23 +96,23 @@ def plan_projection(projection: Projection, draft: Draft, supply: Supply) -> Non
     plan_filter(projection.where, draft)
 
 
-def plan_filter(condition: Expression | None, draft: Draft) -> None:
+def plan_filter(condition: Expression | None, draft: PlanBuilder) -> None:
     if condition is not None:
-        stage = partial(rows.Filter, formula_of(condition, draft))
+        stage = partial(rows.Filter, evaluator_of(condition, draft))
         draft.rows *= SHARE_UNKNOWN
         draft.add("Filter", draft.statement.wording.of(condition), stage)
 
 
-def _project(values: list[Assignment], draft: Draft) -> None:
+def _project(values: list[Assignment], draft: PlanBuilder) -> None:
     values = [(slot, value) for slot, value in values if value != Slot(slot)]
     if values:
-        formulas = [(slot, formula_of(value, draft)) for slot, value in values]
+        evaluators = [(slot, evaluator_of(value, draft)) for slot, value in values]
         details = draft.statement.wording.all_of(value for _, value in values)
-        draft.add("Project", details, partial(rows.Project, formulas), binds=dict(values))
+        draft.add("Project", details, partial(rows.Project, evaluators), binds=dict(values))
 
 
-def _group(projection: Projection, draft: Draft, supply: Supply) -> None:
-    keys = [(slot, formula_of(value, draft)) for slot, value in projection.values]
+def _group(projection: Projection, draft: PlanBuilder, supply: Supply) -> None:
+    keys = [(slot, evaluator_of(value, draft)) for slot, value in projection.values]
     aggregations = [
         (slot, _aggregation(call, draft, supply)) for slot, call in projection.aggregates
     ]
@@ -124,17 +124,17 @@ def _group(projection: Projection, draft: Draft, supply: Supply) -> None:
     draft.add("Aggregate", details, stage, binds=[slot for slot, _ in (*keys, *aggregations)])
 
 
-def _aggregation(call: Call, draft: Draft, supply: Supply) -> aggregation.Aggregation:
+def _aggregation(call: Call, draft: PlanBuilder, supply: Supply) -> aggregation.Aggregation:
     if supply.counted or not call.arguments:
         return aggregation.Tally(supply.times)
     if supply.as_set:
         assert isinstance(call.arguments[0], Slot)
         return aggregation.Union(call.arguments[0].index)
-    arguments = [formula_of(argument, draft) for argument in call.arguments]
-    return aggregation.Folding(AGGREGATES[call.name], arguments, call.distinct, call.start)
+    arguments = [evaluator_of(argument, draft) for argument in call.arguments]
+    return aggregation.AggregateCall(AGGREGATES[call.name], arguments, call.distinct, call.start)
 
 
-def _window(projection: Projection, draft: Draft, supply: Supply) -> None:
+def _window(projection: Projection, draft: PlanBuilder, supply: Supply) -> None:
     wording = draft.statement.wording
     skip, limit = (
         amount_of(projection.skip, "SKIP", draft),
@@ -147,7 +147,7 @@ def _window(projection: Projection, draft: Draft, supply: Supply) -> None:
     if projection.limit is not None:
         draft.rows = min(draft.rows, _guess(projection.limit))
     if projection.order:
-        keys = [(formula_of(it.expression, draft), it.descending) for it in projection.order]
+        keys = [(evaluator_of(it.expression, draft), it.descending) for it in projection.order]
         draft.add(
             "Top" if limit else "Sort",
             " ".join(words),
@@ -157,5 +157,5 @@ def _window(projection: Projection, draft: Draft, supply: Supply) -> None:
         draft.add("Limit" if limit else "Skip", " ".join(words), partial(rows.Window, skip, limit))
 
 
-def amount_of(amount: Expression | None, who: str, draft: Draft) -> rows.Amount | None:
-    return None if amount is None else rows.Amount(formula_of(amount, draft), who, amount.start)
+def amount_of(amount: Expression | None, who: str, draft: PlanBuilder) -> rows.Amount | None:
+    return None if amount is None else rows.Amount(evaluator_of(amount, draft), who, amount.start)

@@ -14,11 +14,11 @@ from cluster_core.cypher.binder.scopes import Findings
 from cluster_core.cypher.parser.clauses import Change
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
-from cluster_core.cypher.planner.explain_text import Wording
-from cluster_core.cypher.planner.expressions import formula_of, optional_formula
+from cluster_core.cypher.planner.explain_text import ExplainFormatter
+from cluster_core.cypher.planner.expressions import evaluator_of, optional_evaluator
 from cluster_core.cypher.planner.match_fusion import joined
 from cluster_core.cypher.planner.patterns import Supply, plan_graph
-from cluster_core.cypher.planner.plan_builder import Demand, Draft, Statement
+from cluster_core.cypher.planner.plan_builder import Demand, PlanBuilder, Statement
 from cluster_core.cypher.planner.projections import (
     amount_of,
     demand_of,
@@ -26,9 +26,9 @@ from cluster_core.cypher.planner.projections import (
     plan_projection,
 )
 from cluster_core.cypher.runtime import calls, evaluators, expand, rows, scans, updates, var_length
-from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Pipeline
-from cluster_core.cypher.store import Census
+from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Plan", "plan_statement"]
 
@@ -46,16 +46,18 @@ class Plan:
 
 
 def plan_statement(
-    query: bound_tree.Query, findings: Findings, text: str, census: Census | None
+    query: bound_tree.Query, findings: Findings, text: str, graph_stats: GraphStatistics | None
 ) -> Plan:
-    wording, uses = Wording(text, findings.names), Counter(findings.uses)
+    wording, uses = ExplainFormatter(text, findings.names), Counter(findings.uses)
     width = len(findings.names)
-    draft = Draft(Statement(wording, Estimates(census), uses, query.writes, width, _nested))
+    draft = PlanBuilder(
+        Statement(wording, Estimates(graph_stats), uses, query.writes, width, _nested)
+    )
     _query(query, draft)
     return Plan(draft.operators, draft.statement.width)
 
 
-def _query(query: bound_tree.Query, draft: Draft, demand: Demand | None = None) -> Supply:
+def _query(query: bound_tree.Query, draft: PlanBuilder, demand: Demand | None = None) -> Supply:
     """``demand``: what is wanted of a last clause that is a pattern."""
     if len(query.branches) == 1:
         return _clauses(query.branches[0], draft, demand)
@@ -71,7 +73,9 @@ def _query(query: bound_tree.Query, draft: Draft, demand: Demand | None = None) 
     return Supply()
 
 
-def _clauses(clauses: list[bound_tree.Clause], draft: Draft, last: Demand | None = None) -> Supply:
+def _clauses(
+    clauses: list[bound_tree.Clause], draft: PlanBuilder, last: Demand | None = None
+) -> Supply:
     supply, clauses = Supply(), joined(clauses)
     for clause, following in zip(clauses, [*clauses[1:], None], strict=False):
         supplied, supply = supply, Supply()
@@ -90,7 +94,7 @@ def _clauses(clauses: list[bound_tree.Clause], draft: Draft, last: Demand | None
     return supply
 
 
-def _clause(clause: bound_tree.Clause, draft: Draft) -> None:
+def _clause(clause: bound_tree.Clause, draft: PlanBuilder) -> None:
     wording = draft.statement.wording
     match clause:
         case bound_tree.Unwind():
@@ -103,7 +107,7 @@ def _clause(clause: bound_tree.Clause, draft: Draft) -> None:
             details = wording.all_of(change.subject for change in clause.changes)
             draft.add("Set", details, partial(updates.Write, _settings(clause.changes, draft)))
         case bound_tree.Delete():
-            targets = [formula_of(target, draft) for target in clause.targets]
+            targets = [evaluator_of(target, draft) for target in clause.targets]
             name, details = (
                 "DetachDelete" if clause.detach else "Delete",
                 wording.all_of(clause.targets),
@@ -119,40 +123,45 @@ def _clause(clause: bound_tree.Clause, draft: Draft) -> None:
             _procedure(clause, draft)
 
 
-def _unwind(source: Expression, slot: int, draft: Draft) -> None:
-    formula: Formula
+def _unwind(source: Expression, slot: int, draft: PlanBuilder) -> None:
+    evaluator: Evaluator
     if isinstance(source, Call) and source.name == "range":
-        formula = evaluators.Range(formula_of(ListOf(source.arguments), draft))
+        evaluator = evaluators.Range(evaluator_of(ListOf(source.arguments), draft))
     else:
-        formula = formula_of(source, draft)
+        evaluator = evaluator_of(source, draft)
     draft.rows *= len(source.items) if isinstance(source, ListOf) else LIST_ITEMS
     details = draft.statement.wording.of(source)
-    draft.add("Unwind", details, partial(rows.Unwind, formula, slot), binds=[slot])
+    draft.add("Unwind", details, partial(rows.Unwind, evaluator, slot), binds=[slot])
 
 
-def _apply(name: str, inner: Draft, draft: Draft, *, optional: bool, returns: bool = True) -> None:
+def _apply(
+    name: str, inner: PlanBuilder, draft: PlanBuilder, *, optional: bool, returns: bool = True
+) -> None:
     application = calls.Application(inner.subplan(), returns, optional)
     draft.rows = max(inner.rows, draft.rows * optional) if returns else draft.rows
     draft.add(name, "", partial(calls.Apply, application))
 
 
-def _creation(create: bound_tree.Create, draft: Draft, *, merging: bool) -> updates.Creation:
-    elements = [(it, optional_formula(it.properties, draft)) for it in create.elements]
+def _creation(create: bound_tree.Create, draft: PlanBuilder, *, merging: bool) -> updates.Creation:
+    elements = [(it, optional_evaluator(it.properties, draft)) for it in create.elements]
     return updates.Creation(elements, create.paths, merging)
 
 
-def _settings(changes: list[Change], draft: Draft) -> updates.Settings:
+def _settings(changes: list[Change], draft: PlanBuilder) -> updates.Settings:
     settings, slots = [], set()
     for change in changes:
         key, value = getattr(change, "key", None), getattr(change, "value", None)
-        key_formula, value_formula = optional_formula(key, draft), optional_formula(value, draft)
-        subject = formula_of(change.subject, draft)
-        settings.append(updates.Setting(change, subject, key_formula, value_formula))
+        key_evaluator, value_evaluator = (
+            optional_evaluator(key, draft),
+            optional_evaluator(value, draft),
+        )
+        subject = evaluator_of(change.subject, draft)
+        settings.append(updates.Setting(change, subject, key_evaluator, value_evaluator))
         slots |= slots_of(change.subject) | (set() if value is None else slots_of(value))
     return updates.Settings(updates.grouped(settings), sorted(slots))
 
 
-def _merge(merge: bound_tree.Merge, draft: Draft) -> None:
+def _merge(merge: bound_tree.Merge, draft: PlanBuilder) -> None:
     search = draft.branch()
     search.rows = 1.0
     plan_graph(merge.graph, search, Demand(), merging=True)
@@ -178,7 +187,7 @@ def _foresight(pipeline: Pipeline) -> Pipeline:
     return beginning if any(operator.stage in _ASKING for operator in beginning) else []
 
 
-def _foreach(foreach: bound_tree.Foreach, draft: Draft) -> None:
+def _foreach(foreach: bound_tree.Foreach, draft: PlanBuilder) -> None:
     """One clause goes row by row anyway; of several, all are done for an item before the next."""
     outer = draft.branch()
     _unwind(foreach.source, foreach.slot, outer)
@@ -197,7 +206,7 @@ def _foreach(foreach: bound_tree.Foreach, draft: Draft) -> None:
     draft.add("Foreach", "", partial(calls.ApplyWrites, calls.Application(outer.subplan(), False)))
 
 
-def _subquery(call: bound_tree.CallSubquery, draft: Draft) -> None:
+def _subquery(call: bound_tree.CallSubquery, draft: PlanBuilder) -> None:
     _query(call.query, inner := draft.branch())
     returns = bool(call.query.columns)
     size = amount_of(call.rows_per_transaction, "IN TRANSACTIONS", draft)
@@ -213,11 +222,11 @@ def _subquery(call: bound_tree.CallSubquery, draft: Draft) -> None:
         draft.add("InTransactions", "", partial(calls.InTransactions, application, size))
 
 
-def _procedure(call: bound_tree.CallProcedure, draft: Draft) -> None:
+def _procedure(call: bound_tree.CallProcedure, draft: PlanBuilder) -> None:
     procedure = call.procedure
     wrapped = procedure.writes or (call.optional and bool(procedure.gives))
     inner = draft.branch() if wrapped else draft
-    arguments = [formula_of(argument, inner) for argument in call.arguments]
+    arguments = [evaluator_of(argument, inner) for argument in call.arguments]
     inner.rows *= LIST_ITEMS if procedure.gives else 1
     stage = partial(calls.Call, procedure, arguments, call.yields)
     inner.add("ProcedureCall", procedure.name, stage, binds=dict(call.yields))
@@ -229,7 +238,7 @@ def _procedure(call: bound_tree.CallProcedure, draft: Draft) -> None:
         _apply("Optional", inner, draft, optional=True)
 
 
-def _nested(nested: bound_tree.Nested, draft: Draft) -> Formula:
+def _nested(nested: bound_tree.Nested, draft: PlanBuilder) -> Evaluator:
     inner, query = draft.branch(), nested.query
     if nested.kind == "COUNT":
         supply = _query(query, inner, Demand(frozenset(), counted=True))

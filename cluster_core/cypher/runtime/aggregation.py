@@ -10,21 +10,21 @@ from typing import Final, NamedTuple
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.functions import Accumulator, Aggregate
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, Row, Rows
-from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Batches, Stage
 from cluster_core.cypher.values import Datum
 
-__all__ = ["Aggregation", "Folding", "Group", "Tally", "Union"]
+__all__ = ["AggregateCall", "Aggregation", "Group", "Tally", "Union"]
 
 _GROUP_BYTES: Final = 300
 _MEMBER_BYTES: Final = 100
 
 
-class Folding(NamedTuple):
+class AggregateCall(NamedTuple):
     """An aggregate that is shown each value."""
 
     function: Aggregate
-    arguments: list[Formula]
+    arguments: list[Evaluator]
     distinct: bool
     start: int
 
@@ -42,7 +42,7 @@ class Union(NamedTuple):
     slot: int
 
 
-Aggregation = Folding | Tally | Union
+Aggregation = AggregateCall | Tally | Union
 
 
 class _Group:
@@ -60,14 +60,14 @@ class Group(Stage):
     gathers = True
     by_row = False
 
-    keys: list[tuple[int, Formula]]
+    keys: list[tuple[int, Evaluator]]
     aggregations: list[tuple[int, Aggregation]]
     groups: dict[Hashable, _Group] = field(default_factory=dict)
 
     async def feed(self, rows: Rows) -> Batches:
         groups = await self._groups_of(rows) if self.keys else [self._group((), ())] * len(rows)
         for place, (_, aggregation) in enumerate(self.aggregations):
-            if isinstance(aggregation, Folding):
+            if isinstance(aggregation, AggregateCall):
                 await self._fold(place, aggregation, groups, rows)
             elif isinstance(aggregation, Union):
                 await self._unite(place, aggregation.slot, groups, rows)
@@ -81,7 +81,7 @@ class Group(Stage):
 
     async def _groups_of(self, rows: Rows) -> list[_Group]:
         run, groups = self.run, []
-        columns = [await formula.column(run, rows) for _, formula in self.keys]
+        columns = [await evaluator.column(run, rows) for _, evaluator in self.keys]
         for values in zip(*columns, strict=True):
             groups.append(self._group(run.key_of(values), values))
             run.work += len(values)
@@ -103,7 +103,9 @@ class Group(Stage):
             self.run.work += 2 + len(group.states)
         return group
 
-    async def _fold(self, place: int, folding: Folding, groups: list[_Group], rows: Rows) -> None:
+    async def _fold(
+        self, place: int, folding: AggregateCall, groups: list[_Group], rows: Rows
+    ) -> None:
         run, holds = self.run, folding.distinct or folding.function.holds_values
         columns = [await argument.column(run, rows) for argument in folding.arguments]
         for group, values in zip(groups, zip(*columns, strict=True), strict=True):
@@ -149,12 +151,12 @@ class Group(Stage):
 
 
 def _start(aggregation: Aggregation) -> Datum:
-    if isinstance(aggregation, Folding):
+    if isinstance(aggregation, AggregateCall):
         return aggregation.function.start()
     return 0 if isinstance(aggregation, Tally) else set()
 
 
 def _result(aggregation: Aggregation, state: Datum) -> Datum:
-    if isinstance(aggregation, Folding):
+    if isinstance(aggregation, AggregateCall):
         return state.result()
     return state if isinstance(aggregation, Tally) else len(state)

@@ -10,11 +10,11 @@ from typing import Final
 
 from cluster_core.cypher.errors import argument_error, type_error
 from cluster_core.cypher.procedures import Procedure
-from cluster_core.cypher.runtime.context import BATCH, Row, Rows, Run
-from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.runtime.context import BATCH, ExecutionContext, Row, Rows
+from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
-    Gathering,
+    BlockingStage,
     Pipeline,
     Stage,
     Subplan,
@@ -40,7 +40,7 @@ class Application:
     optional: bool = False
     foresight: Pipeline = ()
 
-    async def apply(self, run: Run, rows: Rows) -> Batches:
+    async def apply(self, run: ExecutionContext, rows: Rows) -> Batches:
         await foresee(self.foresight, run, rows)
         tag = self.subplan.tag
         answered: set[int] = set()
@@ -72,7 +72,7 @@ class Apply(Stage):
 
 
 @dataclass
-class ApplyWrites(Gathering):
+class ApplyWrites(BlockingStage):
     application: Application
 
     async def finish(self) -> Batches:
@@ -141,7 +141,7 @@ class Union(Stage):
 @dataclass
 class Call(Stage):
     procedure: Procedure
-    arguments: list[Formula]
+    arguments: list[Evaluator]
     yields: list[tuple[int, int]]
 
     async def feed(self, rows: Rows) -> Batches:

@@ -12,13 +12,13 @@ from cluster_core.cypher.functions import FUNCTIONS
 from cluster_core.cypher.ids import refuse_numbers
 from cluster_core.cypher.parser import expressions
 from cluster_core.cypher.parser.expressions import Expression, Labels
-from cluster_core.cypher.runtime.context import BULKY, Row, Run
+from cluster_core.cypher.runtime.context import BULKY, ExecutionContext, Row
 from cluster_core.cypher.values import Datum, Element, Kind, Node, Relationship, kind_of
 from cluster_core.graph.temporal import Duration
 
 __all__ = ["Closure", "closure_of", "reader_of"]
 
-Closure: TypeAlias = Callable[[Row, Run], Datum]
+Closure: TypeAlias = Callable[[Row, ExecutionContext], Datum]
 """Raises Unread where it needs a record."""
 Parts: TypeAlias = Callable[[Expression], Closure]
 
@@ -89,7 +89,7 @@ def _list(expression: expressions.ListOf, part: Parts) -> Closure:
         return _constant(constants)
     items = [part(item) for item in expression.items]
 
-    def made(row: Row, run: Run) -> Datum:
+    def made(row: Row, run: ExecutionContext) -> Datum:
         run.handle(value := [item(row, run) for item in items])
         return value
 
@@ -99,7 +99,7 @@ def _list(expression: expressions.ListOf, part: Parts) -> Closure:
 def _map(expression: expressions.MapOf | expressions.MapProjection, part: Parts) -> Closure:
     entries = list(zip(expression.keys, map(part, expression.values), strict=True))
 
-    def made(row: Row, run: Run) -> Datum:
+    def made(row: Row, run: ExecutionContext) -> Datum:
         run.handle(value := {key: entry(row, run) for key, entry in entries})
         return value
 
@@ -110,7 +110,7 @@ def _map_projection(expression: expressions.MapProjection, part: Parts) -> Closu
     subject, entries = part(expression.subject), _map(expression, part)
     properties = FUNCTIONS["properties"].call
 
-    def projected(row: Row, run: Run) -> Datum:
+    def projected(row: Row, run: ExecutionContext) -> Datum:
         if (whole := subject(row, run)) is None:
             return None
         if not expression.everything:
@@ -124,7 +124,7 @@ def _map_projection(expression: expressions.MapProjection, part: Parts) -> Closu
 def _property(expression: expressions.Property, part: Parts) -> Closure:
     subject, key, start = part(expression.subject), expression.key, expression.start
 
-    def looked_up(row: Row, run: Run) -> Datum:
+    def looked_up(row: Row, run: ExecutionContext) -> Datum:
         value = subject(row, run)
         try:
             if isinstance(value, Element):
@@ -139,7 +139,7 @@ def _property(expression: expressions.Property, part: Parts) -> Closure:
 def _applied(function: Callable[..., Datum], arguments: list[Closure], start: int) -> Closure:
     """For what takes no longer with a large value."""
 
-    def applied(row: Row, run: Run) -> Datum:
+    def applied(row: Row, run: ExecutionContext) -> Datum:
         try:
             return function(*[argument(row, run) for argument in arguments])
         except CypherError as error:
@@ -153,7 +153,7 @@ def _slice(expression: expressions.Slice, part: Parts) -> Closure:
     high = _constant(_LIST_END) if expression.high is None else part(expression.high)
     sliced = _applied(operators.slice_of, [part(expression.subject), low, high], expression.start)
 
-    def counted(row: Row, run: Run) -> Datum:
+    def counted(row: Row, run: ExecutionContext) -> Datum:
         run.handle(value := sliced(row, run))
         return value
 
@@ -167,12 +167,14 @@ def _binary(expression: expressions.Binary, part: Parts) -> Closure:
     if expression.operator == "=~":
         return _matching(left, right, start)
     operate = _BINARY[expression.operator]
-    count = Run.examine if expression.operator in _COMPARISONS else Run.handle
+    count = (
+        ExecutionContext.examine if expression.operator in _COMPARISONS else ExecutionContext.handle
+    )
 
-    def operated(row: Row, run: Run) -> Datum:
+    def operated(row: Row, run: ExecutionContext) -> Datum:
         one, other = left(row, run), right(row, run)
         if type(one) in BULKY:
-            (count if type(other) in BULKY else Run.handle)(run, one)
+            (count if type(other) in BULKY else ExecutionContext.handle)(run, one)
         if type(other) in BULKY:
             run.handle(other)
         try:
@@ -205,7 +207,7 @@ def _id_comparison(expression: IdComparison, part: Parts) -> Closure:
 
     by_id, by_cid = on_pair(None if expression.is_alias else "id"), on_pair("elementid")
 
-    def compared(row: Row, run: Run) -> Datum:
+    def compared(row: Row, run: ExecutionContext) -> Datum:
         value = other(row, run)
         pair = [subject(row, run), value]
         if not run.world.integer_ids:
@@ -225,7 +227,7 @@ def _nested(expression: Expression) -> Closure:
 
 
 def _matching(left: Closure, right: Closure, start: int) -> Closure:
-    def matches(row: Row, run: Run) -> Datum:
+    def matches(row: Row, run: ExecutionContext) -> Datum:
         text, pattern = left(row, run), right(row, run)
         if type(text) is not str or type(pattern) is not str:
             return None
@@ -243,7 +245,7 @@ def _matching(left: Closure, right: Closure, start: int) -> Closure:
 def _membership(left: Closure, right: Closure, start: int) -> Closure:
     """Row after row looks into the same long list: that becomes a set."""
 
-    def is_in(row: Row, run: Run) -> Datum:
+    def is_in(row: Row, run: ExecutionContext) -> Datum:
         value, items = left(row, run), right(row, run)
         if type(items) is list and len(items) > _SHORT_LIST and type(value) in _HASHED:
             members = run.members_of(items, is_in)
@@ -262,7 +264,7 @@ def _connective(expression: expressions.Connective, part: Parts) -> Closure:
     operands, start = [part(operand) for operand in expression.operands], expression.start
     deciding = {"AND": False, "OR": True}.get(expression.operator)
 
-    def connected(row: Row, run: Run) -> Datum:
+    def connected(row: Row, run: ExecutionContext) -> Datum:
         outcome: bool | None = deciding is False
         for operand in operands:
             value = operand(row, run)
@@ -286,10 +288,10 @@ def _call(expression: expressions.Call, part: Parts) -> Closure:
         return _coalesce(arguments)
     if expression.name in _AT_ONCE:
         return _applied(call, arguments, start)
-    count = Run.examine if function.by_item else Run.handle
+    count = ExecutionContext.examine if function.by_item else ExecutionContext.handle
     work = _TEMPORAL_WORK if function.gives in Kind.TEMPORAL else 2
 
-    def called(row: Row, run: Run) -> Datum:
+    def called(row: Row, run: ExecutionContext) -> Datum:
         values = [argument(row, run) for argument in arguments]
         for value in values:
             if type(value) in BULKY:
@@ -307,7 +309,7 @@ def _call(expression: expressions.Call, part: Parts) -> Closure:
 
 
 def _coalesce(arguments: list[Closure]) -> Closure:
-    def first(row: Row, run: Run) -> Datum:
+    def first(row: Row, run: ExecutionContext) -> Datum:
         for argument in arguments:
             if (value := argument(row, run)) is not None:
                 return value
@@ -322,7 +324,7 @@ def _case(expression: expressions.Case, part: Parts) -> Closure:
     branches = list(zip(conditions, results, strict=True))
     otherwise = _constant(None) if expression.otherwise is None else part(expression.otherwise)
 
-    def chosen(row: Row, run: Run) -> Datum:
+    def chosen(row: Row, run: ExecutionContext) -> Datum:
         for condition, result in branches:
             if operators.truth(condition(row, run)):
                 return result(row, run)
@@ -334,7 +336,7 @@ def _case(expression: expressions.Case, part: Parts) -> Closure:
 def _has_labels(expression: expressions.HasLabels, part: Parts) -> Closure:
     subject, holds = part(expression.subject), _label_test(expression.labels)
 
-    def labelled(row: Row, run: Run) -> Datum:
+    def labelled(row: Row, run: ExecutionContext) -> Datum:
         value = subject(row, run)
         if type(value) is Node:
             return holds(value.current_labels())

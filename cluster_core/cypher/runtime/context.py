@@ -14,8 +14,8 @@ from typing import Final, TypeAlias
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.cypher.comparison import equivalence_key
-from cluster_core.cypher.functions import World
-from cluster_core.cypher.governor import CLAIM_BYTES, Commons
+from cluster_core.cypher.functions import FunctionContext
+from cluster_core.cypher.governor import CLAIM_BYTES, ResourceGovernor
 from cluster_core.cypher.sizes import ITEM_BYTES, weight
 from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
@@ -42,7 +42,7 @@ WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))
 
 
 @dataclass(slots=True)
-class Spent:
+class ResourceUsage:
     """What ``PROFILE`` tells of an operator."""
 
     rows: int = 0
@@ -56,29 +56,29 @@ class _Seen:
     members: frozenset[Hashable] | None = None
 
 
-class Run:
+class ExecutionContext:
     def __init__(
         self,
         store: Store,
         parameters: Mapping[str, Datum],
-        world: World,
-        commons: Commons,
+        world: FunctionContext,
+        governor: ResourceGovernor,
         limits: LimitConfig,
     ) -> None:
         self.store = store
         self.parameters = parameters
         self.world = world
-        self.turns = commons.turns
+        self.turns = governor.turns
         self.limits = limits
         self.work = 0
         """Since the last pause."""
         self.kept_bytes = 0
         self.passing_bytes = 0
-        self._commons = commons
+        self._governor = governor
         self._claimed_bytes = 0
         self._held_unread: set[int] = set()
         """The ``id`` of elements that are kept, and grow when they are read."""
-        self.profile: dict[object, Spent] | None = None
+        self.profile: dict[object, ResourceUsage] | None = None
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
         """For each ``=~`` the one that it saw last."""
@@ -147,11 +147,11 @@ class Run:
                 "the statement holds too much in memory: filter before it sorts, groups or writes",
             )
         if (more := held - self._claimed_bytes) > CLAIM_BYTES:
-            self._commons.claim(more, self.limits)
+            self._governor.claim(more, self.limits)
             self._claimed_bytes = held
 
     def close(self) -> None:
-        self._commons.release(self._claimed_bytes)
+        self._governor.release(self._claimed_bytes)
 
     async def load(self, values: Iterable[Datum]) -> None:
         """Read those of ``values`` that are unread elements."""

@@ -22,28 +22,28 @@ from cluster_core.cypher.runtime.context import (
     BULKY,
     PAUSE_AFTER,
     READ_WORK,
+    ExecutionContext,
     Row,
     Rows,
-    Run,
     row_bytes,
 )
 from cluster_core.cypher.runtime.pipeline import Subplan
 from cluster_core.cypher.sizes import require_room, weight
-from cluster_core.cypher.values import Datum, Element, Unread, kind_of
+from cluster_core.cypher.values import Datum, Element, NotLoaded, kind_of
 
 _ERROR_WORK: Final = 20
 _LAZY_RANGE: Final = replace(FUNCTIONS["range"], body=integers).call
 
 
-class Formula(ABC):
+class Evaluator(ABC):
     @abstractmethod
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         """Its value for each row."""
 
-    async def value(self, run: Run, row: Row) -> Datum:
+    async def value(self, run: ExecutionContext, row: Row) -> Datum:
         return (await self.column(run, [row]))[0]
 
-    async def outcomes(self, run: Run, rows: Rows) -> list[Datum]:
+    async def outcomes(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         """Like :meth:`column`, but a row whose evaluation fails gets its CypherError as value."""
         try:
             return await self.column(run, rows)
@@ -53,23 +53,23 @@ class Formula(ABC):
                 return [error]
         return [(await self.outcomes(run, [row]))[0] for row in rows]
 
-    async def truths(self, run: Run, rows: Rows) -> list[bool | None]:
+    async def truths(self, run: ExecutionContext, rows: Rows) -> list[bool | None]:
         return list(map(truth, await self.column(run, rows)))
 
-    async def filter(self, run: Run, rows: Rows) -> Rows:
+    async def filter(self, run: ExecutionContext, rows: Rows) -> Rows:
         truths = await self.column(run, rows)
         return [row for row, it in zip(rows, truths, strict=True) if it is True or truth(it)]
 
 
 @dataclass(frozen=True, slots=True)
-class Plain(Formula):
+class Plain(Evaluator):
     closure: Closure
     size: int = 1
     """How many expressions it consists of."""
     makes: bool = False
     """Its values may be new, and take memory."""
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         closure, work, makes = self.closure, 1 + self.size // 4, self.makes
         values: list[Datum] = []
         unread: dict[int, Element] = {}
@@ -78,7 +78,7 @@ class Plain(Formula):
         for row in rows:
             try:
                 value = closure(row, run)
-            except Unread as missing:
+            except NotLoaded as missing:
                 value, unread[len(values)] = None, missing.element
             values.append(value)
             if makes and type(value) in BULKY:
@@ -91,7 +91,7 @@ class Plain(Formula):
         return values
 
     async def _again(
-        self, run: Run, rows: Rows, values: list[Datum], unread: dict[int, Element]
+        self, run: ExecutionContext, rows: Rows, values: list[Datum], unread: dict[int, Element]
     ) -> dict[int, Element]:
         """Read what was missed, and try those rows again; they may miss something else."""
         await run.load(unread.values())
@@ -100,7 +100,7 @@ class Plain(Formula):
         for index, element in unread.items():
             try:
                 value = values[index] = self.closure(rows[index], run)
-            except Unread as missing:
+            except NotLoaded as missing:
                 value, still[index] = None, missing.element
             assert still.get(index) is not element
             if self.makes and type(value) in BULKY:
@@ -112,40 +112,42 @@ class Plain(Formula):
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared(Formula):
+class Prepared(Evaluator):
     """Some of its parts are computed first, into slots of their own."""
 
-    parts: list[tuple[int, Formula]]
-    rest: Formula
+    parts: list[tuple[int, Evaluator]]
+    rest: Evaluator
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         await assign(self.parts, run, rows)
         return await self.rest.column(run, rows)
 
 
-async def assign(assignments: list[tuple[int, Formula]], run: Run, rows: Rows) -> None:
-    for slot, formula in assignments:
-        for row, value in zip(rows, await formula.column(run, rows), strict=True):
+async def assign(
+    assignments: list[tuple[int, Evaluator]], run: ExecutionContext, rows: Rows
+) -> None:
+    for slot, evaluator in assignments:
+        for row, value in zip(rows, await evaluator.column(run, rows), strict=True):
             row[slot] = value
 
 
 @dataclass(frozen=True, slots=True)
-class Range(Formula):
+class Range(Evaluator):
     """``range()`` that is unwound: no list is made, so it may be of any length."""
 
-    arguments: Formula
+    arguments: Evaluator
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         return [_LAZY_RANGE(*arguments) for arguments in await self.arguments.column(run, rows)]
 
 
 @dataclass(frozen=True, slots=True)
-class Choice(Formula):
+class Choice(Evaluator):
     """``CASE``: a result is computed only for the rows that take it."""
 
-    branches: list[tuple[Formula, Formula]]
+    branches: list[tuple[Evaluator, Evaluator]]
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         values: list[Datum] = [None] * len(rows)
         undecided = list(range(len(rows)))
         for condition, result in self.branches:
@@ -159,13 +161,13 @@ class Choice(Formula):
 
 
 @dataclass(frozen=True, slots=True)
-class ShortCircuit(Formula):
+class ShortCircuit(Evaluator):
     """``AND`` or ``OR``: an operand is computed only for the rows that are still open."""
 
-    operands: list[Formula]
+    operands: list[Evaluator]
     deciding: bool
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         values: list[Datum] = [not self.deciding] * len(rows)
         undecided = list(range(len(rows)))
         for operand in self.operands:
@@ -178,11 +180,11 @@ class ShortCircuit(Formula):
 
 
 @dataclass(frozen=True, slots=True)
-class Loop(Formula):
-    source: Formula
+class Loop(Evaluator):
+    source: Evaluator
     slot: int
 
-    async def lists(self, run: Run, rows: Rows) -> list[list[Datum] | None]:
+    async def lists(self, run: ExecutionContext, rows: Rows) -> list[list[Datum] | None]:
         lists = await self.source.column(run, rows)
         for items in lists:
             if items is not None and type(items) is not list:
@@ -190,7 +192,7 @@ class Loop(Formula):
         return lists
 
     async def turns(
-        self, run: Run, rows: Rows, lists: list[list[Datum] | None]
+        self, run: ExecutionContext, rows: Rows, lists: list[list[Datum] | None]
     ) -> AsyncGenerator[tuple[list[int], Rows], None]:
         """A row for each item, in batches, and the index of the row that each is of."""
         owners: list[int] = []
@@ -213,7 +215,7 @@ class Loop(Formula):
 class _Lists:
     """A list for each row, as they grow."""
 
-    def __init__(self, run: Run, count: int) -> None:
+    def __init__(self, run: ExecutionContext, count: int) -> None:
         self.run = run
         self.lists: list[list[Datum]] = [[] for _ in range(count)]
         self.sizes = [0] * count
@@ -241,10 +243,10 @@ class _Lists:
 
 @dataclass(frozen=True, slots=True)
 class Comprehension(Loop):
-    condition: Formula | None
-    result: Formula
+    condition: Evaluator | None
+    result: Evaluator
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         lists, made = await self.lists(run, rows), _Lists(run, len(rows))
         async with aclosing(self.turns(run, rows, lists)) as batches:
             async for all_owners, all_turns in batches:
@@ -261,9 +263,9 @@ class Comprehension(Loop):
 @dataclass(frozen=True, slots=True)
 class Quantifier(Loop):
     name: str
-    condition: Formula
+    condition: Evaluator
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         lists = await self.lists(run, rows)
         counts = [{True: 0, False: 0, None: 0} for _ in rows]
         async with aclosing(self.turns(run, rows, lists)) as batches:
@@ -284,10 +286,10 @@ class Quantifier(Loop):
 @dataclass(frozen=True, slots=True)
 class Reduce(Loop):
     accumulator: int
-    initial: Formula
-    step: Formula
+    initial: Evaluator
+    step: Evaluator
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         lists = await self.lists(run, rows)
         await assign([(self.accumulator, self.initial)], run, rows)
         going = [(row, items) for row, items in zip(rows, lists, strict=True) if items]
@@ -309,10 +311,10 @@ class Reduce(Loop):
 
 
 @dataclass(frozen=True, slots=True)
-class Exists(Formula):
+class Exists(Evaluator):
     subplan: Subplan
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         found: set[int] = set()
         async with aclosing(self.subplan.flow(run, rows)) as batches:
             async for batch in batches:
@@ -323,12 +325,12 @@ class Exists(Formula):
 
 
 @dataclass(frozen=True, slots=True)
-class Count(Formula):
+class Count(Evaluator):
     subplan: Subplan
     times: int | None
     """The slot that says for how many rows one stands."""
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         counts = [0] * len(rows)
         async with aclosing(self.subplan.flow(run, rows)) as batches:
             async for batch in batches:
@@ -338,12 +340,12 @@ class Count(Formula):
 
 
 @dataclass(frozen=True, slots=True)
-class Collect(Formula):
+class Collect(Evaluator):
     subplan: Subplan
     slot: int
     only_first: bool
 
-    async def column(self, run: Run, rows: Rows) -> list[Datum]:
+    async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         made = _Lists(run, len(rows))
         async with aclosing(self.subplan.flow(run, rows)) as batches:
             async for batch in batches:

@@ -11,13 +11,13 @@ from typing import Final
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.binder.bound_tree import NamedPath
 from cluster_core.cypher.errors import type_error
-from cluster_core.cypher.runtime.context import BATCH, READ_WORK, Row, Rows, Run
+from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
 from cluster_core.cypher.runtime.hops import (
     HOPS_AT_A_TIME,
     ID_BYTES_IN_SET,
     OPPOSITE,
     Hop,
-    Way,
+    HopSpec,
     hops_of,
     key_of,
     relationship_of,
@@ -35,7 +35,7 @@ _HOPS_PER_PAIR: Final = 100
 
 @dataclass
 class Expand(Stage):
-    way: Way
+    way: HopSpec
 
     async def feed(self, rows: Rows) -> Batches:
         way = self.way
@@ -77,7 +77,7 @@ class Expand(Stage):
 class Connect(Stage):
     """The relationships between two nodes that are known."""
 
-    way: Way
+    way: HopSpec
     by_pairs: bool
     """Ask for nothing but the pairs: a statement that writes must hold all that it has read."""
 
@@ -136,7 +136,7 @@ class Connect(Stage):
 class Degree(Stage):
     """The last hop of a count: it says for how many relationships each row stands."""
 
-    way: Way
+    way: HopSpec
     times: int
 
     async def feed(self, rows: Rows) -> Batches:
@@ -158,7 +158,7 @@ class Degree(Stage):
 class FarEnds(Stage):
     """The last hop of a count of different nodes: their ids, as a set in the far slot."""
 
-    way: Way
+    way: HopSpec
     all_in_one: bool
     """There are no groups, so one row can have the ends of all."""
     error_slot: int | None
@@ -213,7 +213,7 @@ class FarEnds(Stage):
 class Ends(Stage):
     """The relationship is known, or the list of them: its ends are bound, or compared."""
 
-    way: Way
+    way: HopSpec
     near_is_known: bool
     is_list: bool
 
@@ -278,7 +278,7 @@ class MakePaths(Stage):
         yield rows
 
 
-async def make_paths(paths: list[NamedPath], run: Run, rows: Rows) -> None:
+async def make_paths(paths: list[NamedPath], run: ExecutionContext, rows: Rows) -> None:
     for path in paths:
         for row in rows:
             relationships: list[Relationship] = []

@@ -10,8 +10,8 @@ from typing import Final, TypeAlias
 
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.errors import type_error
-from cluster_core.cypher.runtime.context import READ_WORK, Row, Rows, Run
-from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.runtime.context import READ_WORK, ExecutionContext, Row, Rows
+from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.values import Datum, Node, Relationship, kind_of
 from cluster_core.scan.plan import Direction
 
@@ -26,7 +26,7 @@ ID_BYTES_IN_SET: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Way:
+class HopSpec:
     """A link of a pattern, from the end that is known."""
 
     near: int
@@ -43,7 +43,7 @@ class Way:
     """From right to left."""
     least: int = 1
     most: int | None = 1
-    each: tuple[tuple[int, Formula], ...] = ()
+    each: tuple[tuple[int, Evaluator], ...] = ()
 
     def walked(self, row: Row) -> set[bytes]:
         """The keys of ``others``."""
@@ -88,7 +88,7 @@ def _refuse_unless_null(value: Datum) -> bool:
     return False
 
 
-def relationship_of(run: Run, near: Node, far: Node, hop: Hop) -> Relationship:
+def relationship_of(run: ExecutionContext, near: Node, far: Node, hop: Hop) -> Relationship:
     _, edge, type_, outward = hop
     if outward:
         return run.store.relationship(edge, type_, near, far)
@@ -96,7 +96,7 @@ def relationship_of(run: Run, near: Node, far: Node, hop: Hop) -> Relationship:
 
 
 async def hops_of(
-    run: Run,
+    run: ExecutionContext,
     nodes: Iterable[EntityId],
     direction: Direction,
     types: tuple[str, ...] | None,

@@ -16,7 +16,15 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final, TypeAlias, TypeVar
 
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.runtime.context import BATCH, PAUSE_AFTER, Row, Rows, Run, Spent, row_bytes
+from cluster_core.cypher.runtime.context import (
+    BATCH,
+    PAUSE_AFTER,
+    ExecutionContext,
+    ResourceUsage,
+    Row,
+    Rows,
+    row_bytes,
+)
 from cluster_core.cypher.sizes import ITEM_BYTES
 
 Batches: TypeAlias = AsyncGenerator[Rows, None]
@@ -31,7 +39,7 @@ class Stage:
     by_row: ClassVar[bool] = True
     """What it does with a row does not depend on the others."""
 
-    run: Run
+    run: ExecutionContext
     seed: Row
     """The row with which the pipeline began."""
     satisfied: bool = False
@@ -55,7 +63,7 @@ class Stage:
 
 
 @dataclass(kw_only=True)
-class Gathering(Stage):
+class BlockingStage(Stage):
     """Has all rows before it does anything."""
 
     gathers = True
@@ -105,7 +113,7 @@ class Operator:
 Pipeline: TypeAlias = Sequence[Operator]
 
 
-async def flow(pipeline: Pipeline, run: Run, rows: Rows) -> Batches:
+async def flow(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> Batches:
     """What becomes of ``rows``, in batches that are not empty. To be closed."""
     if not pipeline:
         yield rows
@@ -154,13 +162,16 @@ async def _close(stack: list[tuple[int, Batches, int]]) -> None:
 
 
 async def _profiled(
-    batches: Batches, run: Run, profile: dict[object, Spent], operator: Operator
+    batches: Batches,
+    run: ExecutionContext,
+    profile: dict[object, ResourceUsage],
+    operator: Operator,
 ) -> Rows | None:
     def unclaimed() -> int:  # operators inside of this one claim theirs first
         return run.store.scanned - profile[None].scanned
 
-    profile.setdefault(None, Spent())
-    spent, before = profile.setdefault(operator, Spent()), unclaimed()
+    profile.setdefault(None, ResourceUsage())
+    spent, before = profile.setdefault(operator, ResourceUsage()), unclaimed()
     batch = await anext(batches, None)
     scanned = unclaimed() - before
     profile[None].scanned += scanned
@@ -169,7 +180,7 @@ async def _profiled(
     return batch
 
 
-async def foresee(pipeline: Pipeline, run: Run, rows: Rows) -> None:
+async def foresee(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> None:
     """Run it for nothing but that the store remembers what it has read."""
     if pipeline and len(rows) > 1:
         profile, run.profile = run.profile, None
@@ -190,7 +201,7 @@ class Subplan:
     together: bool
     """All rows go through at once, so that they share their reads."""
 
-    async def flow(self, run: Run, rows: Rows) -> Batches:
+    async def flow(self, run: ExecutionContext, rows: Rows) -> Batches:
         """``rows`` stay as they are."""
         for start in range(0, len(rows), size := BATCH if self.together else 1):
             copies = [row.copy() for row in rows[start : start + size]]

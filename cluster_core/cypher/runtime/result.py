@@ -8,8 +8,8 @@ from typing import Final
 from cluster_core.cypher.runtime.context import (
     PAUSE_AFTER,
     WITH_ELEMENTS,
+    ExecutionContext,
     Rows,
-    Run,
     elements_in,
     size_of,
 )
@@ -17,13 +17,13 @@ from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.values import Element
 from cluster_core.errors import TooLarge
 
-__all__ = ["Answer"]
+__all__ = ["ResultBuffer"]
 
 _SMALL: Final = frozenset((type(None), bool, int, float))
 
 
-class Answer:
-    def __init__(self, run: Run, slots: list[int], *, may_be_cut: bool) -> None:
+class ResultBuffer:
+    def __init__(self, run: ExecutionContext, slots: list[int], *, may_be_cut: bool) -> None:
         self._run = run
         self._slots = slots
         self._may_be_cut = may_be_cut

@@ -13,8 +13,8 @@ from cluster_core.cypher.comparison import sort_key
 from cluster_core.cypher.errors import CypherError
 from cluster_core.cypher.operators import truth
 from cluster_core.cypher.runtime.context import BATCH, BULKY, PAUSE_AFTER, Row, Rows, row_bytes
-from cluster_core.cypher.runtime.evaluators import Formula, assign
-from cluster_core.cypher.runtime.pipeline import Batches, Gathering, Stage
+from cluster_core.cypher.runtime.evaluators import Evaluator, assign
+from cluster_core.cypher.runtime.pipeline import Batches, BlockingStage, Stage
 from cluster_core.cypher.values import Datum, kind_of
 
 _KEY_BYTES: Final = 120
@@ -24,7 +24,7 @@ _TOP_MAX: Final = 5_000
 
 @dataclass
 class Filter(Stage):
-    condition: Formula
+    condition: Evaluator
 
     async def feed(self, rows: Rows) -> Batches:
         yield await self.condition.filter(self.run, rows)
@@ -39,7 +39,7 @@ class PatternFilter(Stage):
     raised only if the row becomes a complete match.
     """
 
-    conditions: list[Formula]
+    conditions: list[Evaluator]
     error_slot: int
     last: bool
     """The rows that pass are complete matches."""
@@ -62,7 +62,7 @@ class PatternFilter(Stage):
 
 @dataclass
 class Project(Stage):
-    values: list[tuple[int, Formula]]
+    values: list[tuple[int, Evaluator]]
 
     async def feed(self, rows: Rows) -> Batches:
         await assign(self.values, self.run, rows)
@@ -71,7 +71,7 @@ class Project(Stage):
 
 @dataclass
 class Unwind(Stage):
-    source: Formula
+    source: Evaluator
     slot: int
 
     async def feed(self, rows: Rows) -> Batches:
@@ -113,12 +113,12 @@ class Distinct(Stage):
 class Amount:
     """A number of rows, as ``SKIP`` and ``LIMIT`` say it."""
 
-    formula: Formula
+    evaluator: Evaluator
     who: str
     start: int
 
     async def of(self, stage: Stage) -> int:
-        amount = await self.formula.value(stage.run, stage.seed)
+        amount = await self.evaluator.value(stage.run, stage.seed)
         if type(amount) is int and amount >= 0:
             return amount
         if type(amount) is int:
@@ -170,11 +170,11 @@ class _Reversed:
 
 
 @dataclass
-class Sort(Gathering):
+class Sort(BlockingStage):
     """``ORDER BY`` with its ``SKIP`` and ``LIMIT``. Each batch is sorted by itself and they are
     merged in the end, so that it can pause. Equal rows keep their order."""
 
-    keys: list[tuple[Formula, bool]]
+    keys: list[tuple[Evaluator, bool]]
     skip: Amount | None
     limit: Amount | None
     presorted: int | None
@@ -206,10 +206,10 @@ class Sort(Gathering):
     def _descending(self) -> bool:
         return self.keys[0][1]
 
-    async def _column(self, formula: Formula, descending: bool, rows: Rows) -> list[Any]:
+    async def _column(self, evaluator: Evaluator, descending: bool, rows: Rows) -> list[Any]:
         run, keys = self.run, []
         self.keep(_KEY_BYTES * len(rows))
-        for value in await formula.column(run, rows):
+        for value in await evaluator.column(run, rows):
             if type(value) in BULKY:
                 self.keep(run.examine(value) * (1 if type(value) is str else 3))
                 if run.work > PAUSE_AFTER:

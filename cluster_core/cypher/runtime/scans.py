@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 from cluster_core.common.types import Digest
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.ids import as_integer_id, refuse_numbers
-from cluster_core.cypher.runtime.context import BATCH, READ_WORK, Row, Rows, Run
-from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.runtime.context import BATCH, READ_WORK, ExecutionContext, Row, Rows
+from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Batches, Stage
 from cluster_core.cypher.sizes import ITEM_BYTES
 from cluster_core.cypher.store import Of, Search
@@ -36,26 +36,26 @@ class Pushed(NamedTuple):
 
     property: str
     operator: Operator
-    value: Formula | None
+    value: Evaluator | None
     per_row: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Sought:
+class ScanSpec:
     of: Of
     labels: tuple[str, ...]
     conditions: list[Pushed]
 
-    async def search(self, run: Run, rows: Rows) -> tuple[Search | None, bool]:
+    async def search(self, run: ExecutionContext, rows: Rows) -> tuple[Search | None, bool]:
         """What finds at least all that any of ``rows`` wants, None if that is nothing; and whether
         it finds no more than that."""
         comparisons: list[Where] = []
         literals = pushed_bytes = 0
         await run.spend(10 * READ_WORK)  # every partition is asked
-        for name, operator, formula, per_row in self.conditions:
+        for name, operator, evaluator, per_row in self.conditions:
             if per_row and len(rows) > 1:
                 continue
-            value = True if formula is None else (await formula.outcomes(run, rows[:1]))[0]
+            value = True if evaluator is None else (await evaluator.outcomes(run, rows[:1]))[0]
             if isinstance(value, CypherError):
                 continue  # the filter after the search raises it, if there is a match
             if value is None:
@@ -105,7 +105,7 @@ def paired(slot: int, found: Iterable[tuple[Row, Iterable[Datum]]]) -> Iterator[
 @dataclass
 class Scan(Stage):
     slot: int
-    sought: Sought
+    sought: ScanSpec
     first: int
     row_by_row: bool
     """An index finds what each row wants."""
@@ -156,8 +156,8 @@ class CountScan(Stage):
     """Says for how many elements each row stands. The store counts, if it means the same."""
 
     slot: int
-    sought: Sought
-    condition: Formula | None
+    sought: ScanSpec
+    condition: Evaluator | None
     times: int
 
     async def feed(self, rows: Rows) -> Batches:
@@ -186,7 +186,7 @@ class Seek(Stage):
     slot: int
     labels: tuple[str, ...]
     names: tuple[str, ...]
-    values: list[Formula]
+    values: list[Evaluator]
 
     async def feed(self, rows: Rows) -> Batches:
         run = self.run
@@ -227,7 +227,7 @@ class ByCid(Stage):
 
     slot: int
     of: Of
-    cids: Formula
+    cids: Evaluator
     several: bool
     by_id: bool
 

@@ -13,7 +13,7 @@ from cluster_core.cypher.runtime.context import PAUSE_AFTER, Row, Rows
 from cluster_core.cypher.runtime.hops import OPPOSITE, Hop, key_of, relationship_of
 from cluster_core.cypher.runtime.pipeline import Batches, Pipeline, batched, flow
 from cluster_core.cypher.runtime.scans import paired
-from cluster_core.cypher.runtime.var_length import Walking
+from cluster_core.cypher.runtime.var_length import TrailSearch
 from cluster_core.cypher.values import Relationship
 from cluster_core.scan.plan import Direction
 
@@ -53,7 +53,7 @@ class _Side:
 
 
 @dataclass
-class Shortest(Walking):
+class Shortest(TrailSearch):
     """Searches breadth first from both ends. Where the whole path has to pass a test, and none of
     the shortest does, it tries all trails, length by length."""
 

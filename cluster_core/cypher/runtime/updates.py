@@ -11,12 +11,12 @@ from cluster_core.cypher.binder.bound_tree import NamedPath, NewNode, NewRelatio
 from cluster_core.cypher.errors import CypherError, type_error
 from cluster_core.cypher.operators import stored
 from cluster_core.cypher.parser.clauses import Change, SetLabels, SetProperty
-from cluster_core.cypher.runtime.context import Row, Rows, Run, elements_in, size_of
-from cluster_core.cypher.runtime.evaluators import Formula
+from cluster_core.cypher.runtime.context import ExecutionContext, Row, Rows, elements_in, size_of
+from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.expand import make_paths
 from cluster_core.cypher.runtime.pipeline import (
     Batches,
-    Gathering,
+    BlockingStage,
     Pipeline,
     batched,
     flow,
@@ -30,13 +30,13 @@ _CHANGE_WORK: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class Creation:
-    elements: list[tuple[NewNode | NewRelationship, Formula | None]]
+    elements: list[tuple[NewNode | NewRelationship, Evaluator | None]]
     paths: list[NamedPath]
     merging: bool
 
-    async def apply(self, run: Run, rows: Rows) -> None:
-        for element, formula in self.elements:
-            maps = [{}] * len(rows) if formula is None else await formula.column(run, rows)
+    async def apply(self, run: ExecutionContext, rows: Rows) -> None:
+        for element, evaluator in self.elements:
+            maps = [{}] * len(rows) if evaluator is None else await evaluator.column(run, rows)
             for row, properties in zip(rows, maps, strict=True):
                 try:
                     row[element.slot] = self._made(run, element, row, properties)
@@ -45,7 +45,9 @@ class Creation:
                 await run.spend(_CHANGE_WORK)
         await make_paths(self.paths, run, rows)
 
-    def _made(self, run: Run, new: NewNode | NewRelationship, row: Row, given: Datum) -> Element:
+    def _made(
+        self, run: ExecutionContext, new: NewNode | NewRelationship, row: Row, given: Datum
+    ) -> Element:
         properties = _storable(run, given)
         if self.merging and any(map(_has_null, properties.values())):
             sentence = (
@@ -68,7 +70,7 @@ def _has_null(value: Value) -> bool:
     return value is None or (type(value) is list and None in value)
 
 
-def _storable(run: Run, properties: Datum) -> dict[str, Value]:
+def _storable(run: ExecutionContext, properties: Datum) -> dict[str, Value]:
     if type(properties) is not dict:
         found = "null" if properties is None else kind_of(properties)
         raise type_error(f"properties are given as a map, not as {found}")
@@ -78,9 +80,9 @@ def _storable(run: Run, properties: Datum) -> dict[str, Value]:
 
 class Setting(NamedTuple):
     change: Change
-    subject: Formula
-    key: Formula | None
-    value: Formula | None
+    subject: Evaluator
+    key: Evaluator | None
+    value: Evaluator | None
 
 
 def grouped(settings: list[Setting]) -> list[list[Setting]]:
@@ -108,7 +110,7 @@ class Settings:
     slots: list[int]
     """Those that it mentions: their records are read for all rows at once."""
 
-    async def apply(self, run: Run, rows: Rows) -> None:
+    async def apply(self, run: ExecutionContext, rows: Rows) -> None:
         await run.load(row[slot] for row in rows for slot in self.slots)
         for row in rows:
             passing = run.passing_bytes
@@ -121,7 +123,7 @@ class Settings:
             run.passing_bytes = passing
 
 
-async def _set(group: list[Setting], run: Run, row: Row) -> None:
+async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
     first = group[0]
     change, subject = first.change, await first.subject.value(run, row)
     if subject is None:
@@ -143,7 +145,7 @@ async def _set(group: list[Setting], run: Run, row: Row) -> None:
         run.store.set_properties(subject, _storable(run, properties), replace=change.replace)
 
 
-async def _assigned(group: list[Setting], run: Run, row: Row) -> dict[str, Value]:
+async def _assigned(group: list[Setting], run: ExecutionContext, row: Row) -> dict[str, Value]:
     """Evaluate property assignments without writing. The last value for a key wins."""
     properties: dict[str, Value] = {}
     for setting in group:
@@ -159,7 +161,7 @@ async def _assigned(group: list[Setting], run: Run, row: Row) -> dict[str, Value
 
 
 @dataclass
-class Write(Gathering):
+class Write(BlockingStage):
     """``CREATE``, ``SET`` and ``REMOVE``."""
 
     action: Creation | Settings
@@ -174,8 +176,8 @@ class Write(Gathering):
 
 
 @dataclass
-class Delete(Gathering):
-    targets: list[Formula]
+class Delete(BlockingStage):
+    targets: list[Evaluator]
     detach: bool
 
     async def finish(self) -> Batches:
@@ -198,7 +200,7 @@ def _deletable(value: Datum) -> list[Element]:
 
 
 @dataclass
-class Merge(Gathering):
+class Merge(BlockingStage):
     """Row by row, for each sees what those before it have made."""
 
     search: Pipeline

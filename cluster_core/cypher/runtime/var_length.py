@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from cluster_core.common.types import EntityId
 from cluster_core.cypher.runtime.context import PAUSE_AFTER, READ_WORK, Row, Rows
-from cluster_core.cypher.runtime.hops import ID_BYTES_IN_SET, Hop, Way, hops_of, relationship_of
+from cluster_core.cypher.runtime.hops import ID_BYTES_IN_SET, Hop, HopSpec, hops_of, relationship_of
 from cluster_core.cypher.runtime.pipeline import Batches, Stage, batched
 from cluster_core.cypher.runtime.scans import paired
 from cluster_core.cypher.values import Node, Relationship
@@ -43,10 +43,10 @@ class Trail(NamedTuple):
 
 
 @dataclass
-class Walking(Stage):
+class TrailSearch(Stage):
     """A stage that goes from node to node, and remembers what it has read."""
 
-    way: Way
+    way: HopSpec
     known: dict[tuple[Direction, EntityId], list[Hop]] = field(default_factory=dict, kw_only=True)
     known_hops: int = field(default=0, kw_only=True)
 
@@ -142,7 +142,7 @@ class Walking(Stage):
 
 
 @dataclass
-class Trails(Walking):
+class Trails(TrailSearch):
     async def feed(self, rows: Rows) -> Batches:
         way = self.way
         if way.most is not None and way.most < way.least:
@@ -160,7 +160,7 @@ class Reach(Stage):
     counts. The node of the beginning is an end if a cycle leads back to it.
     """
 
-    way: Way
+    way: HopSpec
     without_beginning: bool
     as_set: bool
     """One row, with the ids of all ends in the slot of the far node."""

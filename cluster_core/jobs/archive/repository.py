@@ -30,9 +30,9 @@ from cluster_core.jobs.archive.manifests import (
     encode_job,
     encode_manifest,
 )
-from cluster_core.jobs.archive.segments import PACKED_BYTES_MAX, Page, decode_page
+from cluster_core.jobs.archive.segments import PACKED_BYTES_MAX, Segment, decode_page
 
-__all__ = ["Catalogue", "Shelf", "time_of"]
+__all__ = ["BackupRepository", "Catalogue", "time_of"]
 
 JOB: Final = "job.json"
 MANIFEST: Final = "backup.json"
@@ -73,7 +73,7 @@ class Catalogue(NamedTuple):
         return [one.span.folder for one in expired(self.backups, before)] + given_up
 
 
-class Shelf:
+class BackupRepository:
     """See the module. All methods raise TargetFailed."""
 
     def __init__(self, target: Target) -> None:
@@ -141,7 +141,7 @@ class Shelf:
             raise BackupDamaged(f"{MANIFEST} is that of {manifest.span.folder}")
         return manifest
 
-    async def page(self, span: Span, name: Digest) -> Page:
+    async def page(self, span: Span, name: Digest) -> Segment:
         """Raises BackupDamaged, also for one that has times outside of ``span``."""
         packed = await self.target.get(f"{span.folder}/{_file(name)}", PACKED_BYTES_MAX)
         if packed is None:

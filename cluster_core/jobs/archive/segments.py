@@ -39,10 +39,10 @@ __all__ = [
     "PACKED_BYTES_MAX",
     "PAGE_BYTES_MAX",
     "PAGE_ROWS_MAX",
-    "Firsts",
-    "Page",
-    "PageDraft",
+    "FirstVersionBatch",
     "RequestKey",
+    "Segment",
+    "SegmentBuilder",
     "decode_firsts",
     "decode_page",
     "encode_page",
@@ -87,7 +87,7 @@ class RequestKey(msgspec.Struct, array_like=True, frozen=True, gc=False):
         return timestamp
 
 
-class Page(msgspec.Struct, frozen=True):
+class Segment(msgspec.Struct, frozen=True):
     """The rows of one entity are in the order of their times, from page to page too."""
 
     rows: list[Row] = []
@@ -97,7 +97,7 @@ class Page(msgspec.Struct, frozen=True):
         return len(self.rows) + len(self.keys)
 
 
-class Firsts(NamedTuple):
+class FirstVersionBatch(NamedTuple):
     """Rows that are first versions, without an object for each."""
 
     names: list[Digest]
@@ -105,7 +105,7 @@ class Firsts(NamedTuple):
     written: list[Timestamp]
 
     @classmethod
-    def among(cls, rows: list[Row]) -> tuple[Firsts, list[Row]]:
+    def among(cls, rows: list[Row]) -> tuple[FirstVersionBatch, list[Row]]:
         """And the other rows."""
         own = [row for row in rows if row.version == row.entity]
         names, blocks = [row.entity for row in own], [row.block for row in own]
@@ -116,19 +116,19 @@ class Firsts(NamedTuple):
         name, written = self.names[place], self.written[place]
         return Row(name, name, written, written, self.blocks[place])
 
-    def parts(self, bytes_max: int) -> Iterator[Firsts]:
+    def parts(self, bytes_max: int) -> Iterator[FirstVersionBatch]:
         """Whose blocks have no more, on average."""
         count = len(self.names) // (sum(map(len, self.blocks)) // bytes_max + 1) + 1
         for begin in range(0, len(self.names), count):
             some = slice(begin, begin + count)
-            yield Firsts(self.names[some], self.blocks[some], self.written[some])
+            yield FirstVersionBatch(self.names[some], self.blocks[some], self.written[some])
 
 
-class PageDraft:
+class SegmentBuilder:
     """A page that is being filled."""
 
     def __init__(self, rows_max: int = PAGE_ROWS_MAX) -> None:
-        self.page = Page()
+        self.page = Segment()
         self._rows_max = rows_max
         self._root_bytes = 0
         self._block_bytes = 0
@@ -186,7 +186,7 @@ _USUAL_PLACES: Final = _usual_places()
 # Writing.
 
 
-def encode_page(page: Page) -> tuple[Digest, bytes]:
+def encode_page(page: Segment) -> tuple[Digest, bytes]:
     """Its name, and its bytes. The same page always has the same name."""
     assert len(page) <= PAGE_ROWS_MAX
     root = _root_of(page.keys, len(page.rows), b"".join(map(_listed, page.rows)))
@@ -275,7 +275,7 @@ class _Root(msgspec.Struct, frozen=True):
     rows: Annotated[list[_Listed], Meta(max_length=PAGE_ROWS_MAX)]
 
 
-def decode_page(packed: bytes, name: Digest | None = None) -> Page:
+def decode_page(packed: bytes, name: Digest | None = None) -> Segment:
     """The page in ``packed``, which must be the one with ``name``. Every block has its hash; what
     is in one, :func:`~cluster_core.jobs.archive.rows.content_of` tells. Raises BackupDamaged."""
     try:
@@ -285,7 +285,7 @@ def decode_page(packed: bytes, name: Digest | None = None) -> Page:
         raise BackupDamaged(f"{which} is damaged: {str(error)[:200]}") from None
 
 
-def decode_firsts(packed: bytes, at: Timestamp) -> Firsts:
+def decode_firsts(packed: bytes, at: Timestamp) -> FirstVersionBatch:
     """As :func:`decode_page`, in half the time, of one that must have nothing but first versions
     that were written ``at`` one time."""
     with suppress(*_UNREADABLE):
@@ -298,7 +298,7 @@ def decode_firsts(packed: bytes, at: Timestamp) -> Firsts:
             and blocks[0] == _root_of_firsts(names[1:], at)
             and unpacked.startswith(archive([], roots=names[:1]))
         ):
-            return Firsts(names[1:], blocks[1:], [at] * (len(names) - 1))
+            return FirstVersionBatch(names[1:], blocks[1:], [at] * (len(names) - 1))
     decode_page(packed)  # says what is damaged
     raise BackupDamaged("a page of a first load has first versions, all of its as_of")
 
@@ -313,7 +313,7 @@ def _unpacked(packed: bytes) -> bytes:
     return unpacked
 
 
-def _decoded(unpacked: bytes, name: Digest | None) -> Page:
+def _decoded(unpacked: bytes, name: Digest | None) -> Segment:
     blocks = archived_blocks(unpacked)
     digest, encoded = next(blocks, (b"", b""))
     if sha256(encoded).digest() != digest or name not in (None, digest):
@@ -331,7 +331,7 @@ def _decoded(unpacked: bytes, name: Digest | None) -> Page:
     return page
 
 
-def _usual_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Page | None:
+def _usual_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Segment | None:
     """None for any other, also for a damaged one: the long way says what is wrong with that."""
     found = _USUAL_ROOT.fullmatch(encoded)
     if found is None:
@@ -350,16 +350,16 @@ def _usual_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Page 
         if digest == version == sha256(block).digest()
         and (created == written or (created < written and version != entity))
     ]
-    return Page(rows) if len(rows) == count else None
+    return Segment(rows) if len(rows) == count else None
 
 
-def _any_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Page:
+def _any_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Segment:
     require_tame(encoded)  # libipld makes room for all that each list in a list says it has
     root = msgspec.convert(decode_dag_cbor(encoded), _Root, builtin_types=(bytes,))
     rows = [_row(listed, blocks) for listed in root.rows]
     if any(decode_remembered(key.entry).transaction for key in root.keys):
         raise ValueError("it has an answer that is not decided")
-    return Page(rows, root.keys)
+    return Segment(rows, root.keys)
 
 
 def _row(listed: _Listed, blocks: Iterator[tuple[Digest, bytes]]) -> Row:

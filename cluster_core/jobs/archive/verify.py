@@ -22,9 +22,9 @@ from cluster_core.errors import BackupDamaged
 from cluster_core.graph.cid import cid_text
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.manifests import Manifest
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, added, content_of, hash_of, home_of, sum_of
-from cluster_core.jobs.archive.segments import Page
+from cluster_core.jobs.archive.segments import Segment
 
 __all__ = ["Verified", "verify"]
 
@@ -70,20 +70,20 @@ class _Graph:
 
 
 async def verify(
-    shelf: Shelf, chain: Chain, on_rows: Callable[[int], None] = lambda rows: None
+    repository: BackupRepository, chain: Chain, on_rows: Callable[[int], None] = lambda rows: None
 ) -> Verified:
     """``on_rows`` hears how many more were looked at. Raises BackupDamaged, TargetFailed."""
     graph = _Graph()
     for manifest in chain.backups:
         try:
-            await _take(shelf, manifest, chain.as_of, graph, on_rows)
+            await _take(repository, manifest, chain.as_of, graph, on_rows)
         except BackupDamaged as error:
             raise BackupDamaged(f"in {manifest.span.folder}, {error.detail}") from None
     return graph.verified()
 
 
 async def _take(
-    shelf: Shelf,
+    repository: BackupRepository,
     manifest: Manifest,
     as_of: Timestamp,
     graph: _Graph,
@@ -91,7 +91,7 @@ async def _take(
 ) -> None:
     count, rows = manifest.partition_count, 0
     sums = [0] * count
-    async with aclosing(_pages(shelf, manifest)) as pages:
+    async with aclosing(_pages(repository, manifest)) as pages:
         async for page in pages:
             for row in page.rows:
                 ends = row.ends if row.version is None else content_of(row).ends
@@ -107,11 +107,11 @@ async def _take(
         raise BackupDamaged(f"there are {rows} rows instead of {manifest.rows}")
 
 
-async def _pages(shelf: Shelf, manifest: Manifest) -> AsyncGenerator[Page, None]:
-    asked: deque[asyncio.Future[Page]] = deque()
+async def _pages(repository: BackupRepository, manifest: Manifest) -> AsyncGenerator[Segment, None]:
+    asked: deque[asyncio.Future[Segment]] = deque()
     try:
         for name in manifest.pages:
-            asked.append(asyncio.ensure_future(shelf.page(manifest.span, name)))
+            asked.append(asyncio.ensure_future(repository.page(manifest.span, name)))
             if len(asked) > AHEAD:
                 yield await asked.popleft()
         while asked:

@@ -12,7 +12,7 @@ import msgspec
 from cluster_core.catalog.api_keys import ApiKey
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Looks
+from cluster_core.common.deadlines import Ticker
 from cluster_core.common.hlc import HybridClock, format_timestamp
 from cluster_core.common.ports import Engine
 from cluster_core.common.status import BackupJobStatus
@@ -30,14 +30,14 @@ from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.job_status import job_status, news_of
 from cluster_core.jobs.backup.job_table import JobTable
-from cluster_core.jobs.backup.jobs import Job, Wish
+from cluster_core.jobs.backup.jobs import BackupRequest, Job
 from cluster_core.jobs.backup.pins import Pins
-from cluster_core.jobs.backup.runner import Means, Running
-from cluster_core.jobs.backup.segment_reader import POSITION_BYTES_MAX, PageReading, Step
+from cluster_core.jobs.backup.runner import BackupRunner, RunnerContext
+from cluster_core.jobs.backup.segment_reader import POSITION_BYTES_MAX, SegmentReader, Step
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 
 __all__ = ["ArchivePage", "Backups"]
 
@@ -68,7 +68,7 @@ class Backups:
     def __init__(
         self,
         *,
-        founding: Founding,
+        initial_cluster: InitialCluster,
         meta: MetaGroup,
         router: Router,
         closed: ClosedTimestamps,
@@ -81,14 +81,16 @@ class Backups:
         is_full: Callable[[], bool],
         publish: Callable[[EventType, NodeId, str], None],
     ) -> None:
-        self._count = founding.partition_count
-        self.pins = Pins(meta, router, clock, config, founding, is_full)
-        self._table = JobTable(meta, self.pins, clock, config.backup, founding, self._look_at_jobs)
-        self._means = Means(
-            cluster_id=founding.cluster_id,
+        self._count = initial_cluster.partition_count
+        self.pins = Pins(meta, router, clock, config, initial_cluster, is_full)
+        self._table = JobTable(
+            meta, self.pins, clock, config.backup, initial_cluster, self._look_at_jobs
+        )
+        self._means = RunnerContext(
+            cluster_id=initial_cluster.cluster_id,
             table=self._table,
             pins=self.pins,
-            reading=PageReading(router, closed, engine, targets, config, steady_s),
+            reading=SegmentReader(router, closed, engine, targets, config, steady_s),
             router=router,
             targets=targets,
             clock=clock,
@@ -105,7 +107,7 @@ class Backups:
 
     # What administrators ask.
 
-    async def ask(self, wish: Wish, deadline: Callable[[], float]) -> BackupJobStatus:
+    async def ask(self, wish: BackupRequest, deadline: Callable[[], float]) -> BackupJobStatus:
         """See :meth:`~cluster_core.cluster.KotobaCluster.back_up`. A new target is looked at first,
         so that a misspelt one gets no job; ``deadline`` is asked when it has answered."""
         wish.check()
@@ -175,7 +177,7 @@ class Backups:
 
     async def run(self) -> None:
         """Until cancelled."""
-        looks = Looks(LOOK_EVERY_S)
+        looks = Ticker(LOOK_EVERY_S)
         try:
             async with asyncio.TaskGroup() as self._tasks:
                 while True:
@@ -210,7 +212,7 @@ class Backups:
 
     async def _run_job(self, led: Evaluation, job_id: str) -> None:
         try:
-            await Running(self._means, led, job_id).run()
+            await BackupRunner(self._means, led, job_id).run()
         except KotobaError as error:
             log.debug("the job %s, next time: %s", job_id, error.detail)
         except Exception:

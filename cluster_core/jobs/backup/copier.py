@@ -30,10 +30,10 @@ from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.backup.job_table import Copied
 from cluster_core.jobs.backup.jobs import Job
-from cluster_core.jobs.backup.segment_reader import PageReading, Piece, Step
+from cluster_core.jobs.backup.segment_reader import Piece, SegmentReader, Step
 from cluster_core.replication.router import Router
 
-__all__ = ["AGAIN_S", "STEP_S", "STEP_S_MAX", "Copying", "Patience"]
+__all__ = ["AGAIN_S", "STEP_S", "STEP_S_MAX", "BackupCopier", "RetryBudget"]
 
 STEP_S: Final = 15.0
 """For a step, at first: so long a lost frame holds up its partition. That a node is gone is known
@@ -50,7 +50,7 @@ PER_NODE: Final = 2
 """Partitions at a time: while one waits for the target, the other is read."""
 
 
-class Patience:
+class RetryBudget:
     """With a cluster that lacks something it never ends; with all else after ``seconds``."""
 
     def __init__(self, seconds: float) -> None:
@@ -66,12 +66,12 @@ class Patience:
             raise error
 
 
-class Copying:
+class BackupCopier:
     """See the module. It goes on from ``copied``, and keeps that up to date."""
 
     def __init__(
         self,
-        reading: PageReading,
+        reading: SegmentReader,
         router: Router,
         job: Job,
         span: Span,
@@ -107,7 +107,7 @@ class Copying:
                 self.troubles.pop(partition, None)
 
     async def _insist(self, step: Step) -> Piece:
-        patience = Patience(self._patience_s)
+        patience = RetryBudget(self._patience_s)
         while True:
             try:
                 return await self._by_any(step)

@@ -20,12 +20,12 @@ from cluster_core.common.types import META_GROUP, Digest, NodeId, Timestamp
 from cluster_core.errors import KotobaError, NoLeader, NotFound, TooLarge
 from cluster_core.graph.values import invalid
 from cluster_core.jobs.archive.manifests import Span
-from cluster_core.jobs.backup.jobs import Job, Wish
+from cluster_core.jobs.backup.jobs import BackupRequest, Job
 from cluster_core.jobs.backup.pins import OF_BACKUPS, Pin, Pins
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 
 __all__ = ["JOBS_MAX", "Copied", "JobTable"]
 
@@ -51,7 +51,7 @@ class Copied(msgspec.Struct, array_like=True, frozen=True):
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_job: Final = msgspec.msgpack.Decoder(Job).decode
 _decode_jobs: Final = msgspec.msgpack.Decoder(dict[str, Job]).decode
-_decode_wish: Final = msgspec.msgpack.Decoder(Wish).decode
+_decode_wish: Final = msgspec.msgpack.Decoder(BackupRequest).decode
 _decode_copied: Final = msgspec.msgpack.Decoder(Copied).decode
 
 
@@ -64,15 +64,15 @@ class JobTable:
         pins: Pins,
         clock: HybridClock,
         config: BackupConfig,
-        founding: Founding,
+        initial_cluster: InitialCluster,
         on_change: Callable[[], None],
     ) -> None:
         self._meta = meta
         self._pins = pins
         self._clock = clock
         self._config = config
-        self._cluster = founding.cluster_id
-        self._partitions = range(founding.partition_count)
+        self._cluster = initial_cluster.cluster_id
+        self._partitions = range(initial_cluster.partition_count)
         self._on_change = on_change
         meta.serve("backup.ask", self._serve_ask)
         meta.serve("backup.stop", self._serve_stop)
@@ -80,7 +80,7 @@ class JobTable:
 
     # At any node.
 
-    async def ask(self, wish: Wish, deadline: float) -> Job:
+    async def ask(self, wish: BackupRequest, deadline: float) -> Job:
         return _decode_job(await self._meta.ask("backup.ask", _encode(wish), deadline))
 
     async def stop(self, job_id: str, deadline: float) -> Job:
@@ -224,7 +224,7 @@ class JobTable:
         return now + max(LEASE_INTERVALS * interval, self._config.lease_ms << COUNTER_BITS)
 
 
-def _granted(wish: Wish, jobs: dict[str, Job], now: Timestamp) -> Job:
+def _granted(wish: BackupRequest, jobs: dict[str, Job], now: Timestamp) -> Job:
     if wish.after is not None and wish.after >= now:
         raise invalid([{"where": "after", "why": "is in the future"}])
     job = next((one for one in jobs.values() if one.target == wish.target), None)

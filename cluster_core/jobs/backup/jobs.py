@@ -24,7 +24,7 @@ from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.backup.throttle import SHARE_MIN, Share
 
-__all__ = ["EVERY_S_MAX", "Backup", "ChainEnd", "Job", "Wish"]
+__all__ = ["EVERY_S_MAX", "Backup", "BackupRequest", "ChainEnd", "Job"]
 
 ENDED_KEPT: Final = 10
 """Of a job, to be looked at."""
@@ -37,7 +37,7 @@ EVERY_S_MAX: Final = 366 * 86_400
 _Every = Annotated[int, Meta(ge=1, le=EVERY_S_MAX)]
 
 
-class Wish(msgspec.Struct, array_like=True, frozen=True):
+class BackupRequest(msgspec.Struct, array_like=True, frozen=True):
     """What an administrator asks for; see :meth:`~cluster_core.cluster.KotobaCluster.back_up`."""
 
     target: str
@@ -136,7 +136,7 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
             return last.ended + _of_s(min(self.every_s, AGAIN_AFTER_S))
         return last.asked + _of_s(self.every_s)
 
-    def asked(self, wish: Wish, now: Timestamp) -> Job:
+    def asked(self, wish: BackupRequest, now: Timestamp) -> Job:
         """With one more backup, which may wait behind a scheduled one, but for no other. A schedule
         stays unless another is given. Raises AlreadyExists."""
         waiting = [one for one in self.backups if one.ended is None and not one.scheduled]

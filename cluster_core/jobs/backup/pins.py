@@ -41,7 +41,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.waiters import unheeded
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 
 __all__ = [
     "LEASE_S_MAX",
@@ -108,20 +108,20 @@ class Pins:
         router: Router,
         clock: HybridClock,
         config: ClusterConfig,
-        founding: Founding,
+        initial_cluster: InitialCluster,
         is_full: Callable[[], bool],
     ) -> None:
         self._meta = meta
         self._router = router
         self._clock = clock
         self._config = config
-        self._cluster = founding.cluster_id
-        self._groups = range(1, founding.partition_count + 1)
+        self._cluster = initial_cluster.cluster_id
+        self._groups = range(1, initial_cluster.partition_count + 1)
         self._is_full = is_full
         meta.serve("pins.put", self._serve_put)
         meta.serve("pins.remove", self._serve_remove)
         meta.serve("pins.table", self._serve_table)
-        router.mesh.handle("pins.hold", self._serve_hold)
+        router.rpc.handle("pins.hold", self._serve_hold)
 
     # What administrators ask.
 
@@ -260,7 +260,7 @@ class Pins:
             async def ask(node: NodeId) -> bytes:
                 if node == self._router.node_id:
                     return await self._serve_hold(node, body)
-                return await self._router.mesh.request(node, "pins.hold", body, deadline=deadline)
+                return await self._router.rpc.request(node, "pins.hold", body, deadline=deadline)
 
             return await self._router.at_leader(group, deadline, ask)
 

@@ -26,17 +26,17 @@ from cluster_core.common.types import Timestamp, name_of
 from cluster_core.errors import BackupDamaged, HistoryLost, KotobaError, OutcomeUnknown, RetryError
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
-from cluster_core.jobs.backup.copier import AGAIN_S, STEP_S, Copying, Patience
+from cluster_core.jobs.backup.copier import AGAIN_S, STEP_S, BackupCopier, RetryBudget
 from cluster_core.jobs.backup.job_table import Copied, JobTable
 from cluster_core.jobs.backup.jobs import Backup, Job
 from cluster_core.jobs.backup.pins import Pins, collected
-from cluster_core.jobs.backup.segment_reader import PageReading, Step
+from cluster_core.jobs.backup.segment_reader import SegmentReader, Step
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router
 
-__all__ = ["Means", "Running"]
+__all__ = ["BackupRunner", "RunnerContext"]
 
 log = logging.getLogger("kotoba.backup")
 
@@ -47,13 +47,13 @@ NOTE_EVERY_S: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Means:
+class RunnerContext:
     """What all jobs of a node work with."""
 
     cluster_id: str
     table: JobTable
     pins: Pins
-    reading: PageReading
+    reading: SegmentReader
     router: Router
     targets: Targets
     clock: HybridClock
@@ -61,10 +61,10 @@ class Means:
     api_keys: Callable[[float], Awaitable[tuple[ApiKey, ...]]]
 
 
-class Running:
+class BackupRunner:
     """See the module; for the leadership that began with ``led``."""
 
-    def __init__(self, means: Means, led: Evaluation, id: str) -> None:
+    def __init__(self, means: RunnerContext, led: Evaluation, id: str) -> None:
         self._means = means
         self._led = led
         self._id = id
@@ -86,13 +86,13 @@ class Running:
                 raise HistoryLost("the cluster is being restored")
             if backup.span is not None and backup.span.cluster != self._means.cluster_id:
                 raise HistoryLost("the cluster was recovered from a loss meanwhile")
-            shelf = Shelf(self._means.targets.open(job.target))
+            repository = BackupRepository(self._means.targets.open(job.target))
             if backup.state == "queued":
                 await self._change(Job.started)
             elif backup.span is None:
-                await self._plan(job, backup, shelf)
+                await self._plan(job, backup, repository)
             else:
-                manifest = await self._write(job, backup, backup.span, shelf)
+                manifest = await self._write(job, backup, backup.span, repository)
                 await self._change(lambda job, now: job.finished(manifest, now, node))
                 log.info("%s/%s is whole: %d rows", job.target, backup.span.folder, manifest.rows)
         except (RetryError, OutcomeUnknown) as error:
@@ -120,7 +120,7 @@ class Running:
 
     # Starting.
 
-    async def _plan(self, job: Job, backup: Backup, shelf: Shelf) -> None:
+    async def _plan(self, job: Job, backup: Backup, repository: BackupRepository) -> None:
         means = self._means
         kept_since = await means.pins.hold(means.pins.newest(self._led), self._deadline())
         # The meta group opens after a restore before the partitions do.
@@ -131,8 +131,8 @@ class Running:
         may_go_on = (
             chain is not None
             and chain.last.upto >= kept_since
-            and await _has(shelf, chain.last)
-            and await _has(shelf, chain.full)
+            and await _has(repository, chain.last)
+            and await _has(repository, chain.full)
         )
         await self._change(
             lambda job, now: job.noted(detail=None).planned(
@@ -142,14 +142,18 @@ class Running:
 
     # Copying.
 
-    async def _write(self, job: Job, backup: Backup, span: Span, shelf: Shelf) -> Manifest:
+    async def _write(
+        self, job: Job, backup: Backup, span: Span, repository: BackupRepository
+    ) -> Manifest:
         """A target that fails at once was most likely misspelt: who asked hears of it at once."""
-        patience = Patience(self._patience_s if backup.rows or backup.partitions_done else 0)
-        await self._insist(patience, lambda: self._begin(job, span, shelf))
+        patience = RetryBudget(self._patience_s if backup.rows or backup.partitions_done else 0)
+        await self._insist(patience, lambda: self._begin(job, span, repository))
         copied = await self._copy(job, span)
-        return await self._insist(Patience(self._patience_s), lambda: self._end(copied, shelf))
+        return await self._insist(
+            RetryBudget(self._patience_s), lambda: self._end(copied, repository)
+        )
 
-    async def _insist(self, patience: Patience, act: Callable[[], Awaitable[_T]]) -> _T:
+    async def _insist(self, patience: RetryBudget, act: Callable[[], Awaitable[_T]]) -> _T:
         while True:
             try:
                 return await act()
@@ -158,9 +162,9 @@ class Running:
                 await self._note(error.detail)
             await asyncio.sleep(AGAIN_S)
 
-    async def _begin(self, job: Job, span: Span, shelf: Shelf) -> None:
+    async def _begin(self, job: Job, span: Span, repository: BackupRepository) -> None:
         """Three folders of one name on three machines would hold a third each."""
-        await shelf.begin(span)
+        await repository.begin(span)
         reading, look = self._means.reading, Step("look", span, job.target, job.share)
         for node in reading.nodes():
             with suppress(RetryError, OutcomeUnknown):  # it looks before its first page
@@ -169,7 +173,7 @@ class Running:
     async def _copy(self, job: Job, span: Span) -> list[Copied]:
         means = self._means
         noted = means.table.copied(self._led, self._id, span)
-        copying = Copying(means.reading, means.router, job, span, [*noted], self._patience_s)
+        copying = BackupCopier(means.reading, means.router, job, span, [*noted], self._patience_s)
         work = asyncio.ensure_future(copying.run())
         try:
             told = None
@@ -198,10 +202,10 @@ class Running:
         new = {partition: one for partition, one in enumerate(copied) if one != noted[partition]}
         await self._means.table.change(self._led, self._id, change, new)
 
-    async def _end(self, copied: list[Copied], shelf: Shelf) -> Manifest:
+    async def _end(self, copied: list[Copied], repository: BackupRepository) -> Manifest:
         """Who led before may have come as far, with other pages: then his backup is the one."""
         span = copied[0].span
-        manifest = await shelf.manifest(span.folder)
+        manifest = await repository.manifest(span.folder)
         if manifest is None:
             manifest = Manifest(
                 span=span,
@@ -213,7 +217,7 @@ class Running:
                 indexes=_indexes(self._led, span.upto),
                 api_keys=tuple(map(_archived, await self._means.api_keys(self._deadline()))),
             )
-            await shelf.finish(manifest)
+            await repository.finish(manifest)
         return manifest
 
     @property
@@ -224,9 +228,9 @@ class Running:
         return in_ms(self._means.config.limits.timeout_ms)
 
 
-async def _has(shelf: Shelf, span: Span) -> bool:
+async def _has(repository: BackupRepository, span: Span) -> bool:
     try:
-        return await shelf.manifest(span.folder) is not None
+        return await repository.manifest(span.folder) is not None
     except BackupDamaged:
         return False
 

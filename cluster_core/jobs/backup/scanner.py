@@ -27,13 +27,13 @@ from cluster_core.jobs.archive.segments import RequestKey
 from cluster_core.replication.evaluation import timed_since
 from cluster_core.storage import keys, mvcc
 from cluster_core.txn.idempotency import (
-    Remembered,
+    IdempotencyRecord,
     decode_remembered,
     encode_remembered,
     remembered_key,
 )
 
-__all__ = ["Found", "Scanning"]
+__all__ = ["BackupScanner", "Found"]
 
 Found = tuple[bytes, Sequence[Row], Sequence[RequestKey]]
 """The position behind a pair that was looked at, and what came of that: mostly one row, or none."""
@@ -45,7 +45,7 @@ _UNTIMED: Final = b"\xff"
 """Before the positions of an increment that has to look through all requests: these come last."""
 
 
-class Scanning:
+class BackupScanner:
     """Of one partition. Deletions of the last ``recent_ms`` belong to a full backup."""
 
     def __init__(self, engine: Engine, partition: int, span: Span, recent_ms: int) -> None:
@@ -100,7 +100,9 @@ class Scanning:
             return []
         found = [self._key(name, replace(entry, transaction=b""))]
         if len(name) > NONCE_BYTES:
-            found.append(self._key(name[:NONCE_BYTES], Remembered(entry.fingerprint, [], upto)))
+            found.append(
+                self._key(name[:NONCE_BYTES], IdempotencyRecord(entry.fingerprint, [], upto))
+            )
         return found
 
     def rows(self, position: bytes, until: bytes | None = None) -> Iterator[Found]:
@@ -177,10 +179,10 @@ class Scanning:
                 if table == keys.ANSWER and name[:NONCE_BYTES] != batch:
                     # The entry that leads to them is renewed with each: it may be above the end.
                     batch = name[:NONCE_BYTES]
-                    found.append(self._key(batch, Remembered(entry.fingerprint, [], upto)))
+                    found.append(self._key(batch, IdempotencyRecord(entry.fingerprint, [], upto)))
             yield key[_GROUP_BYTES:] + b"\0", (), found
 
-    def _key(self, name: bytes, entry: Remembered) -> RequestKey:
+    def _key(self, name: bytes, entry: IdempotencyRecord) -> RequestKey:
         return RequestKey(self._partition, name, encode_remembered(entry))
 
 

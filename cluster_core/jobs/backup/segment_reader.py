@@ -21,19 +21,19 @@ from cluster_core.common.ports import Engine
 from cluster_core.common.types import Digest, NodeId, Partition, group_of, name_of
 from cluster_core.errors import BackupDamaged, InternalError, KotobaError, TargetFailed, Unavailable
 from cluster_core.jobs.archive.manifests import Span
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import added, sum_of
-from cluster_core.jobs.archive.segments import Page, PageDraft, encode_page
+from cluster_core.jobs.archive.segments import Segment, SegmentBuilder, encode_page
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.pins import collected
-from cluster_core.jobs.backup.scanner import Found, Scanning
-from cluster_core.jobs.backup.throttle import Pace, Share
+from cluster_core.jobs.backup.scanner import BackupScanner, Found
+from cluster_core.jobs.backup.throttle import Share, Throttle
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import decoded
 
-__all__ = ["POSITION_BYTES_MAX", "PageReading", "Piece", "Step"]
+__all__ = ["POSITION_BYTES_MAX", "Piece", "SegmentReader", "Step"]
 
 log = logging.getLogger("kotoba.backup")
 
@@ -89,15 +89,15 @@ _decode_piece: Final = msgspec.msgpack.Decoder(Piece).decode
 class _Desk:
     """What this node has of its work for one target."""
 
-    def __init__(self, shelf: Shelf | None, pace: Pace) -> None:
-        self.shelf = shelf
+    def __init__(self, repository: BackupRepository | None, pace: Throttle) -> None:
+        self.repository = repository
         self.pace = pace
         self.room = asyncio.Semaphore(AT_ONCE)
         self.shared: Span | None = None
         """Whose beginning it has found there."""
 
 
-class PageReading:
+class SegmentReader:
     """See the module."""
 
     def __init__(
@@ -116,7 +116,7 @@ class PageReading:
         self._config = config
         self._steady_s = steady_s
         self._desks: dict[str, _Desk] = {}
-        router.mesh.handle("backup.step", self._serve, cancellable=True)
+        router.rpc.handle("backup.step", self._serve, cancellable=True)
 
     def readers(self, partition: int) -> list[NodeId]:
         """The nodes in reach that are to have a replica of it."""
@@ -125,14 +125,14 @@ class PageReading:
 
     def nodes(self) -> list[NodeId]:
         """All in reach."""
-        return [self._router.node_id, *sorted(self._router.mesh.peers)]
+        return [self._router.node_id, *sorted(self._router.rpc.peers)]
 
     async def ask(self, node: NodeId, step: Step, deadline: float) -> Piece:
         """Raises HistoryCollected, TargetFailed, BackupDamaged for a replica that is,
         InvalidRequest for a target that ``node`` may not use; and what may pass."""
         if node != self._router.node_id:
-            mesh = self._router.mesh
-            answer = await mesh.request(node, "backup.step", _encode(step), deadline=deadline)
+            rpc = self._router.rpc
+            answer = await rpc.request(node, "backup.step", _encode(step), deadline=deadline)
             return decoded(answer, _decode_piece)
         try:
             async with asyncio.timeout_at(deadline):
@@ -150,67 +150,73 @@ class PageReading:
         return _encode(await self._take(_decode_step(body)))
 
     async def _take(self, step: Step) -> Piece:
-        desk = self._desk(step.target)
+        cypher_history = self._cypher_history(step.target)
         try:
-            if step.wanted in ("look", "write") and desk.shelf and desk.shared != step.span:
-                await desk.shelf.require_shared(step.span)
-                desk.shared = step.span
+            if (
+                step.wanted in ("look", "write")
+                and cypher_history.repository
+                and cypher_history.shared != step.span
+            ):
+                await cypher_history.repository.require_shared(step.span)
+                cypher_history.shared = step.span
             if step.wanted == "look":
                 return Piece()
-            async with desk.room:
-                return await (self._sum if step.wanted == "sum" else self._page)(step, desk)
+            async with cypher_history.room:
+                return await (self._sum if step.wanted == "sum" else self._page)(
+                    step, cypher_history
+                )
         except (BackupDamaged, TargetFailed) as error:
             log.warning("a backup is held up here: %s", error)
             raise type(error)(f"at {name_of(self._router.node_id)}, {error.detail}") from None
 
-    def _desk(self, target: str) -> _Desk:
+    def _cypher_history(self, target: str) -> _Desk:
         if target not in self._desks:
-            shelf = Shelf(self._targets.open(target)) if target else None
+            repository = BackupRepository(self._targets.open(target)) if target else None
             if len(self._desks) == DESKS_MAX:
                 del self._desks[next(iter(self._desks))]
-            self._desks[target] = _Desk(shelf, Pace(self._steady_s))
+            self._desks[target] = _Desk(repository, Throttle(self._steady_s))
         return self._desks[target]
 
-    async def _page(self, step: Step, desk: _Desk) -> Piece:
-        draft = PageDraft(self._config.backup.page_rows)
-        position = await self._read(step, desk, draft)
+    async def _page(self, step: Step, cypher_history: _Desk) -> Piece:
+        draft = SegmentBuilder(self._config.backup.page_rows)
+        position = await self._read(step, cypher_history, draft)
         page = draft.page
-        async with desk.pace.turn(step.share):
+        async with cypher_history.pace.turn(step.share):
             total = _sum_of(page)
             name, packed = encode_page(page)
         if step.wanted == "send":
             return Piece(
                 total, position, name if page else None, len(page.rows), len(packed), packed
             )
-        if not page or desk.shelf is None:
+        if not page or cypher_history.repository is None:
             return Piece(total, position)
-        await desk.shelf.put_page(step.span, name, packed)
+        await cypher_history.repository.put_page(step.span, name, packed)
         return Piece(total, position, name, len(page.rows), len(packed))
 
-    async def _sum(self, step: Step, desk: _Desk) -> Piece:
+    async def _sum(self, step: Step, cypher_history: _Desk) -> Piece:
         """A page's worth at a time: what differs here may be any number of rows."""
         total, position = 0, step.position
         while True:
-            draft = PageDraft(self._config.backup.page_rows)
-            reached = await self._read(replace(step, position=position), desk, draft)
-            async with desk.pace.turn(step.share):
+            draft = SegmentBuilder(self._config.backup.page_rows)
+            reached = await self._read(replace(step, position=position), cypher_history, draft)
+            async with cypher_history.pace.turn(step.share):
                 total = added(total, sum_of(draft.page.rows))
             if reached is None:
                 return Piece(total.to_bytes(32, "big"))
             position = reached
 
-    async def _read(self, step: Step, desk: _Desk, draft: PageDraft) -> bytes | None:
+    async def _read(self, step: Step, cypher_history: _Desk, draft: SegmentBuilder) -> bytes | None:
         """Fill ``draft``; the position behind it, None at the end."""
         replica = await self._closed_replica(step)
         recent_ms = self._config.replication.dedupe_retention_ms
-        scanning = Scanning(self._engine, step.partition, step.span, recent_ms)
+        scanning = BackupScanner(self._engine, step.partition, step.span, recent_ms)
         found = (
             scanning.rows(step.position, step.until)
             if step.wanted == "sum"
             else (scanning.by_time if step.by_time else scanning.everything)(step.position)
         )
         try:
-            return await _fill(draft, found, desk.pace, step.share, replica)
+            return await _fill(draft, found, cypher_history.pace, step.share, replica)
         finally:
             _require_kept(replica, step.span)  # also what explains why something was missing
 
@@ -239,7 +245,7 @@ class PageReading:
 
 
 async def _fill(
-    draft: PageDraft, found: Iterator[Found], pace: Pace, share: float, replica: Replica
+    draft: SegmentBuilder, found: Iterator[Found], pace: Throttle, share: float, replica: Replica
 ) -> bytes | None:
     looked = 0
     while True:
@@ -270,5 +276,5 @@ def _require_kept(replica: Replica, span: Span) -> None:
         raise collected(replica.kept_since)
 
 
-def _sum_of(page: Page) -> bytes:
+def _sum_of(page: Segment) -> bytes:
     return sum_of(page.rows).to_bytes(32, "big")

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-__all__ = ["SHARE_MIN", "Pace", "Share"]
+__all__ = ["SHARE_MIN", "Share", "Throttle"]
 
 TURN_S: Final = 0.002
 """So long a request may wait for it, as for a query."""
@@ -22,7 +22,7 @@ SHARE_MIN: Final = 0.01
 Share = Annotated[float, Meta(ge=SHARE_MIN, le=1.0)]
 
 
-class Pace:
+class Throttle:
     """All who take turns at one have the share together."""
 
     def __init__(self, steady_s: Callable[[], float]) -> None:

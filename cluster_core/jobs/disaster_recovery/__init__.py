@@ -10,7 +10,7 @@ stopped:
 3. Each survivor's store is *rewritten* as the plan says, by one write that is there or not
    (``rewrite.py``). Then it starts as ever.
 
-What comes of it is a :class:`~cluster_core.topology.membership.bootstrap.Founding` like any other, of the
+What comes of it is a :class:`~cluster_core.topology.membership.bootstrap.InitialCluster` like any other, of the
 survivors alone. All that was ever told apart by a number goes on above the highest that any of them
 has seen: replica ids, terms, indexes, times. What follows from it:
 
@@ -40,8 +40,16 @@ who lacks it is given up.
 
 from __future__ import annotations
 
-from cluster_core.jobs.disaster_recovery.inspection import FORMAT, Remains, inspect
-from cluster_core.jobs.disaster_recovery.plan import Fate, Refounding, plan
+from cluster_core.jobs.disaster_recovery.inspection import FORMAT, StoreInspection, inspect
+from cluster_core.jobs.disaster_recovery.plan import PartitionPlan, RecoveryPlan, plan
 from cluster_core.jobs.disaster_recovery.rewrite import rewrite
 
-__all__ = ["FORMAT", "Fate", "Refounding", "Remains", "inspect", "plan", "rewrite"]
+__all__ = [
+    "FORMAT",
+    "PartitionPlan",
+    "RecoveryPlan",
+    "StoreInspection",
+    "inspect",
+    "plan",
+    "rewrite",
+]

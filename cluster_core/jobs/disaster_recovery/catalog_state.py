@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from cluster_core.catalog.indexes import LAST_INDEX_STATE
-from cluster_core.catalog.initial_placement import FOUNDING
+from cluster_core.catalog.initial_placement import INITIAL_CLUSTER
 from cluster_core.catalog.members import MEMBERS
 from cluster_core.common.types import META_GROUP
 from cluster_core.graph.indexes import (
@@ -23,7 +23,7 @@ from cluster_core.graph.indexes import (
 )
 from cluster_core.replication.replica import APPLIED_STATE, CONFIGURATION_STATE, HIGHEST_STATE
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 
 __all__ = ["carried_over"]
 
@@ -31,11 +31,13 @@ Pairs = list[tuple[bytes, bytes]]
 
 _MADE_ANEW: Final = frozenset(
     keys.state(META_GROUP, name)
-    for name in (FOUNDING, MEMBERS, APPLIED_STATE, CONFIGURATION_STATE, HIGHEST_STATE)
+    for name in (INITIAL_CLUSTER, MEMBERS, APPLIED_STATE, CONFIGURATION_STATE, HIGHEST_STATE)
 )
 
 
-def carried_over(before: Pairs, founding: Founding, built: Sequence[IndexDefinition]) -> Pairs:
+def carried_over(
+    before: Pairs, initial_cluster: InitialCluster, built: Sequence[IndexDefinition]
+) -> Pairs:
     """What the meta group of ``founding`` begins with, keys and values of DATA.
 
     ``before`` is what is left of the old one, ``built`` what the partitions have of indexes.
@@ -52,7 +54,7 @@ def carried_over(before: Pairs, founding: Founding, built: Sequence[IndexDefinit
         highest = max(highest, index.id)
         state[keys.index_definition(META_GROUP, index.id)] = encode_definition(index)
     state[keys.state(META_GROUP, LAST_INDEX_STATE)] = highest.to_bytes(4, "big")
-    state[keys.state(META_GROUP, FOUNDING)] = msgspec.msgpack.encode(founding)
+    state[keys.state(META_GROUP, INITIAL_CLUSTER)] = msgspec.msgpack.encode(initial_cluster)
     return sorted(state.items())
 
 

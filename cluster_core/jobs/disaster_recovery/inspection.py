@@ -11,13 +11,13 @@ import msgspec
 
 from cluster_core.catalog.identity import Identity
 from cluster_core.catalog.initial_placement import partition_table
-from cluster_core.catalog.member_directory import Known
+from cluster_core.catalog.member_directory import KnownMembers
 from cluster_core.common.ports import DATA, RAFT, Engine
 from cluster_core.common.types import META_GROUP, GroupId, NodeName, ReplicaId, Timestamp
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.indexes import IndexDefinition, decode_definition
 from cluster_core.jobs.disaster_recovery.salvage import read_salvaged
-from cluster_core.jobs.rebalance.local_replicas import NOBODY, read_resident
+from cluster_core.jobs.rebalance.local_replicas import NOBODY, read_replica_record
 from cluster_core.raft import UNKNOWN, Configuration, decode_configuration
 from cluster_core.raft.membership import ConfigurationLog
 from cluster_core.raft.messages import CONFIGURATION, Entry
@@ -27,10 +27,10 @@ from cluster_core.replication.log_store import LogStore
 from cluster_core.replication.replica import CONFIGURATION_STATE, read_applied
 from cluster_core.replication.snapshots.staging import Staging
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.placement.table import GroupTable
 
-__all__ = ["FORMAT", "GroupRemains", "Remains", "ReplicaRemains", "inspect"]
+__all__ = ["FORMAT", "GroupInspection", "ReplicaInspection", "StoreInspection", "inspect"]
 
 FORMAT: Final = 2
 """The format of the files that carry remains and plans between machines. Their digests cover every
@@ -41,7 +41,7 @@ _READ_BYTES: Final = 1 << 20
 _decode_table: Final = msgspec.msgpack.Decoder(GroupTable).decode
 
 
-class ReplicaRemains(msgspec.Struct, frozen=True, kw_only=True):
+class ReplicaInspection(msgspec.Struct, frozen=True, kw_only=True):
     """A replica, as its disk has it."""
 
     id: ReplicaId
@@ -71,27 +71,27 @@ class ReplicaRemains(msgspec.Struct, frozen=True, kw_only=True):
         return index < self.terms[0][0] or (index <= self.last and self.term_at(index) == term)
 
 
-class GroupRemains(msgspec.Struct, frozen=True, kw_only=True):
+class GroupInspection(msgspec.Struct, frozen=True, kw_only=True):
     """Of one group. ``highest`` is the highest replica id of it that this store has heard of."""
 
     highest: ReplicaId
-    replica: ReplicaRemains | None
+    replica: ReplicaInspection | None
     indexes: tuple[IndexDefinition, ...]
     """Whatever its log has of property indexes, also those that are gone."""
 
 
-class Remains(msgspec.Struct, frozen=True, kw_only=True):
+class StoreInspection(msgspec.Struct, frozen=True, kw_only=True):
     """Of one store. ``ceiling`` is above every time that its node has given."""
 
     format: int
     name: NodeName
     store_id: str
-    founding: Founding
-    known: Known
+    initial_cluster: InitialCluster
+    known: KnownMembers
     ceiling: Timestamp
     inspected_at: Timestamp
     """By the wall clock of its machine."""
-    groups: dict[GroupId, GroupRemains]
+    groups: dict[GroupId, GroupInspection]
     decided: list[tuple[bytes, bytes]]
     """All that the meta group has decided, as far as its log here goes: keys and values of DATA."""
 
@@ -108,7 +108,7 @@ class Remains(msgspec.Struct, frozen=True, kw_only=True):
         return sha256(msgspec.msgpack.encode(as_it_is)).digest()
 
 
-async def inspect(engine: Engine, now: Timestamp) -> Remains:
+async def inspect(engine: Engine, now: Timestamp) -> StoreInspection:
     """Look through the store of a node that does not run. ``now`` is what its machine shows.
 
     Nothing in it changes, but that a replacement by a snapshot is completed, if a crash had
@@ -116,9 +116,9 @@ async def inspect(engine: Engine, now: Timestamp) -> Remains:
     InvalidRequest for a store that belongs to no cluster.
     """
     name, identity = Identity.find(engine) or ("", None)
-    if identity is None or identity.founding is None or identity.known is None:
+    if identity is None or identity.initial_cluster is None or identity.known is None:
         raise InvalidRequest("this node has never belonged to a cluster", errors=[])
-    tables = partition_table(identity.founding)
+    tables = partition_table(identity.initial_cluster)
     for group in tables:
         await _complete(engine, group)
     decided = _decided(engine)
@@ -128,11 +128,11 @@ async def inspect(engine: Engine, now: Timestamp) -> Remains:
         if key[2:3] == keys.PLACEMENT
     }
     ceiling = engine.get(RAFT, CEILING_KEY)
-    return Remains(
+    return StoreInspection(
         format=FORMAT,
         name=name,
         store_id=identity.store_id,
-        founding=identity.founding,
+        initial_cluster=identity.initial_cluster,
         known=identity.known,
         ceiling=0 if ceiling is None else int.from_bytes(ceiling, "big"),
         inspected_at=now,
@@ -151,23 +151,31 @@ async def _complete(engine: Engine, group: GroupId) -> None:
         await staging.replace(log, keeps_log=staging.manifest.keeps_log)
 
 
-def _group(engine: Engine, group: GroupId, founded: GroupTable, next_id: ReplicaId) -> GroupRemains:
-    resident = read_resident(engine, group)
-    is_founder = resident.here in founded.members
+def _group(
+    engine: Engine, group: GroupId, founded: GroupTable, next_id: ReplicaId
+) -> GroupInspection:
+    replica_record = read_replica_record(engine, group)
+    is_founder = replica_record.here in founded.members
     began = Configuration.of(founded.voters, founded.learners) if is_founder else UNKNOWN
-    replica = None if resident.here == NOBODY else _replica(engine, group, resident.here, began)
-    heard = (resident.here, resident.removed, next_id - 1)
+    replica = (
+        None
+        if replica_record.here == NOBODY
+        else _replica(engine, group, replica_record.here, began)
+    )
+    heard = (replica_record.here, replica_record.removed, next_id - 1)
     members = () if replica is None else replica.configuration.members
     prefix = keys.table_prefix(group, keys.INDEX)
     found = engine.scan(DATA, prefix, keys.after(prefix))
-    return GroupRemains(
+    return GroupInspection(
         highest=max(*heard, *members),
         replica=replica,
         indexes=tuple(decode_definition(value) for _, value in found),
     )
 
 
-def _replica(engine: Engine, group: GroupId, id: ReplicaId, began: Configuration) -> ReplicaRemains:
+def _replica(
+    engine: Engine, group: GroupId, id: ReplicaId, began: Configuration
+) -> ReplicaInspection:
     log = LogStore(engine, group)
     applied, written_at = read_applied(engine, group)
     stored = engine.get(DATA, keys.state(group, CONFIGURATION_STATE))
@@ -178,7 +186,7 @@ def _replica(engine: Engine, group: GroupId, id: ReplicaId, began: Configuration
         elif not entry.kind and entry.data:
             written_at = max(written_at, decode_command(entry.data).timestamp)
     with_gaps = read_salvaged(engine)
-    return ReplicaRemains(
+    return ReplicaInspection(
         id=id,
         term=log.hard_state().term,
         terms=tuple(_terms(log)),

@@ -9,7 +9,7 @@ from hashlib import sha256
 
 import msgspec
 
-from cluster_core.catalog.member_directory import Known, Place
+from cluster_core.catalog.member_directory import Endpoints, KnownMembers
 from cluster_core.common.types import (
     META_GROUP,
     GroupId,
@@ -20,17 +20,17 @@ from cluster_core.common.types import (
 )
 from cluster_core.errors import InvalidRequest
 from cluster_core.jobs.disaster_recovery.catalog_state import carried_over
-from cluster_core.jobs.disaster_recovery.inspection import FORMAT, Remains
-from cluster_core.jobs.disaster_recovery.survivors import Group, Loss
-from cluster_core.topology.membership.bootstrap import Founding, Profile
-from cluster_core.topology.membership.members import Member, founding_members
+from cluster_core.jobs.disaster_recovery.inspection import FORMAT, StoreInspection
+from cluster_core.jobs.disaster_recovery.survivors import Loss, SurvivingGroup
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
+from cluster_core.topology.membership.members import Member, initial_members
 from cluster_core.topology.placement.initial import Places
 from cluster_core.topology.placement.meta_voters import VOTERS_MAX
 
-__all__ = ["Fate", "Gone", "Refounding", "plan"]
+__all__ = ["LostMember", "PartitionPlan", "RecoveryPlan", "plan"]
 
 
-class Fate(msgspec.Struct, frozen=True, kw_only=True):
+class PartitionPlan(msgspec.Struct, frozen=True, kw_only=True):
     """What becomes of a partition."""
 
     partition: int
@@ -45,21 +45,21 @@ class Fate(msgspec.Struct, frozen=True, kw_only=True):
     """What goes on was seen to differ from other replicas, and nothing else could."""
 
 
-class Gone(msgspec.Struct, frozen=True):
+class LostMember(msgspec.Struct, frozen=True):
     """A member that is given up, and where it was."""
 
     name: NodeName
     address: str
 
 
-class Refounding(msgspec.Struct, frozen=True, kw_only=True):
+class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True):
     """A plan: the new cluster, and what its founders bring along."""
 
     format: int
     replaces: str
     """The id of the old cluster."""
-    founding: Founding
-    known: Known
+    initial_cluster: InitialCluster
+    known: KnownMembers
     ceiling: Timestamp
     """Above every time that the old cluster has given, as far as anybody knows."""
     terms: dict[GroupId, int]
@@ -68,10 +68,10 @@ class Refounding(msgspec.Struct, frozen=True, kw_only=True):
     """What the meta group begins with, keys and values of DATA."""
     as_found: dict[str, bytes]
     """By store, the digest of its remains: none may have run since."""
-    partitions: tuple[Fate, ...]
+    partitions: tuple[PartitionPlan, ...]
     decisions: Loss
     """Of the meta group: API keys and indexes."""
-    gone: tuple[Gone, ...]
+    gone: tuple[LostMember, ...]
     seal: bytes = b""
     """A digest of all the rest: it travels as a file, and what came of half of another plan, at one
     node or at all of them, could not be undone."""
@@ -81,7 +81,7 @@ class Refounding(msgspec.Struct, frozen=True, kw_only=True):
         """Whether this is what was planned."""
         return self.seal == self._digest()
 
-    def sealed(self) -> Refounding:
+    def sealed(self) -> RecoveryPlan:
         """As it is to be carried out."""
         return msgspec.structs.replace(self, seal=self._digest())
 
@@ -90,16 +90,16 @@ class Refounding(msgspec.Struct, frozen=True, kw_only=True):
         return sha256(msgspec.msgpack.encode(rest)).digest()
 
 
-def plan(remains: Sequence[Remains]) -> Refounding:
+def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
     """The cluster that those make who left ``remains``.
 
     Raises InvalidRequest where they are no survivors of one cluster, or can go on as they are.
     """
     _require_survivors(remains)
     survivors = {one.name: one for one in sorted(remains, key=lambda one: one.name)}
-    old = remains[0].founding
+    old = remains[0].initial_cluster
     groups = [
-        Group({name: one.groups[number] for name, one in survivors.items()})
+        SurvivingGroup({name: one.groups[number] for name, one in survivors.items()})
         for number in range(len(old.groups))
     ]
     members = tuple(_members(list(survivors.values())))
@@ -113,7 +113,7 @@ def plan(remains: Sequence[Remains]) -> Refounding:
         )
     # The lost went on until now at most. A clock that is ahead must not take the new cluster along.
     until = max(min(one.inspected_at for one in remains), *(one.latest for one in remains))
-    founding = msgspec.structs.replace(
+    initial_cluster = msgspec.structs.replace(
         old,
         cluster_id=_cluster_id(old, members, until),
         members=members,
@@ -123,15 +123,15 @@ def plan(remains: Sequence[Remains]) -> Refounding:
     before = [] if source is None else survivors[source].decided
     built = [one for fate in fates for one in groups[group_of(fate.partition)].indexes(fate.node)]
     version = max(one.known.members.cluster_version for one in remains)
-    first_list = msgspec.structs.replace(founding_members(founding), cluster_version=version)
-    return Refounding(
+    first_list = msgspec.structs.replace(initial_members(initial_cluster), cluster_version=version)
+    return RecoveryPlan(
         format=FORMAT,
         replaces=old.cluster_id,
-        founding=founding,
-        known=Known(first_list, {one.name: _place(one) for one in remains}),
+        initial_cluster=initial_cluster,
+        known=KnownMembers(first_list, {one.name: _place(one) for one in remains}),
         ceiling=until,
         terms={number: group.next_term for number, group in enumerate(groups)},
-        decided=carried_over(before, founding, built),
+        decided=carried_over(before, initial_cluster, built),
         as_found={one.store_id: one.digest for one in remains},
         partitions=fates,
         decisions=decisions,
@@ -139,11 +139,11 @@ def plan(remains: Sequence[Remains]) -> Refounding:
     ).sealed()
 
 
-def _require_survivors(remains: Sequence[Remains]) -> None:
+def _require_survivors(remains: Sequence[StoreInspection]) -> None:
     """Raise InvalidRequest unless these are different members of one cluster."""
     if any(one.format != FORMAT for one in remains):
         raise _refused("another version of this program has inspected these nodes: do it anew")
-    clusters = {one.founding.cluster_id: one.name for one in remains}
+    clusters = {one.initial_cluster.cluster_id: one.name for one in remains}
     if len(clusters) != 1:
         raise _refused(
             f"{' and '.join(sorted(clusters.values()))} belong to different clusters: apply the "
@@ -167,12 +167,12 @@ def _refused(why: str) -> InvalidRequest:
 # Who is there, and who is not.
 
 
-def _newest(remains: Iterable[Remains]) -> Known:
+def _newest(remains: Iterable[StoreInspection]) -> KnownMembers:
     """What the one knows who has heard most of the members."""
     return max((one.known for one in remains), key=lambda known: known.members.version)
 
 
-def _members(remains: Sequence[Remains]) -> Iterator[Profile]:
+def _members(remains: Sequence[StoreInspection]) -> Iterator[Profile]:
     """The founders, by name, as they were described last. One has to be a voter."""
     newest = _newest(remains).members
     profiles = []
@@ -188,32 +188,32 @@ def _members(remains: Sequence[Remains]) -> Iterator[Profile]:
         yield msgspec.structs.replace(profile, role="voter") if only_witnesses else profile
 
 
-def _itself(one: Remains) -> Member:
+def _itself(one: StoreInspection) -> Member:
     member = one.known.members.of_store(one.store_id)
     assert member is not None, "a node knows itself"
     return member
 
 
-def _place(one: Remains) -> Place:
+def _place(one: StoreInspection) -> Endpoints:
     """Where the node was last."""
     itself = _itself(one)
-    joined = Place(0, itself.profile.address, itself.profile.peer_address)
+    joined = Endpoints(0, itself.profile.address, itself.profile.peer_address)
     return one.known.places.get(itself.node_id, joined)
 
 
-def _gone(remains: Sequence[Remains]) -> Iterator[Gone]:
+def _gone(remains: Sequence[StoreInspection]) -> Iterator[LostMember]:
     left = {one.store_id for one in remains}
     for member in _newest(remains).members:
         if member.store_id not in left:
-            joined = Place(0, member.profile.address)
+            joined = Endpoints(0, member.profile.address)
             places = [one.known.places.get(member.node_id, joined) for one in remains]
-            yield Gone(member.name, max(places, key=lambda place: place.start).address)
+            yield LostMember(member.name, max(places, key=lambda place: place.start).address)
 
 
 # What becomes of the groups.
 
 
-def _fates(groups: Sequence[Group], voters: Sequence[NodeName]) -> Iterator[Fate]:
+def _fates(groups: Sequence[SurvivingGroup], voters: Sequence[NodeName]) -> Iterator[PartitionPlan]:
     """Of the partitions. Where several nodes could go on with one, it is the one with fewest."""
     burden = Counter[NodeName]()
     for number, group in enumerate(groups):
@@ -223,7 +223,7 @@ def _fates(groups: Sequence[Group], voters: Sequence[NodeName]) -> Iterator[Fate
         node = min(heirs or voters, key=lambda name: (name not in voters, burden[name], name))
         heir = node if heirs else None
         burden[node] += 1
-        yield Fate(
+        yield PartitionPlan(
             partition=partition_of_group(number),
             node=node,
             learners=tuple(name for name in group.replicas if name != node),
@@ -234,7 +234,7 @@ def _fates(groups: Sequence[Group], voters: Sequence[NodeName]) -> Iterator[Fate
 
 
 def _places(
-    groups: Sequence[Group], members: Sequence[Profile], fates: Sequence[Fate]
+    groups: Sequence[SurvivingGroup], members: Sequence[Profile], fates: Sequence[PartitionPlan]
 ) -> Iterator[Places]:
     """Of the meta group, which all of them have alike, and then of each partition."""
     numbers = {member.node_id: number for number, member in enumerate(members)}
@@ -247,13 +247,15 @@ def _places(
         yield Places(nodes, 1, groups[group_of(fate.partition)].next_id)
 
 
-def _cluster_id(old: Founding, members: Sequence[Profile], until: Timestamp) -> str:
+def _cluster_id(old: InitialCluster, members: Sequence[Profile], until: Timestamp) -> str:
     """Another one for each plan."""
     text = "\n".join([old.cluster_id, str(until), *(member.store_id for member in members)])
     return sha256(text.encode()).hexdigest()[:32]
 
 
-def _lost(fates: Iterable[Fate], until: Timestamp) -> Iterator[tuple[Timestamp, Timestamp]]:
+def _lost(
+    fates: Iterable[PartitionPlan], until: Timestamp
+) -> Iterator[tuple[Timestamp, Timestamp]]:
     """Since when something may be lost, and until when."""
     since = [fate.written_at for fate in fates if fate.loss != "nothing"]
     if since:

@@ -10,9 +10,13 @@ from cluster_core.common.ports import DATA, FAMILIES, RAFT, Batch, Engine
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import InvalidRequest
 from cluster_core.jobs.disaster_recovery.inspection import FORMAT, inspect
-from cluster_core.jobs.disaster_recovery.plan import Refounding
+from cluster_core.jobs.disaster_recovery.plan import RecoveryPlan
 from cluster_core.jobs.disaster_recovery.salvage import SALVAGED_KEY, read_salvaged
-from cluster_core.jobs.rebalance.local_replicas import Resident, read_resident, resident_record
+from cluster_core.jobs.rebalance.local_replicas import (
+    LocalReplicaRecord,
+    encode_replica_record,
+    read_replica_record,
+)
 from cluster_core.raft import Configuration, encode_configuration
 from cluster_core.raft.messages import CONFIGURATION, Entry, HardState
 from cluster_core.replication.command import Command, encode_command
@@ -25,47 +29,47 @@ from cluster_core.topology.placement.table import GroupTable
 __all__ = ["rewrite"]
 
 
-async def rewrite(engine: Engine, refounding: Refounding) -> bool:
+async def rewrite(engine: Engine, recovery_plan: RecoveryPlan) -> bool:
     """Carry out the plan in the store of a survivor that does not run; durable when it returns.
 
     False where that was done before. Raises InvalidRequest, and changes nothing, for a store that
     the plan does not know, or not as it is now.
     """
-    if refounding.format != FORMAT:
+    if recovery_plan.format != FORMAT:
         raise _refused("this plan is of another version of this program: make it anew")
-    if not refounding.is_whole:
+    if not recovery_plan.is_whole:
         raise _refused("this plan is damaged, or was changed since it was made: make it anew")
     name, identity = Identity.find(engine) or ("", None)
-    if identity is None or identity.store_id not in refounding.as_found:
+    if identity is None or identity.store_id not in recovery_plan.as_found:
         raise _refused("this plan is for other nodes than this one")
-    if identity.founding == refounding.founding:
+    if identity.initial_cluster == recovery_plan.initial_cluster:
         return False
-    if (await inspect(engine, 0)).digest != refounding.as_found[identity.store_id]:
+    if (await inspect(engine, 0)).digest != recovery_plan.as_found[identity.store_id]:
         raise _refused(f"{name} has run since it was inspected: inspect it and plan anew")
     batch = engine.batch()
-    _put_node(batch, refounding)
+    _put_node(batch, recovery_plan)
     with_gaps = read_salvaged(engine) or ()
-    for group, table in partition_table(refounding.founding).items():
+    for group, table in partition_table(recovery_plan.initial_cluster).items():
         here = table.replica_at(name)
         if here is not None:
-            left = read_resident(engine, group)
-            resident = Resident(here, removed=max(left.here, left.removed))
+            left = read_replica_record(engine, group)
+            replica_record = LocalReplicaRecord(here, removed=max(left.here, left.removed))
             if group == META_GROUP:
-                _begin_meta_group(batch, refounding)
+                _begin_meta_group(batch, recovery_plan)
             elif here in table.voters:
-                _go_on(engine, batch, group, table, refounding.terms[group])
+                _go_on(engine, batch, group, table, recovery_plan.terms[group])
             elif group in with_gaps:  # as a learner it would keep them
                 _clear(batch, group)
-            batch.put(RAFT, *resident_record(group, resident))
+            batch.put(RAFT, *encode_replica_record(group, replica_record))
     engine.write(batch)
     await engine.sync()
     return True
 
 
-def _put_node(batch: Batch, refounding: Refounding) -> None:
-    for key, value in founded_records(refounding.founding, refounding.known):
+def _put_node(batch: Batch, recovery_plan: RecoveryPlan) -> None:
+    for key, value in founded_records(recovery_plan.initial_cluster, recovery_plan.known):
         batch.put(RAFT, key, value)
-    batch.put(RAFT, CEILING_KEY, refounding.ceiling.to_bytes(8, "big"))
+    batch.put(RAFT, CEILING_KEY, recovery_plan.ceiling.to_bytes(8, "big"))
     batch.delete(RAFT, SALVAGED_KEY)
 
 
@@ -75,16 +79,16 @@ def _clear(batch: Batch, group: GroupId) -> None:
         batch.delete_range(family, prefix, keys.after(prefix))
 
 
-def _begin_meta_group(batch: Batch, refounding: Refounding) -> None:
+def _begin_meta_group(batch: Batch, recovery_plan: RecoveryPlan) -> None:
     """All founders have the same, so that it is committed and applied from the beginning."""
     _clear(batch, META_GROUP)
-    command = Command(refounding.ceiling, puts=[*chain.from_iterable(refounding.decided)])
-    term = refounding.terms[META_GROUP]
+    command = Command(recovery_plan.ceiling, puts=[*chain.from_iterable(recovery_plan.decided)])
+    term = recovery_plan.terms[META_GROUP]
     for key, value in first_entry(META_GROUP, encode_command(command), term):
         batch.put(RAFT, key, value)
-    for key, value in refounding.decided:
+    for key, value in recovery_plan.decided:
         batch.put(DATA, key, value)
-    batch.put(DATA, *applied_state(META_GROUP, 1, refounding.ceiling))
+    batch.put(DATA, *applied_state(META_GROUP, 1, recovery_plan.ceiling))
 
 
 def _go_on(engine: Engine, batch: Batch, group: GroupId, table: GroupTable, term: int) -> None:

@@ -27,14 +27,14 @@ from cluster_core.graph.indexes import NO_INDEXES, decode_definition, entry_chan
 from cluster_core.graph.records import edge_ends, record_kind, record_labels
 from cluster_core.jobs.rebalance.local_replicas import (
     NOBODY,
-    Resident,
-    read_resident,
-    resident_record,
+    LocalReplicaRecord,
+    encode_replica_record,
+    read_replica_record,
 )
 from cluster_core.raft.messages import Entry, HardState
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.intents import Intent, decode_intent
-from cluster_core.replication.log_store import FOUNDING_TERM, LogStore
+from cluster_core.replication.log_store import INITIAL_TERM, LogStore
 from cluster_core.replication.replica import applied_state, read_applied
 from cluster_core.storage import keys
 from cluster_core.storage.salvage import Gap
@@ -66,18 +66,18 @@ async def reconcile(engine: Engine, gaps: Sequence[Gap], identity: Mapping[bytes
     batch.put_all(RAFT, list(identity), list(identity.values()))
     engine.write(batch)
     name, found = Identity.find(engine) or ("", None)
-    if found is None or found.founding is None:
+    if found is None or found.initial_cluster is None:
         raise InvalidRequest(
             "nothing readable says which cluster this store belonged to: restore a backup",
             errors=[],
         )
     with_gaps = []
-    for group, table in partition_table(found.founding).items():
+    for group, table in partition_table(found.initial_cluster).items():
         prefix = keys.group_prefix(group)
         own = [gap for gap in gaps if gap.begin < keys.after(prefix) and prefix < gap.end]
-        _restore_residence(engine, group, own, table.replica_at(name) or table.next_id)
+        _restore_local_replicas(engine, group, own, table.replica_at(name) or table.next_id)
         if own or not _log_covers_state(engine, group):
-            _rebuild(engine, group, own, found.founding.partition_count)
+            _rebuild(engine, group, own, found.initial_cluster.partition_count)
             with_gaps.append(group)
     batch = engine.batch()
     batch.put(RAFT, SALVAGED_KEY, msgspec.msgpack.encode(with_gaps))
@@ -85,13 +85,15 @@ async def reconcile(engine: Engine, gaps: Sequence[Gap], identity: Mapping[bytes
     await engine.sync()
 
 
-def _restore_residence(engine: Engine, group: GroupId, gaps: Sequence[Gap], replica: int) -> None:
+def _restore_local_replicas(
+    engine: Engine, group: GroupId, gaps: Sequence[Gap], replica: int
+) -> None:
     """Record a replica whose record is lost. Any id will do, since a recovery assigns new ones."""
-    if not gaps or read_resident(engine, group).here != NOBODY:
+    if not gaps or read_replica_record(engine, group).here != NOBODY:
         return
     prefix, batch = keys.group_prefix(group), engine.batch()
-    if engine.get(RAFT, keys.resident(group)) is None:
-        batch.put(RAFT, *resident_record(group, Resident(replica)))
+    if engine.get(RAFT, keys.replica_record(group)) is None:
+        batch.put(RAFT, *encode_replica_record(group, LocalReplicaRecord(replica)))
     else:  # the replica was removed, and only its deletion is lost
         for family in FAMILIES:
             batch.delete_range(family, prefix, keys.after(prefix))
@@ -120,7 +122,7 @@ def _rebuild(engine: Engine, group: GroupId, gaps: Sequence[Gap], partition_coun
     )
     applied = applied or log.last_index()
     written_at = max([written_at, *(command.timestamp for command in commands)])
-    term = max(FOUNDING_TERM, log.hard_state().term, *(entry.term for entry in entries))
+    term = max(INITIAL_TERM, log.hard_state().term, *(entry.term for entry in entries))
     batch = engine.batch()
     batch.delete_range(RAFT, keys.staged(group), keys.after(keys.staged(group)))
     if applied:

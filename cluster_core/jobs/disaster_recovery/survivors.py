@@ -7,22 +7,22 @@ from typing import Literal
 
 from cluster_core.common.types import NodeName, ReplicaId, Timestamp
 from cluster_core.graph.indexes import IndexDefinition
-from cluster_core.jobs.disaster_recovery.inspection import GroupRemains, ReplicaRemains
+from cluster_core.jobs.disaster_recovery.inspection import GroupInspection, ReplicaInspection
 from cluster_core.raft import VoteResult
 
-__all__ = ["Group", "Loss"]
+__all__ = ["Loss", "SurvivingGroup"]
 
 Loss = Literal["nothing", "last writes", "damaged parts", "everything"]
 """A majority of the replicas is there; none is, and what was acknowledged last may have been
 elsewhere; the only replica left has gaps as well; nothing of the group is there."""
 
 
-class Group:
+class SurvivingGroup:
     """``found`` is what each survivor has of it."""
 
-    def __init__(self, found: Mapping[NodeName, GroupRemains]) -> None:
+    def __init__(self, found: Mapping[NodeName, GroupInspection]) -> None:
         self._found = found
-        self.replicas: dict[NodeName, ReplicaRemains] = {
+        self.replicas: dict[NodeName, ReplicaInspection] = {
             name: one.replica for name, one in found.items() if one.replica is not None
         }
 

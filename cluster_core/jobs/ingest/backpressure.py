@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-__all__ = ["Allowance"]
+__all__ = ["ByteBudget"]
 
 
-class Allowance:
+class ByteBudget:
     """Who has waited for :meth:`room` takes what he needs in the same turn of the loop."""
 
     def __init__(self, bytes_max: int) -> None:

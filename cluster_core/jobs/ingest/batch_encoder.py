@@ -24,7 +24,7 @@ from cluster_core.graph.indexes import PRESENT
 from cluster_core.graph.records import EDGE, EDGE_FIXED, VERTEX, VERTEX_BLOCK
 from cluster_core.graph.values import are_simple
 from cluster_core.jobs.archive.rows import are_properties, is_label
-from cluster_core.jobs.archive.segments import Firsts
+from cluster_core.jobs.archive.segments import FirstVersionBatch
 from cluster_core.jobs.ingest.byte_matrix import (
     Column,
     Matrix,
@@ -41,10 +41,10 @@ from cluster_core.jobs.ingest.byte_matrix import (
     strings_in,
     written,
 )
-from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.storage.keys import ENTITY, IN, OUT
 
-__all__ = ["DIGEST_BYTES", "LABEL_BYTES_MAX", "Edges", "Packing", "label_in", "labels_in"]
+__all__ = ["DIGEST_BYTES", "LABEL_BYTES_MAX", "BatchEncoder", "Edges", "label_in", "labels_in"]
 
 DIGEST_BYTES: Final = 32
 LABEL_BYTES_MAX: Final = 255
@@ -121,17 +121,17 @@ def _decoded(encoded: bytes) -> Any:
         return None
 
 
-class Packing:
+class BatchEncoder:
     """Adds to ``pairs`` those of usual rows, for ``count`` partitions."""
 
     def __init__(self, count: int, limits: LimitConfig) -> None:
-        self.pairs: list[Pairs] = []
+        self.pairs: list[PairBatch] = []
         self._count = count
         self._limits = limits
         self._names: set[str] = set()
         """Of properties, that have passed."""
 
-    def add(self, firsts: Firsts) -> list[int]:
+    def add(self, firsts: FirstVersionBatch) -> list[int]:
         """The places of those that are not usual."""
         blocks, names = firsts.blocks, matrix_of(firsts.names, DIGEST_BYTES)
         times = written(~np.array(firsts.written, np.uint64), 8)
@@ -161,9 +161,9 @@ class Packing:
         near, far = self._homes(edges.source), self._homes(edges.target)
         present = [PRESENT] * len(at)
         self.pairs += (
-            Pairs.of_fields(near, ENTITY, names[:, :ID_BYTES], times, values=records),
-            Pairs.of_fields(near, *edges.entries(OUT, names), times, values=present),
-            Pairs.of_fields(far, *edges.entries(IN, names), times, values=present),
+            PairBatch.of_fields(near, ENTITY, names[:, :ID_BYTES], times, values=records),
+            PairBatch.of_fields(near, *edges.entries(OUT, names), times, values=present),
+            PairBatch.of_fields(far, *edges.entries(IN, names), times, values=present),
         )
         return are_usual
 
@@ -179,7 +179,7 @@ class Packing:
             for head, (nonce, labels, properties) in zip(heads, chosen(parts, at), strict=True)
         ]
         ids = names[:, :ID_BYTES]
-        self.pairs.append(Pairs.of_fields(self._homes(ids), ENTITY, ids, times, values=records))
+        self.pairs.append(PairBatch.of_fields(self._homes(ids), ENTITY, ids, times, values=records))
         return are_usual
 
     def _homes(self, vertices: Matrix) -> Matrix:

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from cluster_core.catalog.api_keys import ApiKeys
 from cluster_core.catalog.indexes import declare_in, drop_in
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.types import Digest, Timestamp, group_of
 from cluster_core.errors import (
@@ -36,13 +36,13 @@ from cluster_core.graph.blocks import digest_of
 from cluster_core.graph.indexes import IndexState
 from cluster_core.jobs.archive.chains import Chain, sums_of
 from cluster_core.jobs.archive.manifests import Manifest, Span
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.ingest.job import JOB, JOB_KEY, Job, Tally, decode_job, encode_job, sum_bytes
 from cluster_core.jobs.ingest.key_buffer import PAGES_GATHERED
 from cluster_core.jobs.ingest.partitions import Partitions
-from cluster_core.jobs.ingest.segment_loader import Pages
-from cluster_core.jobs.ingest.verifier import Checking
+from cluster_core.jobs.ingest.segment_loader import SegmentLoader
+from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.mode import Mode
 
@@ -78,7 +78,7 @@ async def chain_in(
     targets: Targets, target: str, cluster: str | None, as_of: Timestamp | None
 ) -> Chain:
     """The backups that have a moment. Raises what says why there are none."""
-    return await Shelf(targets.open(target)).chain(cluster, as_of)
+    return await BackupRepository(targets.open(target)).chain(cluster, as_of)
 
 
 def give_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
@@ -97,8 +97,8 @@ class Driver:
         self,
         meta: MetaGroup,
         partitions: Partitions,
-        pages: Pages,
-        checking: Checking,
+        pages: SegmentLoader,
+        checking: IngestVerifier,
         *,
         targets: Targets,
         api_keys: ApiKeys,
@@ -130,7 +130,7 @@ class Driver:
 
     async def run(self) -> None:
         """Until cancelled."""
-        looks, now = Looks(LOOK_EVERY_S), asyncio.get_running_loop().time
+        looks, now = Ticker(LOOK_EVERY_S), asyncio.get_running_loop().time
         stuck: tuple[Job | None, float] = (None, 0.0)
         while True:
             await looks.next()
@@ -228,8 +228,8 @@ class Driver:
     async def _backups_of(self, job: Job) -> tuple[Manifest, ...]:
         turn, until, backups = self._listed
         if turn != job.turn or asyncio.get_running_loop().time() > until:
-            shelf = Shelf(self._targets.open(job.target))
-            backups = (await shelf.chain(job.cluster, job.as_of, job.base)).backups
+            repository = BackupRepository(self._targets.open(job.target))
+            backups = (await repository.chain(job.cluster, job.as_of, job.base)).backups
             self._listed = (job.turn, within(LISTED_S), backups)
         return backups
 

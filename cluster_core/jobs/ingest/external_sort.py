@@ -18,7 +18,7 @@ from cluster_core.common.types import GroupId
 from cluster_core.errors import StorageFailed
 from cluster_core.graph.derived import Pair
 from cluster_core.jobs.archive.compression import zstd
-from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.storage import keys
 
 __all__ = ["STRETCHES", "Merge", "Stretch", "by_table", "chunks_of", "encoded_parts"]
@@ -49,12 +49,12 @@ _LEVEL: Final = -1
 """Of zstd. It leaves half, which each replica writes twice."""
 
 
-def by_table(run: Pairs) -> Iterator[tuple[bytes, Pairs]]:
+def by_table(run: PairBatch) -> Iterator[tuple[bytes, PairBatch]]:
     """Its pairs by what they begin with: group and table."""
     return run.by_prefix(3)
 
 
-def _parts(pairs: Pairs, bytes_max: int) -> list[Pairs]:
+def _parts(pairs: PairBatch, bytes_max: int) -> list[PairBatch]:
     """Each within ``bytes_max``, or one pair."""
     size = pairs.size
     if size <= bytes_max or len(pairs) == 1:
@@ -62,7 +62,7 @@ def _parts(pairs: Pairs, bytes_max: int) -> list[Pairs]:
     return [one for part in pairs.cut(-(-size // bytes_max)) for one in _parts(part, bytes_max)]
 
 
-def encoded_parts(pairs: Pairs, bytes_max: int) -> list[tuple[bytes, bytes]]:
+def encoded_parts(pairs: PairBatch, bytes_max: int) -> list[tuple[bytes, bytes]]:
     """The first key of each, and the part: within ``bytes_max``, or one pair. To encode pairs takes
     no longer than to add up their lengths."""
     encoded = pairs.encode()
@@ -72,7 +72,7 @@ def encoded_parts(pairs: Pairs, bytes_max: int) -> list[tuple[bytes, bytes]]:
     return [one for part in parts for one in encoded_parts(part.narrowed(), bytes_max)]
 
 
-def chunks_of(group: GroupId, run: Pairs, index: int) -> list[bytes]:
+def chunks_of(group: GroupId, run: PairBatch, index: int) -> list[bytes]:
     """Keys and values of GATHERED in turn, for the entry at ``index`` of the group's log."""
     packer = zstd.ZstdCompressor(_LEVEL)
     chunks: list[bytes] = []
@@ -84,9 +84,9 @@ def chunks_of(group: GroupId, run: Pairs, index: int) -> list[bytes]:
     return chunks
 
 
-def _decoded(encoded: bytes) -> Pairs:
+def _decoded(encoded: bytes) -> PairBatch:
     try:
-        return Pairs.decode(encoded)
+        return PairBatch.decode(encoded)
     except msgspec.ValidationError:
         raise StorageFailed(
             "an earlier version of the program began this restore: end it with kotoba restore "
@@ -94,7 +94,7 @@ def _decoded(encoded: bytes) -> Pairs:
         ) from None
 
 
-def _breadth(pairs: Pairs) -> int:
+def _breadth(pairs: PairBatch) -> int:
     """The same for widths of which none is twice another, and for all of the usual ones."""
     return (pairs.width // 64).bit_length()
 
@@ -106,23 +106,23 @@ class _Waiting:
     """
 
     def __init__(self) -> None:
-        self._lists: list[Pairs] = []
+        self._lists: list[PairBatch] = []
 
-    def add(self, chunks: list[Pairs]) -> None:
-        alike: defaultdict[int, list[Pairs]] = defaultdict(list)
+    def add(self, chunks: list[PairBatch]) -> None:
+        alike: defaultdict[int, list[PairBatch]] = defaultdict(list)
         for chunk in chunks:
             alike[_breadth(chunk)].append(chunk)
         for some in alike.values():
             self._add_alike(some)
 
-    def _add_alike(self, chunks: list[Pairs]) -> None:
+    def _add_alike(self, chunks: list[PairBatch]) -> None:
         own = [one for one in self._lists if _breadth(one) == _breadth(chunks[0])]
         if own and len(own[-1]) < LIST_PAIRS:
             self._lists.remove(own[-1])
             chunks = [own[-1], *chunks]
-        self._lists.append(Pairs.merged(chunks))
+        self._lists.append(PairBatch.merged(chunks))
 
-    def take_below(self, end: bytes) -> Iterator[Pairs]:
+    def take_below(self, end: bytes) -> Iterator[PairBatch]:
         """In order, a turn's at a time."""
         while due := [one for one in self._lists if one.key(0) < end]:
             few = LIST_PAIRS // 2 // len(due) + 1
@@ -133,7 +133,9 @@ class _Waiting:
                     taken.append(one[:count])
                     self._lists[place] = one[count:]
             self._lists = list(filter(None, self._lists))
-            yield from _parts(taken[0] if len(taken) == 1 else Pairs.merged(taken), 2 * TURN_BYTES)
+            yield from _parts(
+                taken[0] if len(taken) == 1 else PairBatch.merged(taken), 2 * TURN_BYTES
+            )
 
 
 class Merge:
@@ -152,7 +154,7 @@ class Merge:
 
     def _merged(self, chunks: Iterator[Pair]) -> Iterator[Iterable[Pair]]:
         waiting, size = _Waiting(), 0
-        read: list[Pairs] = []
+        read: list[PairBatch] = []
         for name, chunk in chunks:
             if size >= TURN_BYTES:
                 waiting.add(read)
@@ -166,7 +168,7 @@ class Merge:
         waiting.add(read)
         yield from map(self._new, waiting.take_below(_ABOVE_ALL))
 
-    def _new(self, part: Pairs) -> Pairs:
+    def _new(self, part: PairBatch) -> PairBatch:
         """Pages may have come twice."""
         if new := part[part.up_to(self.last) :].distinct():
             self.last = new.key(-1)

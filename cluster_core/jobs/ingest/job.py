@@ -132,7 +132,7 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
         return self.state in ("done", "given_up")
 
     @property
-    def is_first_load(self) -> bool:
+    def is_bulk_load(self) -> bool:
         """A first copy has a name too, and the sum of a backup."""
         return bool(self.initial) and not self.source
 

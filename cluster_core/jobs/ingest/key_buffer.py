@@ -19,7 +19,7 @@ from typing import Final
 from cluster_core.common.types import GroupId
 from cluster_core.replication.waiters import unheeded
 
-__all__ = ["PAGES_GATHERED", "Gathering"]
+__all__ = ["PAGES_GATHERED", "KeyBuffer"]
 
 PAGES_GATHERED: Final = 32
 
@@ -42,7 +42,7 @@ class _Entry:
     due: asyncio.Event = field(default_factory=asyncio.Event)
 
 
-class Gathering:
+class KeyBuffer:
     """See the module. ``load`` makes one of some encoded runs and proposes it to a group, if its
     mode is of that turn; it returns when that is applied."""
 

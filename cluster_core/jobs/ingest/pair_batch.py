@@ -16,7 +16,7 @@ from msgspec import Meta
 from cluster_core.graph.derived import Pair
 from cluster_core.jobs.ingest.byte_matrix import Column, Matrix, np, side_by_side, strings_in
 
-__all__ = ["Pairs"]
+__all__ = ["PairBatch"]
 
 _MARK: Final = b"\1"
 """numpy takes zeros at the end of a string for filling, and a key may end with one."""
@@ -28,7 +28,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(tuple[_Width, bytes, list[bytes]]).decode
 
 
-class Pairs:
+class PairBatch:
     """See the module. None is ever changed."""
 
     __slots__ = ("_keys", "_values")
@@ -38,26 +38,26 @@ class Pairs:
         self._values = values
 
     @classmethod
-    def of(cls, pairs: Sequence[Pair]) -> Pairs:
+    def of(cls, pairs: Sequence[Pair]) -> PairBatch:
         keys = np.array([key + _MARK for key, _ in pairs], bytes)
         return cls(keys, _objects([value for _, value in pairs]))
 
     @classmethod
-    def of_fields(cls, *fields: Matrix | bytes, values: list[bytes]) -> Pairs:
+    def of_fields(cls, *fields: Matrix | bytes, values: list[bytes]) -> PairBatch:
         """Whose keys are these fields side by side."""
         keys = side_by_side(*fields, _MARK)
         assert len(keys) == len(values)
         return cls(keys.view(f"S{keys.shape[1]}")[:, 0], _objects(values))
 
     @classmethod
-    def merged(cls, some: Sequence[Pairs]) -> Pairs:
+    def merged(cls, some: Sequence[PairBatch]) -> PairBatch:
         """Those of all, in order; twice what two have. It is fastest where each is sorted."""
         keys = np.concatenate([one._keys for one in some])
         values = np.concatenate([one._values for one in some])
         return cls(keys, values)[keys.argsort(kind="stable")]
 
     @classmethod
-    def decode(cls, encoded: bytes) -> Pairs:
+    def decode(cls, encoded: bytes) -> PairBatch:
         """Raises ValueError, or what msgspec does."""
         width, keys, values = _decode(encoded)
         if not values or len(keys) != width * len(values):
@@ -70,8 +70,8 @@ class Pairs:
     def __len__(self) -> int:
         return len(self._keys)
 
-    def __getitem__(self, which: slice | Column) -> Pairs:
-        return Pairs(self._keys[which], self._values[which])
+    def __getitem__(self, which: slice | Column) -> PairBatch:
+        return PairBatch(self._keys[which], self._values[which])
 
     def __iter__(self) -> Iterator[Pair]:
         rows = self.narrowed()._matrix
@@ -99,17 +99,17 @@ class Pairs:
     def key(self, place: int) -> bytes:
         return bytes(self._keys[place])[:-1]
 
-    def narrowed(self) -> Pairs:
+    def narrowed(self) -> PairBatch:
         """No wider than the longest of these keys."""
         width = np.strings.str_len(self._keys).max(initial=1 + len(_MARK))
-        return Pairs(self._keys.astype(f"S{width}", copy=False), self._values)
+        return PairBatch(self._keys.astype(f"S{width}", copy=False), self._values)
 
-    def parted_by(self, tables: bytes) -> tuple[Pairs, Pairs]:
+    def parted_by(self, tables: bytes) -> tuple[PairBatch, PairBatch]:
         """Those of these tables, and the others."""
         are_of = np.isin(self._matrix[:, 2:3].ravel(), list(tables))
         return (self[are_of], self[~are_of]) if are_of.any() else (self[:0], self)
 
-    def cut(self, count: int) -> list[Pairs]:
+    def cut(self, count: int) -> list[PairBatch]:
         """Into so many, as far as there are."""
         count = min(count, len(self))
         cuts = pairwise(len(self) * number // max(count, 1) for number in range(count + 1))
@@ -126,13 +126,13 @@ class Pairs:
         is_there = count < len(self) and self.key(count) == key
         return int(self._keys.searchsorted(key + _MARK, "right")) if is_there else count
 
-    def distinct(self) -> Pairs:
+    def distinct(self) -> PairBatch:
         """Each key once."""
         are_first = np.ones(len(self), bool)
         are_first[1:] = self._keys[1:] != self._keys[:-1]
         return self if are_first.all() else self[are_first]
 
-    def by_prefix(self, size: int) -> Iterator[tuple[bytes, Pairs]]:
+    def by_prefix(self, size: int) -> Iterator[tuple[bytes, PairBatch]]:
         """Those that begin with the same ``size`` bytes, and these."""
         if not self:
             return

@@ -29,10 +29,10 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.graph.unique import index_of
-from cluster_core.jobs.ingest.backpressure import Allowance
+from cluster_core.jobs.ingest.backpressure import ByteBudget
 from cluster_core.jobs.ingest.external_sort import by_table, chunks_of, encoded_parts
-from cluster_core.jobs.ingest.key_buffer import Gathering
-from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.key_buffer import KeyBuffer
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.mvcc_gc import VERSIONED
@@ -117,17 +117,17 @@ class Partitions:
         self._clock = clock
         self._groups = [group_of(partition) for partition in range(partition_count)]
         self._served: dict[str, Callable[[NodeId, bytes], Awaitable[bytes]]] = {}
-        self._under_way: defaultdict[NodeId | None, Allowance] = defaultdict(
-            partial(Allowance, BYTES_UNDER_WAY_MAX)
+        self._under_way: defaultdict[NodeId | None, ByteBudget] = defaultdict(
+            partial(ByteBudget, BYTES_UNDER_WAY_MAX)
         )
-        self._gathering = Gathering(self._load)
+        self._gathering = KeyBuffer(self._load)
         self.serve("restore.empty", self._serve_empty)
         self.serve("restore.enter", self._serve_enter)
         self.serve("restore.parcel", self._serve_parcel)
 
     def serve(self, method: str, serve: Callable[[NodeId, bytes], Awaitable[bytes]]) -> None:
         self._served[method] = serve
-        self._router.mesh.handle(method, serve)
+        self._router.rpc.handle(method, serve)
 
     async def ask(self, group: GroupId, method: str, request: object) -> bytes:
         """What the leader of ``group`` answers."""
@@ -139,7 +139,7 @@ class Partitions:
     async def _ask_at(self, node: NodeId, method: str, body: bytes, deadline: float) -> bytes:
         if node == self._router.node_id:
             return await self._served[method](node, body)
-        return await self._router.mesh.request(node, method, body, deadline=deadline)
+        return await self._router.rpc.request(node, method, body, deadline=deadline)
 
     async def insist(self, group: GroupId, method: str, request: object) -> bytes:
         """As :meth:`ask`, for a step of much work that a passing error would have begun anew."""
@@ -259,14 +259,14 @@ class Partitions:
 
     async def _load(self, group: GroupId, turn: int, runs: list[bytes]) -> None:
         def gather(draft: Draft) -> None:
-            run = Pairs.merged(list(map(Pairs.decode, runs)))
+            run = PairBatch.merged(list(map(PairBatch.decode, runs)))
             _require_own(group, {table for table, _ in by_table(run)}, _SORTED)
             draft.gather(chunks_of(group, run, draft.index))
 
         await self.propose(group, turn, gather)
 
     async def _contest(self, piece: Piece) -> list[int]:
-        pairs = list(Pairs.decode(piece.run))
+        pairs = list(PairBatch.decode(piece.run))
         _require_own(piece.group, {key[:3] for key, _ in pairs}, _CONTESTED)
         replica, evaluation = self.restoring(piece.group, piece.turn)
         draft, twins = self._draft(replica), set()
@@ -291,11 +291,11 @@ def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
         )
 
 
-def pieces_of(pairs: list[Pairs], turn: int, *, lingers: bool) -> list[Piece]:
+def pieces_of(pairs: list[PairBatch], turn: int, *, lingers: bool) -> list[Piece]:
     """For the groups that their keys begin with. ``lingers``: as in ``key_buffer.py``."""
     if not (some := list(filter(None, pairs))):
         return []
-    contested, others = Pairs.merged(some).parted_by(_CONTESTED)
+    contested, others = PairBatch.merged(some).parted_by(_CONTESTED)
     return [
         Piece(int.from_bytes(group), turn, run, part is contested, lingers)
         for part in (contested, others)

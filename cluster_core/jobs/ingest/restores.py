@@ -38,8 +38,8 @@ from cluster_core.jobs.archive.targets import Targets, canonical
 from cluster_core.jobs.ingest.driver import Driver, chain_in, give_up
 from cluster_core.jobs.ingest.job import JOB_KEY, Job, decode_job, encode_job, sum_bytes
 from cluster_core.jobs.ingest.partitions import Partitions
-from cluster_core.jobs.ingest.segment_loader import Pages
-from cluster_core.jobs.ingest.verifier import Checking
+from cluster_core.jobs.ingest.segment_loader import SegmentLoader
+from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import Router, confirm
 
@@ -88,12 +88,12 @@ class Restores:
         self._targets = targets
         self._api_keys = api_keys
         self.partitions = Partitions(router, clock, partition_count)
-        self.pages = Pages(self.partitions, router.mesh, targets, config)
+        self.pages = SegmentLoader(self.partitions, router.rpc, targets, config)
         self.driver = Driver(
             meta,
             self.partitions,
             self.pages,
-            Checking(self.partitions, engine),
+            IngestVerifier(self.partitions, engine),
             targets=targets,
             api_keys=api_keys,
             clock=clock,

@@ -21,7 +21,7 @@ from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
 from cluster_core.graph.operations import check_size
 from cluster_core.jobs.archive.manifests import Span
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import (
     Row,
     bounded_content_of,
@@ -30,22 +30,22 @@ from cluster_core.jobs.archive.rows import (
     require_dag_cbor,
     sum_of,
 )
-from cluster_core.jobs.archive.segments import Firsts, Page, RequestKey, decode_firsts
+from cluster_core.jobs.archive.segments import FirstVersionBatch, RequestKey, Segment, decode_firsts
 from cluster_core.jobs.archive.targets import Targets
-from cluster_core.jobs.ingest.backpressure import Allowance
-from cluster_core.jobs.ingest.batch_encoder import Packing
+from cluster_core.jobs.ingest.backpressure import ByteBudget
+from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
 from cluster_core.jobs.ingest.job import Job, Tally, sum_bytes
-from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, Partitions, pieces_of
-from cluster_core.replication.rpc import Mesh, decoded
+from cluster_core.replication.rpc import PeerRpc, decoded
 from cluster_core.txn.idempotency import (
-    Remembered,
+    IdempotencyRecord,
     decode_remembered,
     encode_remembered,
     remembered_key,
 )
 
-__all__ = ["Pages", "in_turns", "pairs_of"]
+__all__ = ["SegmentLoader", "in_turns", "pairs_of"]
 
 BYTES_PER_TURN: Final = 64 << 10
 """Of blocks between two pauses: 400 small rows take 6 ms, and so many links 15."""
@@ -105,29 +105,29 @@ def _remembered(key: RequestKey, partition_count: int) -> list[Pair]:
     group, batch = group_of(key.partition), key.name[:NONCE_BYTES]
     pairs = [(remembered_key(group, key.name), key.entry)]
     if batch != key.name:
-        entry = Remembered(decode_remembered(key.entry).fingerprint, [], key.written)
+        entry = IdempotencyRecord(decode_remembered(key.entry).fingerprint, [], key.written)
         pairs.append((remembered_key(group, batch), encode_remembered(entry)))
     return pairs
 
 
-class Pages:
+class SegmentLoader:
     """See the module."""
 
     def __init__(
-        self, partitions: Partitions, mesh: Mesh, targets: Targets, config: ClusterConfig
+        self, partitions: Partitions, rpc: PeerRpc, targets: Targets, config: ClusterConfig
     ) -> None:
         self._partitions = partitions
-        self._mesh = mesh
+        self._rpc = rpc
         self._targets = targets
         self._limits = config.limits
         self._retention = first_of_ms(config.replication.dedupe_retention_ms)
-        self._unpacked = Allowance(UNPACKED_BYTES_MAX)
-        mesh.handle("restore.page", self._serve_page, cancellable=True)
+        self._unpacked = ByteBudget(UNPACKED_BYTES_MAX)
+        rpc.handle("restore.page", self._serve_page, cancellable=True)
 
     @property
     def nodes(self) -> list[NodeId]:
         """Those that share the work."""
-        return sorted({self._mesh.node_id, *self._mesh.peers})
+        return sorted({self._rpc.node_id, *self._rpc.peers})
 
     async def fetch(self, job: Job, span: Span, name: Digest, number: int) -> Tally:
         """Have a page of a backup loaded by the node whose turn it is, else by any other: one may
@@ -145,17 +145,17 @@ class Pages:
         raise min(errors, key=lambda error: isinstance(error, BackupDamaged))
 
     async def _ask(self, node: NodeId, body: bytes) -> bytes:
-        if node == self._mesh.node_id:
+        if node == self._rpc.node_id:
             return await self._serve_page(node, body)
-        return await self._mesh.request(node, "restore.page", body, deadline=within(3 * TIMEOUT_S))
+        return await self._rpc.request(node, "restore.page", body, deadline=within(3 * TIMEOUT_S))
 
     async def _serve_page(self, peer: NodeId, body: bytes) -> bytes:
         asked = _decode_fetch(body)
-        page = await Shelf(self._targets.open(asked.target)).page(asked.span, asked.name)
+        page = await BackupRepository(self._targets.open(asked.target)).page(asked.span, asked.name)
         return _encode(await self.load(page, asked.turn, asked.as_of, keeps_keys=asked.keeps_keys))
 
     async def load(
-        self, page: Page, turn: int, as_of: Timestamp, *, keeps_keys: bool, lingers: bool = True
+        self, page: Segment, turn: int, as_of: Timestamp, *, keeps_keys: bool, lingers: bool = True
     ) -> Tally:
         """Return when the partitions have all of ``page`` up to ``as_of``. Raises BackupDamaged
         before they get anything of it. ``lingers``: as in ``key_buffer.py``."""
@@ -163,10 +163,10 @@ class Pages:
         keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
         later = sum_of([row for row in page.rows if row.written > as_of])
         tally = Tally(rows=len(rows), request_keys=len(keys), total=sum_bytes(later))
-        pairs = await self._pairs_of(*Firsts.among(rows), are_ours=True)
+        pairs = await self._pairs_of(*FirstVersionBatch.among(rows), are_ours=True)
         if keeps_keys:
             count = self._partitions.count
-            pairs.append(Pairs.of([pair for key in keys for pair in _remembered(key, count)]))
+            pairs.append(PairBatch.of([pair for key in keys for pair in _remembered(key, count)]))
         pieces = pieces_of(pairs, turn, lingers=lingers)
         del page, rows, pairs  # tens of thousands of objects, and the pieces will wait
         await self._partitions.put(pieces)
@@ -185,9 +185,11 @@ class Pages:
             await self._partitions.put(pieces)
         return rows
 
-    async def _pairs_of(self, firsts: Firsts, others: list[Row], *, are_ours: bool) -> list[Pairs]:
+    async def _pairs_of(
+        self, firsts: FirstVersionBatch, others: list[Row], *, are_ours: bool
+    ) -> list[PairBatch]:
         """``are_ours``: a cluster has written them, in whichever version."""
-        packing = Packing(self._partitions.count, self._limits)
+        packing = BatchEncoder(self._partitions.count, self._limits)
         for some in firsts.parts(USUAL_BYTES_PER_TURN):
             await asyncio.sleep(0)
             others += map(some.row, packing.add(some))
@@ -196,4 +198,4 @@ class Pages:
             pairs += pairs_of(row, self._partitions.count, self._limits)
             if not are_ours:
                 require_dag_cbor(row)
-        return [*packing.pairs, Pairs.of(pairs)]
+        return [*packing.pairs, PairBatch.of(pairs)]

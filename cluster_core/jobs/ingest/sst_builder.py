@@ -20,11 +20,11 @@ from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import NoLeader, Unavailable
 from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, Partitions
-from cluster_core.jobs.ingest.step_cache import Kept
+from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import confirm
 
-__all__ = ["Tables"]
+__all__ = ["SstBuilder"]
 
 TABLE_BYTES: Final = 3 << 20
 """Keys and values in a file, and one turn's more. It has about half of that, and holds up the loop
@@ -61,14 +61,14 @@ class _Place(NamedTuple):
 _decode_write: Final = msgspec.msgpack.Decoder(_Write).decode
 
 
-class Tables:
+class SstBuilder:
     """See the module."""
 
     def __init__(self, partitions: Partitions, engine: Engine) -> None:
         self._partitions = partitions
         self._engine = engine
         self._under_way = asyncio.Semaphore(TABLES_MAX)
-        self._places: Kept[_Place] = Kept()
+        self._places: StepCache[_Place] = StepCache()
         partitions.serve("restore.table", self._serve_write)
 
     async def write(self, group: GroupId, turn: int, stretch: Stretch) -> None:

@@ -8,12 +8,12 @@ from typing import Generic, TypeVar
 from cluster_core.common.types import GroupId
 from cluster_core.jobs.ingest.partitions import TIMEOUT_S
 
-__all__ = ["Kept"]
+__all__ = ["StepCache"]
 
 _T = TypeVar("_T")
 
 
-class Kept(Generic[_T]):
+class StepCache(Generic[_T]):
     """For a while: it holds memory, and the next step may never come."""
 
     def __init__(self) -> None:

@@ -48,7 +48,7 @@ from cluster_core.jobs.ingest.byte_matrix import (
     strings_in,
 )
 from cluster_core.jobs.ingest.job import Tally, sum_bytes
-from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.storage import keys
 
 __all__ = ["Asked", "Counted", "Records", "count_entries"]
@@ -109,14 +109,14 @@ class Asked(NamedTuple):
     indexes: Indexes
     unique: UniqueIndexes
     as_of: Timestamp
-    is_first_load: bool
+    is_bulk_load: bool
 
 
 class Records:
     """Counts those of a partition, and adds the entries by which they are found to ``pairs``."""
 
     def __init__(self, asked: Asked) -> None:
-        self.pairs: list[Pairs] = []
+        self.pairs: list[PairBatch] = []
         self._asked = asked
         self._indexed = {*asked.indexes, *asked.unique}
 
@@ -154,7 +154,9 @@ class Records:
         if (names[:, :ID_BYTES] != ids).any():  # the long way says that it is damaged
             return Tally(), np.zeros(len(records), bool)
         prefix, present = keys.labels_prefix(self._asked.group, EDGE), [PRESENT] * len(at)
-        self.pairs.append(Pairs.of_fields(prefix, edges.text, b"\0", ids, times, values=present))
+        self.pairs.append(
+            PairBatch.of_fields(prefix, edges.text, b"\0", ids, times, values=present)
+        )
         entries = (side_by_side(*edges.entries(table, names)) for table in (keys.OUT, keys.IN))
         balance = sum(map(_checksum, entries))
         return Tally(total=self._sum(names, times), edges=len(at), balance=balance), are_usual
@@ -178,20 +180,20 @@ class Records:
             for own, end in zip(chosen(labels, at), ends, strict=True)
             for label in own or ()
         ]
-        self.pairs.append(Pairs.of(entries))
+        self.pairs.append(PairBatch.of(entries))
         names = side_by_side(ids[at], rests[at])
         return Tally(total=self._sum(names, times[at]), vertices=len(at)), are_usual
 
     def _sum(self, names: Matrix, times: Matrix) -> bytes:
         """Of first versions, whose keys end with ``times``."""
-        if self._asked.is_first_load:
+        if self._asked.is_bulk_load:
             return sum_bytes(sum_of_digests(strings_in(names)))
         rows = strings_in(side_by_side(names, names, ~times, ~times))
         return sum_bytes(sum_of_digests([sha256(row).digest() for row in rows]))
 
     def _count_each(self, records: list[Pair]) -> Tally:
         """The long way."""
-        group, count, indexes, unique, as_of, is_first_load = self._asked
+        group, count, indexes, unique, as_of, is_bulk_load = self._asked
         pairs, hashes = [], []
         entries: list[Pair] = []
         for stored, record in records:
@@ -200,11 +202,11 @@ class Records:
                 time = as_of if key[2:3] == keys.UNIQUE else written
                 pairs.append((keys.versioned(key, time), value))
             row = _row(name, written, record)
-            hashes.append(row.entity if is_first_load else hash_of(row))
+            hashes.append(row.entity if is_bulk_load else hash_of(row))
             if ends := edge_ends(record):
                 label = record_labels(record)[0]
                 entries += edge_pairs(name, label, ends[0], ends[1], written, count, lives=True)
-        self.pairs.append(Pairs.of(pairs))
+        self.pairs.append(PairBatch.of(pairs))
         edges = len(entries) // 2
         called_for = count_entries([key for key, _ in entries], [PRESENT] * len(entries)).tally
         return Tally(

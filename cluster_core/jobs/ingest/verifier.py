@@ -22,17 +22,17 @@ from cluster_core.graph.records import VERTEX, record_kind
 from cluster_core.jobs.ingest.byte_matrix import Column, np
 from cluster_core.jobs.ingest.external_sort import STRETCHES
 from cluster_core.jobs.ingest.job import Job, Tally
-from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.partitions import DataGroup, Partitions, Piece, pieces_of
-from cluster_core.jobs.ingest.sst_builder import Tables
-from cluster_core.jobs.ingest.step_cache import Kept
+from cluster_core.jobs.ingest.sst_builder import SstBuilder
+from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.jobs.ingest.tally import Asked, Records, count_entries
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import confirm
 from cluster_core.replication.rpc import decoded
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["Checking"]
+__all__ = ["IngestVerifier"]
 
 TURN_BYTES: Final = 256 << 10
 """Keys and values that are looked at in one turn of the loop: 2,000 usual records. Of records that
@@ -52,7 +52,7 @@ class _Step(msgspec.Struct, array_like=True, frozen=True):
     turn: int
     as_of: Timestamp
     begin: bytes
-    is_first_load: bool
+    is_bulk_load: bool
 
 
 class _Found(msgspec.Struct, array_like=True, frozen=True):
@@ -88,14 +88,14 @@ _decode_step: Final = msgspec.msgpack.Decoder(_Step).decode
 _decode_found: Final = msgspec.msgpack.Decoder(_Found).decode
 
 
-class Checking:
+class IngestVerifier:
     """See the module."""
 
     def __init__(self, partitions: Partitions, engine: Engine) -> None:
         self._partitions = partitions
         self._engine = engine
-        self._tables = Tables(partitions, engine)
-        self._passed: Kept[_Vertices] = Kept()
+        self._tables = SstBuilder(partitions, engine)
+        self._passed: StepCache[_Vertices] = StepCache()
         partitions.serve("restore.check", self._serve_step)
 
     async def walk(self, job: Job, group: GroupId) -> Tally:
@@ -112,7 +112,7 @@ class Checking:
     async def _walk_table(self, job: Job, group: GroupId, table: bytes) -> Tally:
         tally, rest = Tally(), table
         while rest:
-            step = _Step(group, job.turn, job.as_of, rest, job.is_first_load)
+            step = _Step(group, job.turn, job.as_of, rest, job.is_bulk_load)
             answer = await self._partitions.insist(group, "restore.check", step)
             found: _Found = decoded(answer, _decode_found)
             tally, rest = tally + found.tally, found.rest
@@ -162,14 +162,14 @@ class Checking:
         passed: _Vertices,
         names: list[bytes],
         values: list[bytes],
-    ) -> tuple[Tally, list[Pairs]]:
+    ) -> tuple[Tally, list[PairBatch]]:
         """And the entries by which records are found."""
         if not keys.is_entity(names[0]):
             tally, ends = count_entries(names, values)
             return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), []
         count = self._partitions.count
         indexes, unique = evaluation.indexes, evaluation.unique_indexes
-        records = Records(Asked(step.group, count, indexes, unique, step.as_of, step.is_first_load))
+        records = Records(Asked(step.group, count, indexes, unique, step.as_of, step.is_bulk_load))
         tally, vertices = records.count(names, values)
         passed.add(vertices)
         return tally, records.pairs

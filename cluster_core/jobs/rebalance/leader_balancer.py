@@ -24,7 +24,7 @@ from cluster_core.raft.roles import Role
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 
-__all__ = ["Leaderships"]
+__all__ = ["LeaderBalancer"]
 
 TRANSFERS_MAX: Final = 8
 """Leaderships sent home in one look: a node that comes back is not flooded."""
@@ -53,7 +53,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(_Transfer).decode
 
 
-class Leaderships:
+class LeaderBalancer:
     """See the module. ``peers_up`` says since when the stream to each peer stands, and is kept up
     to date by its owner."""
 
@@ -66,8 +66,8 @@ class Leaderships:
         """Peers that are up and about to stop: nothing is handed to them."""
         self._hindered: dict[GroupId, float] = {}
         """Since when groups that are led here wait for a node that only others reach."""
-        router.mesh.handle("leader.transfer", self._serve_transfer)
-        router.mesh.handle("leader.leaving", self._serve_leaving)
+        router.rpc.handle("leader.transfer", self._serve_transfer)
+        router.rpc.handle("leader.leaving", self._serve_leaving)
 
     def on_peer_up(self, peer: NodeId) -> None:
         """If it was leaving, it has come back, or what it says comes after this."""
@@ -142,7 +142,7 @@ class Leaderships:
             if leader == self._router.node_id:
                 await self._serve_transfer(node, body)
             elif leader is not None:
-                self._router.mesh.tell(leader, "leader.transfer", body)
+                self._router.rpc.tell(leader, "leader.transfer", body)
             else:
                 await self._router.leaders([group], min(deadline, loop.time() + TRANSFER_LOOK_S))
             await asyncio.sleep(TRANSFER_LOOK_S)
@@ -179,8 +179,8 @@ class Leaderships:
         await asyncio.gather(farewell, return_exceptions=True)
 
     async def _say_leaving(self, deadline: float) -> None:
-        ask = self._router.mesh.request
-        peers = sorted(self._router.mesh.peers)
+        ask = self._router.rpc.request
+        peers = sorted(self._router.rpc.peers)
         asked = [ask(peer, "leader.leaving", b"", deadline=deadline) for peer in peers]
         await asyncio.gather(*asked, return_exceptions=True)
 

@@ -22,9 +22,9 @@ from typing import Final
 
 import msgspec
 
-from cluster_core.catalog.initial_placement import founding_entry, partition_table
+from cluster_core.catalog.initial_placement import initial_entry, partition_table
 from cluster_core.catalog.placements import Placements
-from cluster_core.common.deadlines import Looks
+from cluster_core.common.deadlines import Ticker
 from cluster_core.common.ports import FAMILIES, RAFT, Batch, Engine
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
 from cluster_core.errors import KotobaError
@@ -33,17 +33,17 @@ from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import Receiver
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 from cluster_core.topology.placement.table import GroupTable
 
 __all__ = [
     "NOBODY",
-    "Residence",
-    "Resident",
+    "LocalReplicaRecord",
+    "LocalReplicas",
+    "encode_replica_record",
     "first_records",
     "newcomer_records",
-    "read_resident",
-    "resident_record",
+    "read_replica_record",
 ]
 
 log = logging.getLogger("kotoba.residence")
@@ -54,7 +54,7 @@ LOOK_EVERY_S: Final = 0.1
 NOBODY: Final[ReplicaId] = 0
 
 
-class Resident(msgspec.Struct, array_like=True, frozen=True):
+class LocalReplicaRecord(msgspec.Struct, array_like=True, frozen=True):
     """Of one group: the replica that is here, and the last one that was removed."""
 
     here: ReplicaId = NOBODY
@@ -62,36 +62,38 @@ class Resident(msgspec.Struct, array_like=True, frozen=True):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(Resident).decode
+_decode: Final = msgspec.msgpack.Decoder(LocalReplicaRecord).decode
 
 
-def resident_record(group: GroupId, resident: Resident) -> tuple[bytes, bytes]:
+def encode_replica_record(
+    group: GroupId, replica_record: LocalReplicaRecord
+) -> tuple[bytes, bytes]:
     """Key and value of RAFT."""
-    return keys.resident(group), _encode(resident)
+    return keys.replica_record(group), _encode(replica_record)
 
 
-def first_records(founding: Founding, node: NodeId) -> Iterator[tuple[bytes, bytes]]:
+def first_records(initial_cluster: InitialCluster, node: NodeId) -> Iterator[tuple[bytes, bytes]]:
     """The records, keys and values of RAFT, with which ``node`` begins as a founder: which replicas
     it has, and the beginning of the meta group's log."""
-    yield from founding_entry(founding)
-    for group, table in partition_table(founding).items():
+    yield from initial_entry(initial_cluster)
+    for group, table in partition_table(initial_cluster).items():
         here = table.replica_at(node)
         if here is not None:
-            yield resident_record(group, Resident(here))
+            yield encode_replica_record(group, LocalReplicaRecord(here))
 
 
 def newcomer_records(number: ReplicaId) -> Iterator[tuple[bytes, bytes]]:
     """The same for a node that joins: it has a replica of the meta group, which is empty."""
-    yield resident_record(META_GROUP, Resident(number))
+    yield encode_replica_record(META_GROUP, LocalReplicaRecord(number))
 
 
-def read_resident(engine: Engine, group: GroupId) -> Resident:
+def read_replica_record(engine: Engine, group: GroupId) -> LocalReplicaRecord:
     """What is recorded."""
-    value = engine.get(RAFT, keys.resident(group))
-    return Resident() if value is None else _decode(value)
+    value = engine.get(RAFT, keys.replica_record(group))
+    return LocalReplicaRecord() if value is None else _decode(value)
 
 
-class Residence:
+class LocalReplicas:
     """See the module. ``founding`` is the table with which the cluster began."""
 
     def __init__(
@@ -99,13 +101,13 @@ class Residence:
         host: ReplicationHost,
         engine: Engine,
         placements: Placements,
-        founding: dict[GroupId, GroupTable],
+        initial_cluster: dict[GroupId, GroupTable],
         incoming: Receiver,
     ) -> None:
         self._host = host
         self._engine = engine
         self._placements = placements
-        self._founding = founding
+        self._initial_cluster = initial_cluster
         self._incoming = incoming
         self._tables = placements.tables
         self._done: dict[GroupId, GroupTable] = {}
@@ -114,14 +116,14 @@ class Residence:
     def load(self) -> None:
         """Bring to life what is here."""
         for group in self._tables:
-            here = read_resident(self._engine, group).here
+            here = read_replica_record(self._engine, group).here
             if here != NOBODY and not self._incoming.load(group):
                 self._open(group, here)
             self._placements.refresh()  # the meta group, which knows of the others, is the first
 
     def open(self, group: GroupId) -> None:
         """What a crash had interrupted is done: ``group`` has a whole replica here."""
-        replica = self._open(group, read_resident(self._engine, group).here)
+        replica = self._open(group, read_replica_record(self._engine, group).here)
         self._host.mark(replica)
 
     def _open(self, group: GroupId, replica: ReplicaId) -> Replica:
@@ -132,14 +134,14 @@ class Residence:
 
     def _began(self, group: GroupId, replica: ReplicaId) -> Configuration:
         """With which configuration a replica began: one that was added learns it from its log."""
-        table = self._founding[group]
+        table = self._initial_cluster[group]
         return (
             Configuration.of(table.voters, table.learners) if replica in table.members else UNKNOWN
         )
 
     async def run(self) -> None:
         """Follow the table until cancelled."""
-        looks = Looks(LOOK_EVERY_S)
+        looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
             try:
@@ -176,11 +178,11 @@ class Residence:
         return wanted is None or replica is None or replica.id == wanted
 
     def _create(self, group: GroupId, replica: ReplicaId) -> None:
-        removed = read_resident(self._engine, group).removed
+        removed = read_replica_record(self._engine, group).removed
         assert replica > removed, "an id that left does not return"
         log.debug("group %d: replica %d begins here", group, replica)
         batch = self._engine.batch()
-        self._record(batch, group, Resident(replica, removed))
+        self._record(batch, group, LocalReplicaRecord(replica, removed))
         self._host.write(batch)
         self._open(group, replica)
 
@@ -192,8 +194,8 @@ class Residence:
         prefix = keys.group_prefix(replica.group)
         for family in FAMILIES:
             batch.delete_range(family, prefix, keys.after(prefix))
-        self._record(batch, replica.group, Resident(removed=replica.id))
+        self._record(batch, replica.group, LocalReplicaRecord(removed=replica.id))
         self._host.write(batch)
 
-    def _record(self, batch: Batch, group: GroupId, resident: Resident) -> None:
-        batch.put(RAFT, *resident_record(group, resident))
+    def _record(self, batch: Batch, group: GroupId, replica_record: LocalReplicaRecord) -> None:
+        batch.put(RAFT, *encode_replica_record(group, replica_record))

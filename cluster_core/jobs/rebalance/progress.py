@@ -31,7 +31,7 @@ from cluster_core.replication.snapshots import Sender
 from cluster_core.topology.placement.layout import Holder
 from cluster_core.topology.placement.table import GroupTable
 
-__all__ = ["Pace", "Progress"]
+__all__ = ["MoveRate", "Progress"]
 
 LOOK_TIMEOUT_S: Final = 1.0
 """For the leaders of what moves: what one of them does not say in time is left out."""
@@ -64,7 +64,7 @@ _decode_copies: Final = msgspec.msgpack.Decoder(list[_Copies]).decode
 _decode_status: Final = msgspec.msgpack.Decoder(RebalancingStatus).decode
 
 
-class Pace:
+class MoveRate:
     """How fast replicas are copied. Pure; times are seconds of one monotonic clock."""
 
     def __init__(self) -> None:
@@ -110,9 +110,9 @@ class Progress:
         self._placements = placements
         self._rebalancer = rebalancer
         self._snapshots = snapshots
-        self._pace = Pace()
+        self._pace = MoveRate()
         meta.serve("rebalancing.status", self._serve_status)
-        router.mesh.handle("rebalancing.copies", self._serve_copies)
+        router.rpc.handle("rebalancing.copies", self._serve_copies)
 
     def note(self, before: GroupTable, after: GroupTable) -> None:
         """The table of a partition has changed. Every node keeps the time: each may be the next
@@ -183,9 +183,7 @@ class Progress:
         body = _encode(groups)
         if leader == self._router.node_id:
             return await self._serve_copies(leader, body)
-        return await self._router.mesh.request(
-            leader, "rebalancing.copies", body, deadline=deadline
-        )
+        return await self._router.rpc.request(leader, "rebalancing.copies", body, deadline=deadline)
 
     # At the leaders of partitions.
 

@@ -28,7 +28,7 @@ from cluster_core.catalog.members import Members
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.placements import Placements
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Looks
+from cluster_core.common.deadlines import Ticker
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, ReplicaId
 from cluster_core.errors import InvalidRequest, KotobaError, NoLeader
 from cluster_core.replication.evaluation import Evaluation
@@ -155,7 +155,7 @@ class Rebalancer:
 
     async def run(self) -> None:
         """Take them while this node leads the meta group, until cancelled."""
-        looks = Looks(LOOK_EVERY_S)
+        looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
             try:

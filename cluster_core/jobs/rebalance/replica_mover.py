@@ -21,7 +21,7 @@ from collections.abc import Collection
 from typing import Final
 
 from cluster_core.catalog.placements import Placements
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.types import META_GROUP, NodeId, ReplicaId
 from cluster_core.errors import KotobaError
 from cluster_core.raft import Change
@@ -30,7 +30,7 @@ from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
 from cluster_core.topology.placement.table import GroupTable, next_change, observed
 
-__all__ = ["Mover"]
+__all__ = ["ReplicaMover"]
 
 log = logging.getLogger("kotoba.mover")
 
@@ -46,7 +46,7 @@ MOVES_MAX: Final = 4
 """Groups led by one node that wait for a new replica to catch up: clients come first."""
 
 
-class Mover:
+class ReplicaMover:
     """See the module. ``peers_up`` are the nodes in reach."""
 
     def __init__(
@@ -60,7 +60,7 @@ class Mover:
 
     async def run(self) -> None:
         """Take the steps that are due, until cancelled."""
-        looks = Looks(LOOK_EVERY_S)
+        looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
             try:

@@ -13,10 +13,10 @@ from cluster_core.common.ports import Engine
 from cluster_core.common.types import group_of
 from cluster_core.errors import Unavailable
 from cluster_core.jobs.archive.manifests import Span
-from cluster_core.jobs.archive.segments import PageDraft, encode_page
+from cluster_core.jobs.archive.segments import SegmentBuilder, encode_page
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.backup.pins import collected
-from cluster_core.jobs.backup.scanner import Scanning
+from cluster_core.jobs.backup.scanner import BackupScanner
 from cluster_core.jobs.standby.protocol import Place
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.host import ReplicationHost
@@ -58,7 +58,7 @@ class Changes:
         """From ``place`` on, and the place of what remains. Raises Unavailable where the end of
         ``span`` is not closed, and HistoryCollected."""
         pages: list[bytes] = []
-        draft, (partition, cursor), size = PageDraft(self._page_rows), place, 0
+        draft, (partition, cursor), size = SegmentBuilder(self._page_rows), place, 0
         while partition < self._count and not draft.is_full and size < ANSWER_BYTES:
             replica = self._host.replicas.get(group_of(partition))
             if replica is not None and self._closed.of(replica.group).timestamp >= span.upto:
@@ -75,13 +75,13 @@ class Changes:
         return pages, (partition, cursor) if partition < self._count else None
 
     async def _read_here(
-        self, replica: Replica, span: Span, cursor: bytes, draft: PageDraft
+        self, replica: Replica, span: Span, cursor: bytes, draft: SegmentBuilder
     ) -> bytes | None:
         """Add to ``draft``; where to go on in this partition, None at its end."""
         _require_kept(replica, span)
         if replica.applied_timestamp <= (span.after or 0):
             return None  # timestamps ascend along a log
-        scanning = Scanning(self._engine, replica.group - 1, span, 0)
+        scanning = BackupScanner(self._engine, replica.group - 1, span, 0)
         for position, rows, requests in scanning.by_time(cursor):
             for row in rows:
                 draft.add(row)

@@ -18,19 +18,19 @@ from msgspec.structs import replace
 from cluster_core.catalog.api_keys import ApiKeys
 from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.common.config import LimitConfig
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.status import FollowState
 from cluster_core.common.supervision import report_failure
 from cluster_core.common.types import Timestamp
 from cluster_core.errors import KotobaError, Unavailable
 from cluster_core.jobs.backup.pins import Pins
-from cluster_core.jobs.standby.initial_copy import Copying
-from cluster_core.jobs.standby.partitions import FollowingPartitions
+from cluster_core.jobs.standby.initial_copy import InitialCopy
+from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.jobs.standby.primary import pin_of
-from cluster_core.jobs.standby.protocol import ASK_TIMEOUT_S, Link
-from cluster_core.jobs.standby.puller import Pulling
-from cluster_core.jobs.standby.state import Tie, Ties
+from cluster_core.jobs.standby.protocol import ASK_TIMEOUT_S, PrimaryLink
+from cluster_core.jobs.standby.puller import WindowPuller
+from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps, Point
 from cluster_core.replication.evaluation import Draft, Evaluation
 
@@ -55,10 +55,10 @@ class Driver:
     def __init__(
         self,
         meta: MetaGroup,
-        ties: Ties,
-        link: Link,
-        partitions: FollowingPartitions,
-        copying: Copying,
+        standby_states: StandbyStateTable,
+        link: PrimaryLink,
+        partitions: StandbyPartitions,
+        copying: InitialCopy,
         *,
         closed: ClosedTimestamps,
         pins: Pins,
@@ -68,7 +68,7 @@ class Driver:
         on_change: Callable[[FollowState], None],
     ) -> None:
         self._meta = meta
-        self._ties = ties
+        self._standby_states = standby_states
         self._link = link
         self._partitions = partitions
         self._copying = copying
@@ -81,17 +81,17 @@ class Driver:
 
     async def run(self) -> None:
         """Until cancelled."""
-        looks, rests = Looks(LOOK_EVERY_S), Looks(REST_S)
-        state, learned = self._ties.applied().state, Tie()
+        looks, rests = Ticker(LOOK_EVERY_S), Ticker(REST_S)
+        state, learned = self._standby_states.applied().state, StandbyState()
         at: tuple[Evaluation | None, FollowState] | None = None
         work: asyncio.Task[None] | None = None
         async with asyncio.TaskGroup() as tasks:
             while True:
-                tie, replica = self._ties.applied(), self._meta.replica
-                if tie is not learned:
-                    self._learn(learned := tie)
-                if tie.state != state:
-                    self._on_change(state := tie.state)
+                standby_state, replica = self._standby_states.applied(), self._meta.replica
+                if standby_state is not learned:
+                    self._learn(learned := standby_state)
+                if standby_state.state != state:
+                    self._on_change(state := standby_state.state)
                 led = None if replica is None else replica.evaluation
                 if at != (at := (led, state)):
                     if work is not None:
@@ -100,14 +100,14 @@ class Driver:
                         work = tasks.create_task(self._work(state))
                 await (rests if state in _AT_REST else looks).next()
 
-    def _learn(self, tie: Tie) -> None:
-        for group, index in enumerate(tie.indexes, start=1):
-            self._closed.learn(group, Point(tie.applied, index))
+    def _learn(self, standby_state: StandbyState) -> None:
+        for group, index in enumerate(standby_state.indexes, start=1):
+            self._closed.learn(group, Point(standby_state.applied, index))
 
     async def _work(self, state: FollowState) -> None:
-        pulling = Pulling(
+        pulling = WindowPuller(
             self._meta,
-            self._ties,
+            self._standby_states,
             self._link,
             self._partitions,
             self._api_keys,
@@ -115,9 +115,9 @@ class Driver:
             self._limits,
         )
         lasts_at: float | None = None
-        while (tie := self._ties.applied()).state == state:
+        while (standby_state := self._standby_states.applied()).state == state:
             try:
-                await self._step(tie, pulling)
+                await self._step(standby_state, pulling)
                 lasts_at = None
             except KotobaError as error:
                 lasts_at = lasts_at or within(PASSING_S)
@@ -129,74 +129,90 @@ class Driver:
                 await asyncio.sleep(PASSING_S)
 
     async def _complain(self, state: FollowState, error: KotobaError) -> None:
-        tie = self._ties.applied()
-        if tie.state == state and tie.problem != error.detail:
+        standby_state = self._standby_states.applied()
+        if standby_state.state == state and standby_state.problem != error.detail:
             log.warning("%s, and held up: %s", state, error)
             with suppress(KotobaError):
-                await self._ties.note(tie, replace(tie, problem=error.detail))
+                await self._standby_states.note(
+                    standby_state, replace(standby_state, problem=error.detail)
+                )
         await asyncio.sleep(REST_S)
 
-    async def _step(self, tie: Tie, pulling: Pulling) -> None:
-        match tie.state:
+    async def _step(self, standby_state: StandbyState, pulling: WindowPuller) -> None:
+        match standby_state.state:
             case "copying":
-                await self._copying.step(tie)
+                await self._copying.step(standby_state)
             case "following":
-                await pulling.step(tie)
+                await pulling.step(standby_state)
             case "switching":
-                await self._switch(tie, pulling)
+                await self._switch(standby_state, pulling)
             case "promoted":
-                await self._fence(tie)
+                await self._fence(standby_state)
             case _:
-                empties = tie.state == "emptying"
-                await self._partitions.enter(self._meta.mode(), tie.applied, empties=empties)
-                await self._ties.go_on(tie, _entered)
+                empties = standby_state.state == "emptying"
+                await self._partitions.enter(
+                    self._meta.mode(), standby_state.applied, empties=empties
+                )
+                await self._standby_states.go_on(standby_state, _entered)
 
-    async def _switch(self, tie: Tie, pulling: Pulling) -> None:
+    async def _switch(self, standby_state: StandbyState, pulling: WindowPuller) -> None:
         """The source hands over only when this cluster has all, and keeps what the source will
         need to follow; this one opens only when the source has handed over."""
-        theirs = (await self._link.ask(tie, "fence", switch=tie.switch)).tie
-        is_ours = theirs.switch == tie.switch and not theirs.is_final
+        theirs = (
+            await self._link.ask(standby_state, "fence", switch=standby_state.switch)
+        ).standby_state
+        is_ours = theirs.switch == standby_state.switch and not theirs.is_final
         if is_ours and theirs.state in ("fencing", "fenced"):
-            has_all = theirs.state == "fenced" and tie.applied >= theirs.fenced_at
-            if await pulling.step(tie) and has_all:  # one more, for the last indexes and keys
-                applied = self._ties.applied().applied
-                await self._pins.keep(pin_of(tie.other), applied, within(ASK_TIMEOUT_S))
-                await self._link.ask(tie, "hand_over", switch=tie.switch)
+            has_all = theirs.state == "fenced" and standby_state.applied >= theirs.fenced_at
+            if (
+                await pulling.step(standby_state) and has_all
+            ):  # one more, for the last indexes and keys
+                applied = self._standby_states.applied().applied
+                await self._pins.keep(pin_of(standby_state.other), applied, within(ASK_TIMEOUT_S))
+                await self._link.ask(standby_state, "hand_over", switch=standby_state.switch)
         elif is_ours and theirs.state == "handing_over":
             await asyncio.sleep(LOOK_EVERY_S)
         elif is_ours and theirs.state in ("following", "stopped"):
-            await self._ties.go_on(tie, lambda *seen: _taken_over(theirs.applied, *seen))
+            await self._standby_states.go_on(
+                standby_state, lambda *seen: _taken_over(theirs.applied, *seen)
+            )
         else:
             why = theirs.refusal or "it was taken back at the source"
-            await self._ties.note(tie, replace(tie, state="following", refusal=why, problem=""))
+            await self._standby_states.note(
+                standby_state, replace(standby_state, state="following", refusal=why, problem="")
+            )
 
-    async def _fence(self, tie: Tie) -> None:
-        theirs = (await self._link.ask(tie, "give_way", switch=tie.switch)).tie
+    async def _fence(self, standby_state: StandbyState) -> None:
+        theirs = (
+            await self._link.ask(standby_state, "give_way", switch=standby_state.switch)
+        ).standby_state
         if theirs.state == "fencing":
             await asyncio.sleep(RETRY_S)
         else:
-            fenced = replace(tie, state="open", fenced_at=theirs.fenced_at, problem="")
-            await self._ties.note(tie, fenced)
+            fenced = replace(standby_state, state="open", fenced_at=theirs.fenced_at, problem="")
+            await self._standby_states.note(standby_state, fenced)
 
 
-def _entered(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+def _entered(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
     """All partitions have the mode. The time of this entry is above all that they wrote or closed
     before, for each has answered since."""
-    tie = replace(tie, window=0, problem="")
-    match tie.state:
+    standby_state = replace(standby_state, window=0, problem="")
+    match standby_state.state:
         case "fencing":
-            return replace(tie, state="fenced", fenced_at=draft.timestamp)
+            return replace(standby_state, state="fenced", fenced_at=draft.timestamp)
         case "handing_over":
-            return replace(tie, state="following", applied=draft.timestamp)
+            return replace(standby_state, state="following", applied=draft.timestamp)
         case "promoting":
-            return replace(tie, state="promoted")
+            return replace(standby_state, state="promoted")
         case _:
-            return replace(tie, state="open")
+            return replace(standby_state, state="open")
 
 
-def _taken_over(goes_on: Timestamp, tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+def _taken_over(
+    goes_on: Timestamp, standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+) -> StandbyState:
     """The old source ``goes_on`` from a time of its own clock: nothing may be written up to it."""
     if draft.timestamp <= goes_on:
         raise Unavailable("the clocks of the source are ahead of those here, which is waited for")
     draft.enter(evaluation.mode.next("open"))
-    return replace(tie, state="opening", problem="")
+    return replace(standby_state, state="opening", problem="")

@@ -19,12 +19,12 @@ from cluster_core.jobs.archive.rows import sum_of
 from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.job import JOB, JOB_KEY, Job, decode_job, encode_job, sum_bytes
 from cluster_core.jobs.ingest.partitions import all_of
-from cluster_core.jobs.ingest.segment_loader import Pages
-from cluster_core.jobs.standby.protocol import Link
-from cluster_core.jobs.standby.state import Copy, Tie, Ties
+from cluster_core.jobs.ingest.segment_loader import SegmentLoader
+from cluster_core.jobs.standby.protocol import PrimaryLink
+from cluster_core.jobs.standby.state import Copy, StandbyState, StandbyStateTable
 from cluster_core.replication.evaluation import Draft, Evaluation
 
-__all__ = ["Copying"]
+__all__ = ["InitialCopy"]
 
 AT_ONCE: Final = 4
 """Pages between two entries that say how far it is."""
@@ -32,14 +32,20 @@ AT_ONCE: Final = 4
 WAIT_S: Final = 0.1
 
 
-class Copying:
+class InitialCopy:
     """See the module."""
 
     def __init__(
-        self, meta: MetaGroup, ties: Ties, link: Link, pages: Pages, clock: HybridClock, count: int
+        self,
+        meta: MetaGroup,
+        standby_states: StandbyStateTable,
+        link: PrimaryLink,
+        pages: SegmentLoader,
+        clock: HybridClock,
+        count: int,
     ) -> None:
         self._meta = meta
-        self._ties = ties
+        self._standby_states = standby_states
         self._link = link
         self._pages = pages
         self._clock = clock
@@ -47,41 +53,47 @@ class Copying:
         self._tried = Copy()
         """From where it has asked last: only progress renews the pin at the source."""
 
-    async def step(self, tie: Tie) -> None:
+    async def step(self, standby_state: StandbyState) -> None:
         """One more, at the leader of the meta group."""
         value = self._meta.leading()[0].state(JOB)
         assert value is not None
         job: Job = decode_job(value)
         if job.state == "done":
-            await self._ties.note(tie, replace(tie, state="following", applied=job.as_of))
+            await self._standby_states.note(
+                standby_state, replace(standby_state, state="following", applied=job.as_of)
+            )
         elif job.state == "given_up" or not job.source:
-            await self._ties.note(tie, Tie(problem=job.problem))
+            await self._standby_states.note(standby_state, StandbyState(problem=job.problem))
         elif job.state != "loading":
             if job.problem:
                 raise Unavailable(f"{job.problem}; see kotoba restore")
             await asyncio.sleep(WAIT_S)
-        elif not tie.copy.cursors:
-            answer = await self._link.ask(tie, "begin")
+        elif not standby_state.copy.cursors:
+            answer = await self._link.ask(standby_state, "begin")
             if wall_of(self._clock.ahead(answer.now)) > AHEAD_MS_MAX:
                 raise Unavailable(
                     "the clocks of the source are ahead of those here: set them right"
                 )
             chosen = replace(job, as_of=max(answer.now, self._clock.now()))
-            await self._note(tie, Copy((b"",) * self._count), job, chosen)
-        elif any(cursor is not None for cursor in tie.copy.cursors):
-            await self._note(tie, await self._copy_some(tie, job), job, job)
+            await self._note(standby_state, Copy((b"",) * self._count), job, chosen)
+        elif any(cursor is not None for cursor in standby_state.copy.cursors):
+            await self._note(standby_state, await self._copy_some(standby_state, job), job, job)
         else:
-            checked = replace(job, state="checking", total=tie.copy.total, count=self._count)
-            await self._note(tie, tie.copy, job, checked)
+            checked = replace(
+                job, state="checking", total=standby_state.copy.total, count=self._count
+            )
+            await self._note(standby_state, standby_state.copy, job, checked)
 
-    async def _copy_some(self, tie: Tie, job: Job) -> Copy:
-        cursors = list(tie.copy.cursors)
+    async def _copy_some(self, standby_state: StandbyState, job: Job) -> Copy:
+        cursors = list(standby_state.copy.cursors)
         places = [place for place in enumerate(cursors) if place[1] is not None][:AT_ONCE]
-        is_further, self._tried = tie.copy != self._tried, tie.copy
+        is_further, self._tried = standby_state.copy != self._tried, standby_state.copy
 
         async def copy(partition: int, cursor: bytes | None) -> tuple[int, int]:
             place, renews = (partition, cursor or b""), is_further and self._link.is_renewal_due()
-            answer = await self._link.ask(tie, "copy", upto=job.as_of, place=place, renews=renews)
+            answer = await self._link.ask(
+                standby_state, "copy", upto=job.as_of, place=place, renews=renews
+            )
             if len(answer.pages) != 1:
                 raise BackupDamaged("the source has not sent the page that was asked for")
             page = decode_page(answer.pages[0])
@@ -90,15 +102,17 @@ class Copying:
             return len(page.rows), sum_of(page.rows)
 
         copied = await all_of(copy(*place) for place in places)
-        total = int.from_bytes(tie.copy.total, "big") + sum(one for _, one in copied)
-        rows = tie.copy.rows + sum(rows for rows, _ in copied)
+        total = int.from_bytes(standby_state.copy.total, "big") + sum(one for _, one in copied)
+        rows = standby_state.copy.rows + sum(rows for rows, _ in copied)
         return Copy(tuple(cursors), rows, sum_bytes(total))
 
-    async def _note(self, tie: Tie, copy: Copy, seen: Job, job: Job) -> None:
-        def noted(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+    async def _note(self, standby_state: StandbyState, copy: Copy, seen: Job, job: Job) -> None:
+        def noted(
+            standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+        ) -> StandbyState:
             if evaluation.plain(JOB_KEY) != encode_job(seen):
                 raise Conflict("the first copy has changed meanwhile")
             draft.put(JOB_KEY, encode_job(job))
-            return replace(tie, copy=copy, problem="")
+            return replace(standby_state, copy=copy, problem="")
 
-        await self._ties.go_on(tie, noted)
+        await self._standby_states.go_on(standby_state, noted)

@@ -39,7 +39,7 @@ from cluster_core.replication.router import Router, confirm
 from cluster_core.replication.rpc import decoded
 from cluster_core.storage import keys, mvcc
 
-__all__ = ["FollowingPartitions"]
+__all__ = ["StandbyPartitions"]
 
 BUILD_ENTITIES: Final = 500
 """In one entry of an index that is built: five milliseconds."""
@@ -104,7 +104,7 @@ _decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
 _decode_done: Final = msgspec.msgpack.Decoder(_Done).decode
 
 
-class FollowingPartitions:
+class StandbyPartitions:
     """See the module. Whatever fails may be asked for again."""
 
     def __init__(

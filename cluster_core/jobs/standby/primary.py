@@ -25,15 +25,21 @@ from cluster_core.graph.indexes import IndexState
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.standby.changes import Changes
-from cluster_core.jobs.standby.protocol import ASK_TIMEOUT_S, Answer, Asked, decode_asked, encode
-from cluster_core.jobs.standby.restart_fence import Hearing
-from cluster_core.jobs.standby.state import Tie, Ties
+from cluster_core.jobs.standby.protocol import (
+    ASK_TIMEOUT_S,
+    PrimaryResponse,
+    StandbyRequest,
+    decode_asked,
+    encode,
+)
+from cluster_core.jobs.standby.restart_fence import RestartFence
+from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
 
-__all__ = ["Source", "pin_of"]
+__all__ = ["Primary", "pin_of"]
 
-_decode_tie: Final = msgspec.msgpack.Decoder(Tie).decode
+_decode_standby_state: Final = msgspec.msgpack.Decoder(StandbyState).decode
 
 
 def pin_of(follower: str) -> str:
@@ -41,13 +47,13 @@ def pin_of(follower: str) -> str:
     return (OF_FOLLOWERS + follower)[:64]
 
 
-class Source:
+class Primary:
     """See the module. ``address`` is where this cluster would find one that it hands over to."""
 
     def __init__(
         self,
         meta: MetaGroup,
-        ties: Ties,
+        standby_states: StandbyStateTable,
         changes: Changes,
         closed: ClosedTimestamps,
         clock: HybridClock,
@@ -57,11 +63,11 @@ class Source:
         backups: Backups,
         indexes: IndexTable,
         api_keys: ApiKeys,
-        hearing: Hearing,
+        restart_fence: RestartFence,
         address: str,
     ) -> None:
         self._meta = meta
-        self._ties = ties
+        self._standby_states = standby_states
         self._changes = changes
         self._closed = closed
         self._clock = clock
@@ -70,7 +76,7 @@ class Source:
         self._backups = backups
         self._indexes = indexes
         self._api_keys = api_keys
-        self._hearing = hearing
+        self._restart_fence = restart_fence
         self._address = address
         meta.serve("follow.asked", self._serve_change)
 
@@ -79,8 +85,8 @@ class Source:
         asked, deadline = decode_asked(body), within(ASK_TIMEOUT_S * 0.8)
         self._require_meant(asked)
         if asked.what != "give_way":
-            self._hearing.hear(pin_of(asked.follower))
-        answer = Answer(self._cluster_id, 0, self._meta.mode().name)
+            self._restart_fence.hear(pin_of(asked.follower))
+        answer = PrimaryResponse(self._cluster_id, 0, self._meta.mode().name)
         match asked.what:
             case "begin":
                 answer = await self._begin(asked, answer, deadline)
@@ -92,11 +98,13 @@ class Source:
                 with suppress(NotFound):
                     await self._backups.pins.remove(pin_of(asked.follower), deadline)
             case _:
-                tie = _decode_tie(await self._meta.ask("follow.asked", body, deadline))
-                answer = replace(answer, tie=tie)
+                standby_state = _decode_standby_state(
+                    await self._meta.ask("follow.asked", body, deadline)
+                )
+                answer = replace(answer, standby_state=standby_state)
         return encode(replace(answer, now=self._clock.now()))
 
-    def _require_meant(self, asked: Asked) -> None:
+    def _require_meant(self, asked: StandbyRequest) -> None:
         if asked.follower == self._cluster_id:
             raise NotFound("this is the very cluster that asks, which cannot follow itself")
         if asked.source not in ("", self._cluster_id) or not (
@@ -112,28 +120,34 @@ class Source:
                 f"{asked.partition_count}: found that with --partition-count {self._count}"
             )
 
-    def _require_followable(self, asked: Asked) -> None:
-        mode, tie = self._meta.mode().name, self._ties.applied()
-        is_tied = tie.other == asked.follower
+    def _require_followable(self, asked: StandbyRequest) -> None:
+        mode, standby_state = self._meta.mode().name, self._standby_states.applied()
+        is_tied = standby_state.other == asked.follower
         if mode == "restoring":
             raise Unavailable("this cluster is being restored or copied, and cannot be followed")
         if mode == "following":
-            whom = "the one that asks" if is_tied else f"the cluster {tie.other}"
+            whom = "the one that asks" if is_tied else f"the cluster {standby_state.other}"
             raise InvalidRequest(f"this cluster follows {whom}, and cannot be followed itself")
-        if mode == "fenced" and tie.is_final:
-            raise InvalidRequest(f"this cluster was fenced: follow the cluster {tie.other}")
-        if is_tied and tie.state in ("promoting", "promoted"):
+        if mode == "fenced" and standby_state.is_final:
+            raise InvalidRequest(
+                f"this cluster was fenced: follow the cluster {standby_state.other}"
+            )
+        if is_tied and standby_state.state in ("promoting", "promoted"):
             raise InvalidRequest("this cluster was promoted, and has yet to fence who asks")
 
     # Pages.
 
-    async def _begin(self, asked: Asked, answer: Answer, deadline: float) -> Answer:
+    async def _begin(
+        self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
+    ) -> PrimaryResponse:
         """From the time of the answer on, all partitions keep what the follower needs."""
         self._require_followable(asked)
         await self._backups.pins.keep(pin_of(asked.follower), None, deadline)
         return replace(answer, api_keys=list(await self._api_keys.list(deadline)))
 
-    async def _copy(self, asked: Asked, answer: Answer, deadline: float) -> Answer:
+    async def _copy(
+        self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
+    ) -> PrimaryResponse:
         self._require_followable(asked)
         partition, cursor = asked.place
         page = await self._backups.page(partition, None, asked.upto, cursor, deadline)
@@ -142,7 +156,9 @@ class Source:
         place = None if page.cursor is None else (partition, page.cursor)
         return replace(answer, upto=asked.upto, pages=[page.packed], place=place)
 
-    async def _window(self, asked: Asked, answer: Answer, deadline: float) -> Answer:
+    async def _window(
+        self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
+    ) -> PrimaryResponse:
         """Indexes are looked up when its end is closed: of a unique one that is listed, no twins
         can be in it."""
         self._require_followable(asked)
@@ -167,55 +183,80 @@ class Source:
     async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:
         asked = decode_asked(body)
 
-        def changed(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+        def changed(
+            standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+        ) -> StandbyState:
             if asked.what == "hand_over":
-                return self._handed_over(asked, tie, evaluation, draft)
+                return self._handed_over(asked, standby_state, evaluation, draft)
             change = _fenced if asked.what == "fence" else _given_way
-            return change(asked, tie, evaluation, draft)
+            return change(asked, standby_state, evaluation, draft)
 
-        return encode(await self._ties.change(changed))
+        return encode(await self._standby_states.change(changed))
 
-    def _handed_over(self, asked: Asked, tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
-        if (tie.state, tie.other, tie.switch) != ("fenced", asked.follower, asked.switch):
-            return tie
-        if tie.is_final:
-            return tie
+    def _handed_over(
+        self,
+        asked: StandbyRequest,
+        standby_state: StandbyState,
+        evaluation: Evaluation,
+        draft: Draft,
+    ) -> StandbyState:
+        if (standby_state.state, standby_state.other, standby_state.switch) != (
+            "fenced",
+            asked.follower,
+            asked.switch,
+        ):
+            return standby_state
+        if standby_state.is_final:
+            return standby_state
         draft.enter(evaluation.mode.following(self._address))
         self._api_keys.lend_all(draft, evaluation)
         self._backups.pins.write(draft, evaluation, pin_of(asked.follower), None)
-        return replace(tie, state="handing_over", address=self._address)
+        return replace(standby_state, state="handing_over", address=self._address)
 
 
-def _fenced(asked: Asked, tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+def _fenced(
+    asked: StandbyRequest, standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+) -> StandbyState:
     """For a planned switch. One that is refused is noted too, so that it never begins later."""
-    if tie.other == asked.follower and asked.switch <= tie.switch:
-        return tie
+    if standby_state.other == asked.follower and asked.switch <= standby_state.switch:
+        return standby_state
     if evaluation.mode.name != "open":
         raise InvalidRequest(f"the source is {evaluation.mode.name}, and cannot hand over")
-    if tie.state != "open":
-        raise Unavailable(f"the source is still {tie.state}")
-    new = Tie(other=asked.follower, switch=asked.switch)
+    if standby_state.state != "open":
+        raise Unavailable(f"the source is still {standby_state.state}")
+    new = StandbyState(other=asked.follower, switch=asked.switch)
     if any(one.state is IndexState.BUILDING for one in evaluation.definitions.values()):
         return replace(new, refusal="an index was not ready at the source; switch when it is")
     draft.enter(evaluation.mode.next("fenced"))
     return replace(new, state="fencing")
 
 
-def _given_way(asked: Asked, tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+def _given_way(
+    asked: StandbyRequest, standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+) -> StandbyState:
     """To a follower that was promoted without it."""
-    if tie.state in ("handing_over", "emptying"):
-        raise Unavailable(f"the old cluster is still {tie.state}")
+    if standby_state.state in ("handing_over", "emptying"):
+        raise Unavailable(f"the old cluster is still {standby_state.state}")
     match evaluation.mode.name:
         case "open":
             draft.enter(evaluation.mode.next("fenced"))
-            return Tie("fencing", asked.follower, applied=tie.applied, is_final=True)
+            return StandbyState(
+                "fencing", asked.follower, applied=standby_state.applied, is_final=True
+            )
         case "fenced":
-            return tie if tie.is_final else replace(tie, other=asked.follower, is_final=True)
-        case "following" if (tie.other, tie.switch) == (asked.follower, asked.switch or None):
+            return (
+                standby_state
+                if standby_state.is_final
+                else replace(standby_state, other=asked.follower, is_final=True)
+            )
+        case "following" if (standby_state.other, standby_state.switch) == (
+            asked.follower,
+            asked.switch or None,
+        ):
             # It has handed over, unheard: the other may have written below where it would go on.
             why = (
                 "the other cluster was promoted during the switch: empty this one, and follow anew"
             )
-            return replace(tie, state="stopped", problem=why)
+            return replace(standby_state, state="stopped", problem=why)
         case _:
-            return tie
+            return standby_state

@@ -22,10 +22,18 @@ from cluster_core.errors import InvalidRequest, KotobaError, NotFound, Unavailab
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.jobs.archive.manifests import CLUSTER_PATTERN
 from cluster_core.jobs.archive.rows import is_label
-from cluster_core.jobs.standby.state import Tie
+from cluster_core.jobs.standby.state import StandbyState
 from cluster_core.replication.mode import ModeName
 
-__all__ = ["ASK_TIMEOUT_S", "Answer", "Asked", "Link", "Place", "decode_asked", "encode"]
+__all__ = [
+    "ASK_TIMEOUT_S",
+    "Place",
+    "PrimaryLink",
+    "PrimaryResponse",
+    "StandbyRequest",
+    "decode_asked",
+    "encode",
+]
 
 ASK_TIMEOUT_S: Final = 10.0
 RENEW_EVERY_S: Final = 30.0
@@ -40,7 +48,7 @@ Place = tuple[Annotated[int, Meta(ge=0, lt=1 << 16)], bytes]
 """A partition, and a cursor in it."""
 
 
-class Asked(msgspec.Struct, array_like=True, frozen=True):
+class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
     """``begin``: keep history for me; ``copy``: a page of all that there was at ``upto``;
     ``window``: pages of the changes ``after`` a time, ``upto`` another or for ``span`` at most;
     ``fence``: take no writes until the ``switch`` is over; ``hand_over``: follow me; ``give_way``:
@@ -60,13 +68,13 @@ class Asked(msgspec.Struct, array_like=True, frozen=True):
     switch: _Time = 0
 
 
-class Answer(msgspec.Struct, array_like=True, frozen=True):
+class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     """Each question has the fields that concern it."""
 
     cluster: Annotated[str, Meta(pattern=CLUSTER_PATTERN)]
     now: _Time
     mode: ModeName
-    tie: Tie = Tie()
+    standby_state: StandbyState = StandbyState()
     upto: _Time = 0
     pages: list[bytes] = []
     place: Place | None = None
@@ -76,11 +84,11 @@ class Answer(msgspec.Struct, array_like=True, frozen=True):
 
     def is_sound(self) -> bool:
         """What goes into the log of the meta group, and into every status, could be a cluster's."""
-        tie, indexes = self.tie, self.indexes
+        standby_state, indexes = self.standby_state, self.indexes
         names = [one.name for one in indexes if one.name]
         return (
-            all(map(_is_time, (tie.applied, tie.fenced_at)))
-            and len(tie.refusal) <= _TEXT_MAX
+            all(map(_is_time, (standby_state.applied, standby_state.fenced_at)))
+            and len(standby_state.refusal) <= _TEXT_MAX
             and all(map(_is_key, self.api_keys))
             and all(map(_is_index, indexes))
             and len({(one.label, one.property, one.unique) for one in indexes}) == len(indexes)
@@ -104,18 +112,18 @@ def _is_index(index: IndexDefinition) -> bool:
 
 
 encode: Final = msgspec.msgpack.Encoder().encode
-_decode_asked: Final = msgspec.msgpack.Decoder(Asked).decode
-_decode_any_answer: Final = msgspec.msgpack.Decoder(Answer).decode
+_decode_asked: Final = msgspec.msgpack.Decoder(StandbyRequest).decode
+_decode_any_answer: Final = msgspec.msgpack.Decoder(PrimaryResponse).decode
 
 
-def _decode_answer(body: bytes) -> Answer:
+def _decode_answer(body: bytes) -> PrimaryResponse:
     answer = _decode_any_answer(body)
     if not answer.is_sound():
         raise msgspec.ValidationError("no cluster says that")
     return answer
 
 
-def decode_asked(body: bytes) -> Asked:
+def decode_asked(body: bytes) -> StandbyRequest:
     """Raises InvalidRequest."""
     try:
         return _decode_asked(body)
@@ -123,7 +131,7 @@ def decode_asked(body: bytes) -> Asked:
         raise InvalidRequest("this is not what a cluster asks that follows") from None
 
 
-class Link:
+class PrimaryLink:
     """The follower's side."""
 
     def __init__(self, other: OtherCluster, cluster_id: str, partition_count: int) -> None:
@@ -141,7 +149,7 @@ class Link:
             self._renew_at = within(RENEW_EVERY_S)
         return is_due
 
-    async def greet(self, address: str) -> Answer:
+    async def greet(self, address: str) -> PrimaryResponse:
         """Begin to follow whoever is there. Raises InvalidRequest that says why not."""
         if address not in self._other.addresses:
             raise InvalidRequest(
@@ -155,13 +163,13 @@ class Link:
 
     async def ask(
         self,
-        tie: Tie,
+        standby_state: StandbyState,
         what: _What,
         **more: Timestamp | Place | bool,
-    ) -> Answer:
+    ) -> PrimaryResponse:
         """At one address after the other. Raises what the source has said, where it was reached."""
-        asked = msgspec.structs.replace(self._asked(what, tie.other), **more)
-        first = (self._answered, tie.address)
+        asked = msgspec.structs.replace(self._asked(what, standby_state.other), **more)
+        first = (self._answered, standby_state.address)
         errors: list[KotobaError] = []
         for address in sorted(self._other.addresses, key=lambda one: [one != it for it in first]):
             try:
@@ -174,10 +182,10 @@ class Link:
         none = Unavailable("nodes need --follow-sources, with the addresses of the other cluster")
         raise min(errors, key=lambda error: isinstance(error, NotFound), default=none)
 
-    def _asked(self, what: _What, source: str) -> Asked:
-        return Asked(what, self._cluster_id, self._partition_count, source)
+    def _asked(self, what: _What, source: str) -> StandbyRequest:
+        return StandbyRequest(what, self._cluster_id, self._partition_count, source)
 
-    async def _ask_at(self, address: str, asked: Asked) -> Answer:
+    async def _ask_at(self, address: str, asked: StandbyRequest) -> PrimaryResponse:
         """Raises NotFound where it is another cluster, else Unavailable."""
         try:
             async with asyncio.timeout(ASK_TIMEOUT_S):

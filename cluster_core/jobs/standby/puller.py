@@ -21,13 +21,13 @@ from cluster_core.errors import Unavailable
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.ingest.segment_loader import in_turns
-from cluster_core.jobs.standby.partitions import FollowingPartitions
-from cluster_core.jobs.standby.protocol import Answer, Link
-from cluster_core.jobs.standby.state import Tie, Ties
+from cluster_core.jobs.standby.partitions import StandbyPartitions
+from cluster_core.jobs.standby.protocol import PrimaryLink, PrimaryResponse
+from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.jobs.standby.windows import Loads, Window
 from cluster_core.replication.evaluation import Draft, Evaluation
 
-__all__ = ["Pulling"]
+__all__ = ["WindowPuller"]
 
 EVERY_S: Final = 0.25
 """From one window to the next, once it has caught up: each costs an entry in most logs."""
@@ -43,21 +43,21 @@ AHEAD_MS_MAX: Final = 5_000
 HELD_BYTES_MAX: Final = 4 << 20
 
 
-class Pulling:
+class WindowPuller:
     """For one leadership of the meta group, and one state."""
 
     def __init__(
         self,
         meta: MetaGroup,
-        ties: Ties,
-        link: Link,
-        partitions: FollowingPartitions,
+        standby_states: StandbyStateTable,
+        link: PrimaryLink,
+        partitions: StandbyPartitions,
         api_keys: ApiKeys,
         clock: HybridClock,
         limits: LimitConfig,
     ) -> None:
         self._meta = meta
-        self._ties = ties
+        self._standby_states = standby_states
         self._link = link
         self._partitions = partitions
         self._api_keys = api_keys
@@ -67,22 +67,33 @@ class Pulling:
         self._knows_indexes = False
         """Whether the tie has those of all that was written: an index may have been built since."""
 
-    async def step(self, tie: Tie) -> bool:
+    async def step(self, standby_state: StandbyState) -> bool:
         """True when a window was confirmed; else the indexes had to be seen to first."""
         began, turn = asyncio.get_running_loop().time(), self._meta.mode().turn
         renews = self._link.is_renewal_due()
         answer = await self._link.ask(
-            tie, "window", after=tie.applied, upto=tie.window, span=self._span, renews=renews
+            standby_state,
+            "window",
+            after=standby_state.applied,
+            upto=standby_state.window,
+            span=self._span,
+            renews=renews,
         )
-        window = Window(turn, tie.applied, tie.window or max(answer.upto, tie.applied))
-        if not tie.window:
-            if not await self._match_indexes(tie, turn, answer.indexes):
+        window = Window(
+            turn,
+            standby_state.applied,
+            standby_state.window or max(answer.upto, standby_state.applied),
+        )
+        if not standby_state.window:
+            if not await self._match_indexes(standby_state, turn, answer.indexes):
                 return False
             await self._await_clock(window.upto)
             if answer.pages or answer.place:
-                tie = await self._ties.note(tie, replace(tie, window=window.upto))
-        indexes = await self._write(tie, window, answer)
-        await self._confirm(tie, window, indexes, answer)
+                standby_state = await self._standby_states.note(
+                    standby_state, replace(standby_state, window=window.upto)
+                )
+        indexes = await self._write(standby_state, window, answer)
+        await self._confirm(standby_state, window, indexes, answer)
         if window.upto - window.after < self._span:
             await asyncio.sleep(began + EVERY_S - asyncio.get_running_loop().time())
         self._span = _next_span(self._span, was_much=answer.place is not None, window=window)
@@ -98,11 +109,13 @@ class Pulling:
                 )
             await asyncio.sleep((ahead_ms + 1) / 1000)
 
-    async def _write(self, tie: Tie, window: Window, answer: Answer) -> dict[GroupId, int]:
+    async def _write(
+        self, standby_state: StandbyState, window: Window, answer: PrimaryResponse
+    ) -> dict[GroupId, int]:
         indexes = await self._take(window, answer.pages)
         while answer.place is not None:
             answer = await self._link.ask(
-                tie, "window", after=window.after, upto=window.upto, place=answer.place
+                standby_state, "window", after=window.after, upto=window.upto, place=answer.place
             )
             indexes |= await self._take(window, answer.pages)
         return indexes if self._knows_indexes else await self._partitions.indexes(window)
@@ -121,14 +134,20 @@ class Pulling:
         return indexes | await self._partitions.take(window, loads)
 
     async def _confirm(
-        self, tie: Tie, window: Window, indexes: dict[GroupId, int], answer: Answer
+        self,
+        standby_state: StandbyState,
+        window: Window,
+        indexes: dict[GroupId, int],
+        answer: PrimaryResponse,
     ) -> None:
-        known = dict(enumerate(tie.indexes, start=1)) | indexes
+        known = dict(enumerate(standby_state.indexes, start=1)) | indexes
 
-        def confirmed(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+        def confirmed(
+            standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+        ) -> StandbyState:
             self._api_keys.borrow(draft, evaluation, answer.api_keys)
             return replace(
-                tie,
+                standby_state,
                 applied=window.upto,
                 indexes=tuple(known[group] for group in sorted(known)),
                 window=0,
@@ -136,22 +155,28 @@ class Pulling:
                 problem="",
             )
 
-        await self._ties.go_on(tie, confirmed)
+        await self._standby_states.go_on(standby_state, confirmed)
         self._knows_indexes = True
 
-    async def _match_indexes(self, tie: Tie, turn: int, wanted: list[IndexDefinition]) -> bool:
+    async def _match_indexes(
+        self, standby_state: StandbyState, turn: int, wanted: list[IndexDefinition]
+    ) -> bool:
         """Whether this cluster has those of the source, ready; if not, it comes nearer to that."""
         _, evaluation = self._meta.leading()
         own = _alive(evaluation)
         if set(map(_meaning, own)) != set(map(_meaning, wanted)):
-            await self._ties.go_on(tie, lambda *seen: _with_indexes(wanted, *seen))
+            await self._standby_states.go_on(
+                standby_state, lambda *seen: _with_indexes(wanted, *seen)
+            )
             return False
         building = [one for one in own if one.state is IndexState.BUILDING]
         if building:
             self._knows_indexes = False
-            await self._ties.note(tie, tie)  # so that they are decided
+            await self._standby_states.note(
+                standby_state, standby_state
+            )  # so that they are decided
             for index in building:
-                await self._partitions.build(turn, tie.applied, index)
+                await self._partitions.build(turn, standby_state.applied, index)
             await asyncio.sleep(EVERY_S)
         return not building
 
@@ -172,12 +197,12 @@ def _meaning(index: IndexDefinition) -> tuple[str, str, tuple[str, ...], str]:
 
 
 def _with_indexes(
-    wanted: list[IndexDefinition], tie: Tie, evaluation: Evaluation, draft: Draft
-) -> Tie:
+    wanted: list[IndexDefinition], standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+) -> StandbyState:
     meanings = set(map(_meaning, wanted))
     for index in _alive(evaluation):
         if _meaning(index) not in meanings:
             drop_in(draft, index)
     for index in wanted:
         declare_in(draft, evaluation, index)
-    return tie
+    return standby_state

@@ -23,15 +23,15 @@ from typing import Final
 import msgspec
 
 from cluster_core.catalog.meta_group import MetaGroup
-from cluster_core.common.deadlines import Looks, within
+from cluster_core.common.deadlines import Ticker, within
 from cluster_core.common.status import OF_FOLLOWERS
 from cluster_core.common.types import NodeId
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.jobs.backup.pins import PINS_MAX, Pins
-from cluster_core.jobs.standby.state import Ties
+from cluster_core.jobs.standby.state import StandbyStateTable
 from cluster_core.replication.host import ReplicationHost
 
-__all__ = ["PATIENCE_S", "Hearing"]
+__all__ = ["PATIENCE_S", "RestartFence"]
 
 log = logging.getLogger("kotoba.follow")
 
@@ -55,19 +55,19 @@ class _Heard(msgspec.Struct, array_like=True, frozen=True):
 _decode_heard: Final = msgspec.msgpack.Decoder(_Heard).decode
 
 
-class Hearing:
+class RestartFence:
     """See the module. ``size`` says how many members there are."""
 
     def __init__(
         self,
         meta: MetaGroup,
-        ties: Ties,
+        standby_states: StandbyStateTable,
         pins: Pins,
         host: ReplicationHost,
         size: Callable[[], int],
     ) -> None:
         self._meta = meta
-        self._ties = ties
+        self._standby_states = standby_states
         self._pins = pins
         self._host = host
         self._size = size
@@ -108,12 +108,12 @@ class Hearing:
 
     async def _hear(self, followers: set[str]) -> None:
         """Also those whose pins end meanwhile: after a long time down, they do so at once."""
-        looks = Looks(LOOK_EVERY_S)
+        looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
             peers = await self._ask_peers()
             self.look()
-            state = self._ties.applied().state
+            state = self._standby_states.applied().state
             has_gone_on = 2 * sum(not peer.is_holding for peer in peers) > self._size()
             is_over = self._led_since is not None and (
                 has_gone_on or state == "fenced" or self._has_waited(followers, peers)

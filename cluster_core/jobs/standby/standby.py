@@ -25,18 +25,18 @@ from cluster_core.jobs.ingest.job import JOB_KEY, Job, encode_job
 from cluster_core.jobs.ingest.restores import Restores, begun, given_up, newest_job
 from cluster_core.jobs.standby.changes import Changes
 from cluster_core.jobs.standby.driver import Driver
-from cluster_core.jobs.standby.initial_copy import Copying
-from cluster_core.jobs.standby.partitions import FollowingPartitions
-from cluster_core.jobs.standby.primary import Source, pin_of
-from cluster_core.jobs.standby.protocol import Link, encode
-from cluster_core.jobs.standby.restart_fence import Hearing
-from cluster_core.jobs.standby.state import Tie, Ties
+from cluster_core.jobs.standby.initial_copy import InitialCopy
+from cluster_core.jobs.standby.partitions import StandbyPartitions
+from cluster_core.jobs.standby.primary import Primary, pin_of
+from cluster_core.jobs.standby.protocol import PrimaryLink, encode
+from cluster_core.jobs.standby.restart_fence import RestartFence
+from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import Router
-from cluster_core.topology.membership.bootstrap import Founding
+from cluster_core.topology.membership.bootstrap import InitialCluster
 
-__all__ = ["Following", "Wish"]
+__all__ = ["Standby", "Wish"]
 
 FAREWELL_S: Final = 2.0
 """To tell the source that it need keep nothing more; else its pin ends with the lease."""
@@ -52,16 +52,16 @@ class _Begin(msgspec.Struct, array_like=True, frozen=True):
 
 _decode_begin: Final = msgspec.msgpack.Decoder(_Begin).decode
 _decode_wish: Final = msgspec.msgpack.Decoder(Wish).decode
-_decode_tie: Final = msgspec.msgpack.Decoder(Tie).decode
+_decode_standby_state: Final = msgspec.msgpack.Decoder(StandbyState).decode
 
 
-class Following:
+class Standby:
     """Both sides at one node, composed."""
 
     def __init__(
         self,
         *,
-        founding: Founding,
+        initial_cluster: InitialCluster,
         meta: MetaGroup,
         router: Router,
         closed: ClosedTimestamps,
@@ -76,18 +76,20 @@ class Following:
         size: Callable[[], int],
         on_change: Callable[[FollowState], None],
     ) -> None:
-        count = founding.partition_count
-        self.ties = Ties(meta)
+        count = initial_cluster.partition_count
+        self.standby_states = StandbyStateTable(meta)
         self._meta = meta
         self._clock = clock
         self._pins = backups.pins
         self._restores = restores
         self._api_keys = api_keys
-        self._link = Link(other, founding.cluster_id, count)
-        self.hearing = Hearing(meta, self.ties, backups.pins, router.host, size)
-        self.source = Source(
+        self._link = PrimaryLink(other, initial_cluster.cluster_id, count)
+        self.restart_fence = RestartFence(
+            meta, self.standby_states, backups.pins, router.host, size
+        )
+        self.source = Primary(
             meta,
-            self.ties,
+            self.standby_states,
             Changes(
                 router.host,
                 closed,
@@ -98,20 +100,20 @@ class Following:
             ),
             closed,
             clock,
-            cluster_id=founding.cluster_id,
+            cluster_id=initial_cluster.cluster_id,
             partition_count=count,
             backups=backups,
             indexes=indexes,
             api_keys=api_keys,
-            hearing=self.hearing,
+            restart_fence=self.restart_fence,
             address=next(iter(other.addresses), ""),
         )
         self.driver = Driver(
             meta,
-            self.ties,
+            self.standby_states,
             self._link,
-            FollowingPartitions(restores.partitions, router, engine, clock),
-            Copying(meta, self.ties, self._link, restores.pages, clock, count),
+            StandbyPartitions(restores.partitions, router, engine, clock),
+            InitialCopy(meta, self.standby_states, self._link, restores.pages, clock, count),
             closed=closed,
             pins=backups.pins,
             api_keys=api_keys,
@@ -124,16 +126,18 @@ class Following:
 
     async def follow(self, address: str, deadline: Callable[[], float]) -> FollowStatus:
         """``deadline`` is asked anew when the source has answered, which may take its time."""
-        tie = await self._ask("show", deadline())
-        if tie.state in ("copying", "following") and tie.address == address:
-            return self._status(tie)
-        _require_free(tie)
+        standby_state = await self._ask("show", deadline())
+        if standby_state.state in ("copying", "following") and standby_state.address == address:
+            return self._status(standby_state)
+        _require_free(standby_state)
         await self._require_empty()
         answer = await self._link.greet(address)
         if wall_of(self._clock.ahead(answer.now)) > AHEAD_MS_MAX:
             raise InvalidRequest("the clocks of the source are ahead of those here: set them right")
         begin = encode(_Begin(answer.cluster, address, answer.api_keys))
-        return self._status(_decode_tie(await self._meta.ask("follow.begin", begin, deadline())))
+        return self._status(
+            _decode_standby_state(await self._meta.ask("follow.begin", begin, deadline()))
+        )
 
     async def _require_empty(self) -> None:
         try:
@@ -148,40 +152,44 @@ class Following:
 
     async def wish(self, wish: Wish, deadline: float) -> FollowStatus:
         """Raises NotFound where there never was another cluster, InvalidRequest that says why."""
-        before, tie = self.ties.applied(), await self._ask(wish, deadline)
-        if not (tie.other or tie.problem) and wish == "show":
+        before, standby_state = self.standby_states.applied(), await self._ask(wish, deadline)
+        if not (standby_state.other or standby_state.problem) and wish == "show":
             raise NotFound("this cluster follows no other, and has not handed over to any")
         if wish in ("stop", "empty") and before.state in ("copying", "following"):
             with suppress(KotobaError, TimeoutError):
                 async with asyncio.timeout(FAREWELL_S):
                     await self._link.ask(before, "end")
-        return self._status(tie)
+        return self._status(standby_state)
 
-    async def _ask(self, wish: Wish, deadline: float) -> Tie:
-        return _decode_tie(await self._meta.ask("follow.wish", encode(wish), deadline))
+    async def _ask(self, wish: Wish, deadline: float) -> StandbyState:
+        return _decode_standby_state(await self._meta.ask("follow.wish", encode(wish), deadline))
 
     def known(self) -> FollowStatus | None:
         """As this node's replica of the meta group has it."""
-        tie = self.ties.applied()
-        return self._status(tie) if tie.other else None
+        standby_state = self.standby_states.applied()
+        return self._status(standby_state) if standby_state.other else None
 
-    def _status(self, tie: Tie) -> FollowStatus:
+    def _status(self, standby_state: StandbyState) -> FollowStatus:
         """Who is told ``following`` can read, switch and promote."""
-        state = "copying" if tie.state == "following" and not tie.is_whole else tie.state
+        state = (
+            "copying"
+            if standby_state.state == "following" and not standby_state.is_whole
+            else standby_state.state
+        )
         is_behind = state in ("following", "switching", "stopped")
         now = self._clock.beyond(margin=0, lead=0)
         return FollowStatus(
             state=state,
-            cluster=tie.other or None,
-            source=tie.address or None,
-            applied=_text(tie.applied),
-            lag_ms=max(0, wall_of(now) - wall_of(tie.applied)) if is_behind else None,
-            source_seen=_text(tie.seen),
-            rows_copied=tie.copy.rows,
-            fenced_at=_text(tie.fenced_at),
-            unplanned=tie.is_final,
-            switch_refused=tie.refusal or None,
-            problem=tie.problem or None,
+            cluster=standby_state.other or None,
+            source=standby_state.address or None,
+            applied=_text(standby_state.applied),
+            lag_ms=max(0, wall_of(now) - wall_of(standby_state.applied)) if is_behind else None,
+            source_seen=_text(standby_state.seen),
+            rows_copied=standby_state.copy.rows,
+            fenced_at=_text(standby_state.fenced_at),
+            unplanned=standby_state.is_final,
+            switch_refused=standby_state.refusal or None,
+            problem=standby_state.problem or None,
         )
 
     # At the leader of the meta group.
@@ -189,85 +197,99 @@ class Following:
     async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
         asked = _decode_begin(body)
 
-        def changed(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
-            if tie.state in ("copying", "following") and tie.other == asked.other:
-                return tie
-            _require_free(tie)
+        def changed(
+            standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+        ) -> StandbyState:
+            if (
+                standby_state.state in ("copying", "following")
+                and standby_state.other == asked.other
+            ):
+                return standby_state
+            _require_free(standby_state)
             job = Job(0, initial=f"a copy of {asked.address}", source=asked.address)
             draft.put(JOB_KEY, encode_job(begun(job, newest_job(evaluation), evaluation, draft)))
             self._api_keys.borrow(draft, evaluation, asked.api_keys)
-            return Tie("copying", asked.other, asked.address)
+            return StandbyState("copying", asked.other, asked.address)
 
-        return encode(await self.ties.change(changed))
+        return encode(await self.standby_states.change(changed))
 
     async def _serve_wish(self, peer: NodeId, body: bytes) -> bytes:
         wished = _WISHES[_decode_wish(body)]
 
-        def changed(before: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
-            tie = wished(before, evaluation, draft)
-            if tie.state == "emptying":  # nothing is left to keep for who has followed
-                self._pins.write(draft, evaluation, pin_of(tie.other), None)
-            return tie
+        def changed(before: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
+            standby_state = wished(before, evaluation, draft)
+            if standby_state.state == "emptying":  # nothing is left to keep for who has followed
+                self._pins.write(draft, evaluation, pin_of(standby_state.other), None)
+            return standby_state
 
-        return encode(await self.ties.change(changed))
+        return encode(await self.standby_states.change(changed))
 
 
 def _text(timestamp: Timestamp) -> str | None:
     return format_timestamp(timestamp) if timestamp else None
 
 
-def _require_free(tie: Tie) -> None:
-    if tie.state != "open":
+def _require_free(standby_state: StandbyState) -> None:
+    if standby_state.state != "open":
         raise AlreadyExists(
-            f"this cluster is {tie.state} (kotoba follow status); before it follows another, "
+            f"this cluster is {standby_state.state} (kotoba follow status); before it follows another, "
             "kotoba follow stop --empty takes away what it has"
         )
 
 
-def _require_copy(tie: Tie, *states: FollowState) -> None:
+def _require_copy(standby_state: StandbyState, *states: FollowState) -> None:
     """Raise InvalidRequest unless it is in one of ``states``, with a graph that reads can see."""
-    if tie.state == "copying" or (tie.state in states and not tie.is_whole):
+    if standby_state.state == "copying" or (
+        standby_state.state in states and not standby_state.is_whole
+    ):
         raise InvalidRequest("the first copy is not complete: this cluster has no graph to open")
-    if tie.state not in states:
-        raise InvalidRequest(f"this cluster is {tie.state}: ask the one that follows")
+    if standby_state.state not in states:
+        raise InvalidRequest(f"this cluster is {standby_state.state}: ask the one that follows")
 
 
-def _switched(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
-    if tie.state in ("switching", "opening"):
-        return tie
-    _require_copy(tie, "following")
-    return replace(tie, state="switching", switch=max(draft.timestamp, tie.switch + 1), refusal="")
+def _switched(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
+    if standby_state.state in ("switching", "opening"):
+        return standby_state
+    _require_copy(standby_state, "following")
+    return replace(
+        standby_state,
+        state="switching",
+        switch=max(draft.timestamp, standby_state.switch + 1),
+        refusal="",
+    )
 
 
-def _promoted(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
+def _promoted(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
     """One that was stopped leaves its source alone. What clients have seen of the source after the
     last window is not here: that is a gap."""
-    if tie.state in ("promoting", "promoted", "opening") or (tie.state == "open" and tie.applied):
-        return tie
-    _require_copy(tie, "following", "switching", "stopped")
-    draft.enter(evaluation.mode.promoted((tie.applied, draft.timestamp)))
-    state: FollowState = "opening" if tie.state == "stopped" else "promoting"
-    return replace(tie, state=state, is_final=True, fenced_at=0, problem="")
+    if standby_state.state in ("promoting", "promoted", "opening") or (
+        standby_state.state == "open" and standby_state.applied
+    ):
+        return standby_state
+    _require_copy(standby_state, "following", "switching", "stopped")
+    draft.enter(evaluation.mode.promoted((standby_state.applied, draft.timestamp)))
+    state: FollowState = "opening" if standby_state.state == "stopped" else "promoting"
+    return replace(standby_state, state=state, is_final=True, fenced_at=0, problem="")
 
 
-def _stopped(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
-    match tie.state:
+def _stopped(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
+    match standby_state.state:
         case "copying":
             job = newest_job(evaluation)
             assert job is not None
             draft.put(JOB_KEY, encode_job(given_up(job, evaluation, draft)))
-            return tie
-        case "following" if not tie.is_whole:
-            return _emptied(tie, evaluation, draft)
+            return standby_state
+        case "following" if not standby_state.is_whole:
+            return _emptied(standby_state, evaluation, draft)
         case "following":
-            return replace(tie, state="stopped", problem="")
+            return replace(standby_state, state="stopped", problem="")
         case "promoted":
-            return replace(tie, state="open", problem="the old cluster was not fenced")
-        case "fencing" | "fenced" if not tie.is_final:
+            return replace(standby_state, state="open", problem="the old cluster was not fenced")
+        case "fencing" | "fenced" if not standby_state.is_final:
             draft.enter(evaluation.mode.next("open"))
-            return replace(tie, state="opening", fenced_at=0)
+            return replace(standby_state, state="opening", fenced_at=0)
         case "stopped" | "opening" | "open":
-            return tie
+            return standby_state
         case "switching":
             raise InvalidRequest(
                 "a switch is under way: kotoba follow stop at the source takes it back, and "
@@ -275,27 +297,33 @@ def _stopped(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
             )
         case "fencing" | "fenced":
             raise InvalidRequest(
-                f"the cluster {tie.other} was promoted in the place of this one, which never opens "
+                f"the cluster {standby_state.other} was promoted in the place of this one, which never opens "
                 "again with what it has: kotoba follow stop --empty takes that away"
             )
         case _:
-            raise InvalidRequest(f"this cluster is {tie.state}; ask again in a moment")
+            raise InvalidRequest(f"this cluster is {standby_state.state}; ask again in a moment")
 
 
-def _emptied(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
-    if tie.state in ("copying", "emptying"):
-        return tie if tie.state == "emptying" else _stopped(tie, evaluation, draft)
-    if tie.state not in ("following", "stopped") and not (tie.state == "fenced" and tie.is_final):
+def _emptied(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
+    if standby_state.state in ("copying", "emptying"):
+        return (
+            standby_state
+            if standby_state.state == "emptying"
+            else _stopped(standby_state, evaluation, draft)
+        )
+    if standby_state.state not in ("following", "stopped") and not (
+        standby_state.state == "fenced" and standby_state.is_final
+    ):
         raise InvalidRequest(
-            f"this cluster is {tie.state}: only one that follows is emptied, or one that a "
+            f"this cluster is {standby_state.state}: only one that follows is emptied, or one that a "
             "promotion has fenced"
         )
     draft.enter(evaluation.mode.restored((0, draft.timestamp)))
-    return Tie("emptying", tie.other)
+    return StandbyState("emptying", standby_state.other)
 
 
-_WISHES: Final[dict[Wish, Callable[[Tie, Evaluation, Draft], Tie]]] = {
-    "show": lambda tie, *_: tie,
+_WISHES: Final[dict[Wish, Callable[[StandbyState, Evaluation, Draft], StandbyState]]] = {
+    "show": lambda standby_state, *_: standby_state,
     "switch": _switched,
     "promote": _promoted,
     "stop": _stopped,

@@ -28,10 +28,10 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import confirm
 from cluster_core.storage import keys
 
-__all__ = ["Change", "Copy", "Tie", "Ties"]
+__all__ = ["Change", "Copy", "StandbyState", "StandbyStateTable"]
 
-_TIE: Final = b"tie"
-_TIE_KEY: Final = keys.state(META_GROUP, _TIE)
+_STANDBY_STATE: Final = b"tie"
+_STANDBY_STATE_KEY: Final = keys.state(META_GROUP, _STANDBY_STATE)
 
 
 class Copy(msgspec.Struct, array_like=True, frozen=True):
@@ -43,7 +43,7 @@ class Copy(msgspec.Struct, array_like=True, frozen=True):
     total: Digest = bytes(32)
 
 
-class Tie(msgspec.Struct, array_like=True, frozen=True):
+class StandbyState(msgspec.Struct, array_like=True, frozen=True):
     """See the module. A cluster that never had to do with another one has the default."""
 
     state: FollowState = "open"
@@ -76,58 +76,63 @@ class Tie(msgspec.Struct, array_like=True, frozen=True):
         return bool(self.indexes or self.fenced_at)
 
 
-Change = Callable[[Tie, Evaluation, Draft], Tie]
+Change = Callable[[StandbyState, Evaluation, Draft], StandbyState]
 """Says what becomes of a tie, and writes what goes into one entry with that; nothing where it stays
 as it is, or where it raises."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(Tie).decode
+_decode: Final = msgspec.msgpack.Decoder(StandbyState).decode
 
 
-class Ties:
+class StandbyStateTable:
     """The tie in the meta group's log."""
 
     def __init__(self, meta: MetaGroup) -> None:
         self._meta = meta
-        self._seen = (-1, Tie())
+        self._seen = (-1, StandbyState())
 
-    def applied(self) -> Tie:
+    def applied(self) -> StandbyState:
         """As this node's replica has it: decided, but there may be a newer one."""
         replica = self._meta.replica
         if replica is not None and replica.applied != self._seen[0]:
-            self._seen = replica.applied, _tie_in(replica.state(_TIE))
+            self._seen = replica.applied, _standby_state_in(replica.state(_STANDBY_STATE))
         return self._seen[1]
 
-    async def change(self, change: Change) -> Tie:
+    async def change(self, change: Change) -> StandbyState:
         """At the leader. Returns when it is decided, or certain that nothing was to be."""
         replica, evaluation = self._meta.leading()
-        before, draft = _tie_in(evaluation.plain(_TIE_KEY)), self._meta.draft(replica)
+        before, draft = (
+            _standby_state_in(evaluation.plain(_STANDBY_STATE_KEY)),
+            self._meta.draft(replica),
+        )
         try:
-            tie = change(before, evaluation, draft)
+            standby_state = change(before, evaluation, draft)
         except KotobaError:
             await confirm(replica)
             raise
-        if tie == before and not draft:
+        if standby_state == before and not draft:
             await confirm(replica)
         else:
-            draft.put(_TIE_KEY, _encode(tie))
+            draft.put(_STANDBY_STATE_KEY, _encode(standby_state))
             await self._meta.propose(replica, draft)
-        return tie
+        return standby_state
 
-    async def go_on(self, seen: Tie, change: Change) -> Tie:
+    async def go_on(self, seen: StandbyState, change: Change) -> StandbyState:
         """As :meth:`change`. Raises Conflict unless it is still as ``seen``: an operator, or the
         other cluster, was faster."""
 
-        def if_the_same(tie: Tie, evaluation: Evaluation, draft: Draft) -> Tie:
-            if tie != seen:
+        def if_the_same(
+            standby_state: StandbyState, evaluation: Evaluation, draft: Draft
+        ) -> StandbyState:
+            if standby_state != seen:
                 raise Conflict("the following has changed meanwhile")
-            return change(tie, evaluation, draft)
+            return change(standby_state, evaluation, draft)
 
         return await self.change(if_the_same)
 
-    async def note(self, seen: Tie, then: Tie) -> Tie:
+    async def note(self, seen: StandbyState, then: StandbyState) -> StandbyState:
         return await self.go_on(seen, lambda *_: then)
 
 
-def _tie_in(value: bytes | None) -> Tie:
-    return Tie() if value is None else _decode(value)
+def _standby_state_in(value: bytes | None) -> StandbyState:
+    return StandbyState() if value is None else _decode(value)

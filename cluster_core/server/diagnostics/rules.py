@@ -42,7 +42,7 @@ _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
     hardware.disk_slow,
     replicas.index_conflicted,
     backups.restore,
-    standby.tie,
+    standby.standby_state,
     standby.follower_silent,
     backups.backups,
     backups.pin_old,

@@ -10,7 +10,7 @@ from cluster_core.common.status import OF_FOLLOWERS, FollowStatus
 from cluster_core.server.diagnostics.facts import Facts, Issue
 from cluster_core.server.diagnostics.wording import duration
 
-__all__ = ["follower_silent", "tie"]
+__all__ = ["follower_silent", "standby_state"]
 
 BEHIND_MS: Final = 60_000
 """It usually is less than a second."""
@@ -18,7 +18,7 @@ SILENT_S: Final = 300
 """A follower moves its pin twice a minute."""
 
 
-def tie(facts: Facts) -> Iterator[Issue]:
+def standby_state(facts: Facts) -> Iterator[Issue]:
     follow = facts.follow
     if follow is None or follow.state == "open":
         return

@@ -50,12 +50,12 @@ from cluster_core.topology.placement.initial import Places, first_places
 from cluster_core.topology.placement.layout import Holder
 
 __all__ = [
-    "FORMING",
+    "BOOTSTRAP",
     "Adopt",
+    "Bootstrap",
     "Decision",
-    "Forming",
     "Found",
-    "Founding",
+    "InitialCluster",
     "Join",
     "Profile",
     "Propose",
@@ -66,7 +66,7 @@ __all__ = [
     "form",
 ]
 
-FORMING: Final = "forming"
+BOOTSTRAP: Final = "forming"
 """The name of the call that carries a report."""
 
 CALL_TIMEOUT_S: Final = 1.0
@@ -95,7 +95,7 @@ class Profile(msgspec.Struct, array_like=True, frozen=True, order=True):
         return self.peer_address or self.address
 
 
-class Founding(msgspec.Struct, array_like=True, frozen=True):
+class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
     """A cluster as it is founded: the same value on every member.
 
     ``groups`` says where the replicas of the meta group and of each partition are (``placement/
@@ -123,7 +123,7 @@ class Founding(msgspec.Struct, array_like=True, frozen=True):
             raise ValueError("these groups are not of these members")
 
     @classmethod
-    def of(cls, members: Iterable[Profile], config: ClusterConfig) -> Founding:
+    def of(cls, members: Iterable[Profile], config: ClusterConfig) -> InitialCluster:
         """The cluster that ``members`` make; its id tells their names and stores."""
         ordered = tuple(sorted(members, key=lambda member: member.node_id))
         text = "\n".join(f"{member.node_id} {member.store_id}" for member in ordered)
@@ -170,10 +170,10 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     replication_factor: int
     seen: tuple[Profile, ...] = ()
     """The node and all its peers; empty as long as one of them has not answered."""
-    proposed: Founding | None = None
-    founded: Founding | None = None
+    proposed: InitialCluster | None = None
+    founded: InitialCluster | None = None
     retired: int = 100
-    """As that of :class:`Founding`."""
+    """As that of :class:`InitialCluster`."""
     admin_key: Digest = b""
     protocols: Protocols = Protocols(3, 3)
 
@@ -191,21 +191,21 @@ class Wait(msgspec.Struct, frozen=True):
 
 
 class Propose(msgspec.Struct, frozen=True):
-    """Persist this as proposed, then tell :meth:`Forming.proposal_persisted`."""
+    """Persist this as proposed, then tell :meth:`Bootstrap.proposal_persisted`."""
 
-    founding: Founding
+    initial_cluster: InitialCluster
 
 
 class Found(msgspec.Struct, frozen=True):
     """This cluster is founded: all its members have proposed it."""
 
-    founding: Founding
+    initial_cluster: InitialCluster
 
 
 class Adopt(msgspec.Struct, frozen=True):
     """This cluster was founded by others, with us as a member."""
 
-    founding: Founding
+    initial_cluster: InitialCluster
 
 
 class Join(msgspec.Struct, frozen=True):
@@ -217,7 +217,7 @@ class Join(msgspec.Struct, frozen=True):
 Decision = Wait | Propose | Found | Adopt | Join
 
 
-class Forming:
+class Bootstrap:
     """One node's part, as a pure state machine: reports in, a decision out."""
 
     def __init__(
@@ -225,7 +225,7 @@ class Forming:
         own: Profile,
         peers: Sequence[str],
         config: ClusterConfig,
-        proposed: Founding | None,
+        proposed: InitialCluster | None,
         protocols: Protocols = SPOKEN,
     ) -> None:
         self.protocols = protocols
@@ -286,10 +286,10 @@ class Forming:
         """Whoever looks for this node has had the time to find it."""
         self._may_be_alone = True
 
-    def proposal_persisted(self, founding: Founding) -> None:
+    def proposal_persisted(self, initial_cluster: InitialCluster) -> None:
         """The proposal is on the disk: from now on this node reports it, and no other."""
-        assert self._proposed in (None, founding)
-        self._proposed = founding
+        assert self._proposed in (None, initial_cluster)
+        self._proposed = initial_cluster
 
     def next(self) -> Decision:
         """What to do, from the newest answers."""
@@ -303,14 +303,14 @@ class Forming:
             return Join(members)
         elif not self._peers:
             if self._may_be_alone and self._no_voter() is None:
-                return Found(Founding.of((self._own,), self._config))
+                return Found(InitialCluster.of((self._own,), self._config))
         elif (agreed := self._agreed()) is not None and not self._may_be_sought(agreed):
             return Propose(agreed)
         unheard = tuple(peer for peer in self.peers if peer not in self._reports)
         return Wait(self._problem(), unheard)
 
-    def _may_be_sought(self, founding: Founding) -> bool:
-        zones = {member.zone for member in founding.members}
+    def _may_be_sought(self, initial_cluster: InitialCluster) -> bool:
+        zones = {member.zone for member in initial_cluster.members}
         return not self._may_be_alone and len(zones) == 1 and None not in zones
 
     def _is_own(self, address: str) -> bool:
@@ -329,23 +329,25 @@ class Forming:
             return ()
         return tuple(sorted({self._own, *(self._reports[peer].member for peer in self._peers)}))
 
-    def _agreed(self) -> Founding | None:
+    def _agreed(self) -> InitialCluster | None:
         """The cluster that everybody has seen."""
         seen = self._complete_set()
         if not seen or self._problem() is not None:
             return None
         if any(self._reports[peer].seen != seen for peer in self._peers):
             return None
-        return Founding.of(seen, self._config)
+        return InitialCluster.of(seen, self._config)
 
-    def _all_proposed(self, founding: Founding) -> bool:
+    def _all_proposed(self, initial_cluster: InitialCluster) -> bool:
         """Every member, told by name and store, says that it has persisted this very proposal."""
         agreed = {
             _identity(report.member)
             for report in self._reports.values()
-            if founding in (report.proposed, report.founded)
+            if initial_cluster in (report.proposed, report.founded)
         }
-        return all(self._is_ours(one) or _identity(one) in agreed for one in founding.members)
+        return all(
+            self._is_ours(one) or _identity(one) in agreed for one in initial_cluster.members
+        )
 
     def _members_heard(self) -> tuple[str, ...]:
         """The addresses of those that belong to a cluster, when all of them are of the same."""
@@ -356,7 +358,7 @@ class Forming:
         }
         return tuple(founded) if len(set(founded.values())) == 1 else ()
 
-    def _adoptable(self) -> Founding | None:
+    def _adoptable(self) -> InitialCluster | None:
         for report in self._sorted_reports():
             if report.founded is not None:
                 named = report.founded.member(self._own.node_id)
@@ -478,7 +480,7 @@ class Forming:
         return next((said for _, said in sorted(self._complaints.items())), None)
 
 
-def _as_proposed(own: Profile, proposed: Founding | None) -> Profile:
+def _as_proposed(own: Profile, proposed: InitialCluster | None) -> Profile:
     """The node as its proposal names it: the proposal stays, also when an address has changed."""
     named = None if proposed is None else proposed.member(own.node_id)
     assert named is None or named.store_id == own.store_id
@@ -494,13 +496,13 @@ def _names(members: Iterable[Profile]) -> list[NodeId]:
 
 
 async def form(
-    forming: Forming,
+    bootstrap: Bootstrap,
     *,
     config: ClusterConfig,
     transport: Transport,
-    persist: Callable[[Founding], Awaitable[None]],
+    persist: Callable[[InitialCluster], Awaitable[None]],
     on_problem: Callable[[str | None], None],
-) -> Founding | Join:
+) -> InitialCluster | Join:
     """Ask the peers again and again until there is a cluster; returns it, not yet persisted, or who
     may let us in.
 
@@ -510,43 +512,43 @@ async def form(
     retry_s = config.membership.forming_retry_ms / 1000
     waited_s = 0.0  # without the time for which this process stood still: nobody could find it
     while True:
-        await asyncio.gather(*(_ask(forming, peer, transport) for peer in forming.peers))
+        await asyncio.gather(*(_ask(bootstrap, peer, transport) for peer in bootstrap.peers))
         is_patient = waited_s < PATIENCE_S
         if not is_patient:
-            forming.on_silence()
-        decision = forming.next()
+            bootstrap.on_silence()
+        decision = bootstrap.next()
         if isinstance(decision, Propose):
-            await persist(decision.founding)
-            forming.proposal_persisted(decision.founding)
+            await persist(decision.initial_cluster)
+            bootstrap.proposal_persisted(decision.initial_cluster)
             continue
         if isinstance(decision, Join):
             return decision
         if not isinstance(decision, Wait):
-            return decision.founding
-        on_problem(decision.problem or (None if is_patient else _awaited(forming, decision)))
+            return decision.initial_cluster
+        on_problem(decision.problem or (None if is_patient else _awaited(bootstrap, decision)))
         await asyncio.sleep(retry_s)
         waited_s += retry_s
 
 
-def _awaited(forming: Forming, decision: Wait) -> str | None:
+def _awaited(bootstrap: Bootstrap, decision: Wait) -> str | None:
     """What this node waits for, where nothing is wrong."""
     if decision.unheard:
         return f"no answer yet from {', '.join(decision.unheard)}"
-    if forming.undecided is not None:
-        return f"{forming.undecided} has yet to hear all of its peers"
+    if bootstrap.undecided is not None:
+        return f"{bootstrap.undecided} has yet to hear all of its peers"
     return None
 
 
-async def _ask(forming: Forming, peer: str, transport: Transport) -> None:
-    body = encode_report(forming.report())
+async def _ask(bootstrap: Bootstrap, peer: str, transport: Transport) -> None:
+    body = encode_report(bootstrap.report())
     try:
-        answer = await transport.call(peer, FORMING, body, timeout=CALL_TIMEOUT_S)
-        forming.on_report(peer, decode_report(answer))
+        answer = await transport.call(peer, BOOTSTRAP, body, timeout=CALL_TIMEOUT_S)
+        bootstrap.on_report(peer, decode_report(answer))
     except NoNode as error:
-        forming.on_report(peer, None, error.detail)
+        bootstrap.on_report(peer, None, error.detail)
     except (Unreachable, Unavailable):
-        forming.on_report(peer, None)
+        bootstrap.on_report(peer, None)
     except KotobaError as error:
-        forming.on_report(peer, None, f"{peer} refuses: {error.detail}")
+        bootstrap.on_report(peer, None, f"{peer} refuses: {error.detail}")
     except UNREADABLE:
-        forming.on_report(peer, None, f"{peer} answers in another version's terms")
+        bootstrap.on_report(peer, None, f"{peer} answers in another version's terms")

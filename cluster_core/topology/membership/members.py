@@ -26,11 +26,11 @@ import msgspec
 
 from cluster_core.common.types import NodeId, ReplicaId
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, Refused
-from cluster_core.topology.membership.bootstrap import Founding, Profile
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION
 from cluster_core.topology.placement.table import GroupTable
 
-__all__ = ["Damage", "Member", "MemberList", "State", "founding_members"]
+__all__ = ["Damage", "Member", "MemberList", "State", "initial_members"]
 
 State = Literal["joining", "active", "draining", "lost", "removed"]
 
@@ -329,10 +329,10 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         )
 
 
-def founding_members(founding: Founding) -> MemberList:
+def initial_members(initial_cluster: InitialCluster) -> MemberList:
     """The list with which the cluster began: version 0, all active."""
-    meta = founding.groups[0]
-    profiles = [founding.members[one] for one in meta.nodes]
+    meta = initial_cluster.groups[0]
+    profiles = [initial_cluster.members[one] for one in meta.nodes]
     numbers = range(meta.first_id, meta.first_id + len(profiles))
     members = tuple(
         Member(profile.node_id, number, profile, "active")

@@ -18,7 +18,7 @@ from cluster_core.topology.placement.balance import resting_places
 from cluster_core.topology.placement.layout import Holder, Nodes
 from cluster_core.topology.placement.meta_voters import first_voters
 from cluster_core.topology.placement.ring import place
-from cluster_core.topology.placement.table import founding_group
+from cluster_core.topology.placement.table import initial_group
 
 __all__ = ["Places", "first_places"]
 
@@ -61,7 +61,7 @@ def _first_partitions(
     )
     witnesses = [one.node for one in holders if one.witness]
     tables = {
-        group: founding_group([*nodes, *witnesses], voters)
+        group: initial_group([*nodes, *witnesses], voters)
         for group, nodes in enumerate(place(partition_count, zones, voters, POINTS), start=1)
     }
     rest = resting_places(holders, tables, replication_factor=replication_factor)

@@ -15,7 +15,7 @@ from typing import Final
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.topology.placement.layout import Holder, Layout, Nodes
 from cluster_core.topology.placement.rereplication import mended
-from cluster_core.topology.placement.table import founding_group
+from cluster_core.topology.placement.table import initial_group
 from cluster_core.topology.placement.zones import Zone, is_within
 
 __all__ = ["VOTERS_MAX", "first_voters", "next_voters"]
@@ -41,7 +41,7 @@ def next_voters(
 ) -> list[NodeId]:
     """The voters to want next, in the order of preference to lead: the first of ``leader_zones``
     comes first."""
-    layout = Layout(holders, {_ALONE: founding_group(voters, len(voters))}, VOTERS_MAX)
+    layout = Layout(holders, {_ALONE: initial_group(voters, len(voters))}, VOTERS_MAX)
     after = list(mended(layout, _ALONE).voters)
     while len(after) > _most(layout.nodes, voters):
         after.remove(_superfluous(layout.nodes, after))

@@ -26,7 +26,7 @@ from cluster_core.raft import Change, Configuration
 
 __all__ = [
     "GroupTable",
-    "founding_group",
+    "initial_group",
     "next_change",
     "observed",
     "smallest_quorum",
@@ -75,7 +75,7 @@ class GroupTable(msgspec.Struct, frozen=True, kw_only=True):
         return next((one for one in self.wanted if self.members[one] == node), None)
 
 
-def founding_group(nodes: Sequence[NodeId], voters: int, first_id: ReplicaId = 1) -> GroupTable:
+def initial_group(nodes: Sequence[NodeId], voters: int, first_id: ReplicaId = 1) -> GroupTable:
     """A group of ``nodes``, the first of which vote. Ids count from ``first_id`` in that order."""
     ids = range(first_id, first_id + len(nodes))
     return GroupTable(

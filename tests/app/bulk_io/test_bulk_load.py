@@ -13,7 +13,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from kotoba_server.cli.bulk_io import sources
-from kotoba_server.cli.bulk_io.bulk_load import FirstLoad
+from kotoba_server.cli.bulk_io.bulk_load import BulkLoad
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger
 from kotoba_server.cli.bulk_io.rows import Names
 from kotoba_server.cli.bulk_io.sources import Source
@@ -64,7 +64,7 @@ def loaded(folder: Path, chunk_rows: int) -> list[object]:
     made: list[object] = []
     folder.mkdir()
     with closing(Ledger(folder / "state")) as ledger:
-        first = FirstLoad(Mock(), ledger, Mock())
+        first = BulkLoad(Mock(), ledger, Mock())
         for name, text in FILES.items():
             (path := folder / name).write_text(text)
             kind: Any = "edges" if "edges" in name else "nodes"
@@ -80,16 +80,16 @@ def loaded(folder: Path, chunk_rows: int) -> list[object]:
 
 @pytest.mark.parametrize("chunk_rows", [1, 3, 7, 50])
 def test_by_columns_as_row_by_row(tmp_path: Path, chunk_rows: int) -> None:
-    by_columns, taken = FirstLoad._by_columns, []
+    by_columns, taken = BulkLoad._by_columns, []
 
     def noting(*arguments: Any) -> object:
         taken.append(made := by_columns(*arguments))
         return made
 
     with patch.object(sources, "_AHEAD_BYTES", 64):
-        with patch.object(FirstLoad, "_by_columns", noting):
+        with patch.object(BulkLoad, "_by_columns", noting):
             quickly = loaded(tmp_path / "quickly", chunk_rows)
-        with patch.object(FirstLoad, "_by_columns", return_value=None):
+        with patch.object(BulkLoad, "_by_columns", return_value=None):
             assert loaded(tmp_path / "slowly", chunk_rows) == quickly
     assert any(taken)
     assert not all(taken)

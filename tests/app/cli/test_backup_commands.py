@@ -16,7 +16,7 @@ import respx
 
 from cluster_core.common.hlc import first_of_ms, rfc3339
 from cluster_core.jobs.archive.manifests import Span
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import open_store
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
@@ -46,17 +46,17 @@ def kotoba(capsys: pytest.CaptureFixture[str]) -> Kotoba:
 def target(tmp_path: Path) -> Path:
     """Two chains, of which the second has two increments; and two that were given up."""
 
-    async def fill(shelf: Shelf) -> None:
+    async def fill(repository: BackupRepository) -> None:
         ada, bob = vertex("Ada", ago(50)), vertex("Bob", ago(50))
         knows = edge(ada, bob, ago(45))
-        await shelve(shelf, None, ago(50), [ada, bob])
-        await shelve(shelf, None, ago(40), [ada, bob, knows])
-        await shelve(shelf, ago(40), ago(20), [updated(ada, ago(30))])
-        await shelve(shelf, ago(20), ago(10), [deleted(knows, ago(15))])
+        await shelve(repository, None, ago(50), [ada, bob])
+        await shelve(repository, None, ago(40), [ada, bob, knows])
+        await shelve(repository, ago(40), ago(20), [updated(ada, ago(30))])
+        await shelve(repository, ago(20), ago(10), [deleted(knows, ago(15))])
         for days in (8, 6):
-            await shelf.begin(Span("c1", None, ago(days)))
+            await repository.begin(Span("c1", None, ago(days)))
 
-    asyncio.run(fill(Shelf(open_store(str(tmp_path)))))
+    asyncio.run(fill(BackupRepository(open_store(str(tmp_path)))))
     return tmp_path
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.graph.blocks import first_node_block
-from cluster_core.jobs.archive.segments import Page, encode_page
+from cluster_core.jobs.archive.segments import Segment, encode_page
 from kotoba_server.cli import run
 from kotoba_server.cli.client import client_app
 from kotoba_server.daemon.dev_cluster import LocalCluster
@@ -140,13 +140,13 @@ def test_who_sends_pages_is_held_to_his_sum(url: str, capsys: pytest.CaptureFixt
             if answer.status_code != 503:
                 return answer
 
-    _, page = encode_page(Page([vertex("Alice", as_of)]))
+    _, page = encode_page(Segment([vertex("Alice", as_of)]))
     assert send("mine", page).json() == send("mine", page).json() == {"rows": 1}
     assert send("other", page).status_code == 404
     head = first_node_block(["A"], {}, bytes(16))[:-1]
     odd = (b"\xa0junk", b"\xa2\x61b\1\x61a\1", b"\xa1\x60\1", b"\xa1\x61\0\1")
     rows = [vertex("Bob", as_of + 1), *(created(head + properties, as_of) for properties in odd)]
-    for bad in (page[:-1], *(encode_page(Page([row]))[1] for row in rows)):
+    for bad in (page[:-1], *(encode_page(Segment([row]))[1] for row in rows)):
         assert send("mine", bad).json()["code"] == "backup_damaged"
     assert httpx.put(f"{url}/v1/loads/other").status_code == 409
     assert httpx.post(f"{url}/v1/loads/mine/finish", json={"sum": "0" * 64}).status_code == 202

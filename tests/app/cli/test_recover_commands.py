@@ -40,7 +40,7 @@ def cluster_of(store: Store) -> str:
     async def look() -> str:
         engine = store.open()
         try:
-            return (await inspect(engine, 0)).founding.cluster_id
+            return (await inspect(engine, 0)).initial_cluster.cluster_id
         finally:
             engine.close()
 

@@ -20,7 +20,7 @@ from kotoba_server import audit
 from kotoba_server.gateway import access, websockets
 from kotoba_server.gateway.access import ROLES, digest_of
 from kotoba_server.gateway.main import Gateway, create_api, create_app
-from kotoba_server.gateway.origin_checks import Browsers
+from kotoba_server.gateway.origin_checks import OriginChecks
 from tests.app.asgi import Socket, http_scope, send_http
 from tests.app.conftest import SMALL
 from tests.app.fake_database import FakeDatabase
@@ -107,7 +107,7 @@ async def test_a_route_without_a_role_is_refused_also_to_an_admin(database: Fake
         access.Access(database, gateway.api.routes, audit.AuditLog()),
         gateway.api.state.hot_path,
         gateway.api.state.metrics,
-        Browsers(()),
+        OriginChecks(()),
     )
     transport = httpx.ASGITransport(gateway)
     async with httpx.AsyncClient(transport=transport, base_url="http://n") as client:

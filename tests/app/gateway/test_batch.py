@@ -27,7 +27,7 @@ from kotoba_server.gateway.main import create_app
 from kotoba_server.gateway.rendering import batch_answer
 from kotoba_server.gateway.schemas.operations import BatchCreateNode
 from kotoba_server.gateway.schemas.values import LIMITS
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 from kotoba_server.gateway.transactions import read_transaction
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
@@ -50,9 +50,9 @@ async def send(client: httpx.AsyncClient, *operations: Any) -> dict[str, Any]:
     return document
 
 
-def alone() -> Pace:
+def alone() -> TimeSlice:
     """With nobody else at work."""
-    return Pace(asyncio.Lock())
+    return TimeSlice(asyncio.Lock())
 
 
 def codes(document: dict[str, Any]) -> list[str]:

@@ -14,7 +14,7 @@ from cluster_core.scan.plan import Query
 from cluster_core.scan.results import QueryResult
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access import Access
-from kotoba_server.gateway.fast_path import HotPath
+from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.main import Gateway, create_app
 from kotoba_server.gateway.metrics import Metrics
 from tests.app.asgi import http_scope, send_http
@@ -141,7 +141,7 @@ async def test_the_query_of_a_client_that_leaves_is_cancelled() -> None:
 
 async def test_every_hot_route_is_documented(gateway: Gateway, database: FakeDatabase) -> None:
     access = Access(database, (), AuditLog())
-    hot_path = HotPath(database, access, Metrics(), forward_default=False)
+    hot_path = FastPath(database, access, Metrics(), forward_default=False)
     paths = gateway.api.openapi()["paths"]
     for method, path in hot_path.by_method_and_path:
         assert method.lower() in paths[path]

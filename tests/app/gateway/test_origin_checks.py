@@ -12,7 +12,7 @@ import pytest
 
 from cluster_core.graph.cid import cid_text
 from kotoba_server.gateway.main import Gateway, create_api
-from kotoba_server.gateway.origin_checks import REMEMBERED_MAX, Browsers
+from kotoba_server.gateway.origin_checks import REMEMBERED_MAX, OriginChecks
 from tests.app.asgi import http_scope, send_http
 from tests.app.fake_database import FakeDatabase, digest_of
 
@@ -81,7 +81,7 @@ async def test_a_websocket_of_a_foreign_page_is_refused_before_it_is_accepted(
 )
 def test_a_node_knows_its_names(host: str, is_ours: bool) -> None:
     """``192.0.2.7`` is where the request came to."""
-    browsers = Browsers(("Node1",))
+    browsers = OriginChecks(("Node1",))
     for headers in ([(b"host", host.encode())], [(b"origin", b"http://" + host.encode())]):
         scope = {"headers": headers, "server": ("192.0.2.7", 8080)}
         for _ in range(2):
@@ -89,7 +89,7 @@ def test_a_node_knows_its_names(host: str, is_ours: bool) -> None:
 
 
 def test_what_is_remembered_has_a_bound() -> None:
-    browsers = Browsers(())
+    browsers = OriginChecks(())
     assert not browsers.is_foreign({"headers": [(b"host", b"a" * 60_000 + b".localhost")]})
     assert not browsers._known
     for port in range(2 * REMEMBERED_MAX):

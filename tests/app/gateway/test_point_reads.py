@@ -16,7 +16,7 @@ import pytest
 
 from cluster_core import ClusterConfig, KotobaCluster
 from cluster_core.common.config import LimitConfig
-from cluster_core.coordinator.read.read_index import Moments
+from cluster_core.coordinator.read.read_index import ReadIndexBatcher
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode, UpdateNode
 from cluster_core.topology.membership import bootstrap
@@ -185,8 +185,10 @@ async def test_a_key_is_asked_for_and_each_request_counts_once(node: Node) -> No
 def held(monkeypatch: pytest.MonkeyPatch) -> asyncio.Queue[Any]:
     """Rounds of reads wait here until they are called."""
     rounds: asyncio.Queue[Any] = asyncio.Queue()
-    begin = Moments._begin
-    monkeypatch.setattr(Moments, "_begin", lambda self: rounds.put_nowait(lambda: begin(self)))
+    begin = ReadIndexBatcher._begin
+    monkeypatch.setattr(
+        ReadIndexBatcher, "_begin", lambda self: rounds.put_nowait(lambda: begin(self))
+    )
     return rounds
 
 
@@ -210,8 +212,8 @@ async def test_a_bug_is_answered_and_keeps_no_place(
     path, line = await node.create(), await node.known()
     await node.cluster.create_key("root", "admin", digest_of("root"))
     with monkeypatch.context() as patch:
-        patch.setattr(node.cluster.node.host, "warm", None)
-        patch.setattr(node.cluster.node.queries._reads, "warm", None)
+        patch.setattr(node.cluster.node.host, "record_cache", None)
+        patch.setattr(node.cluster.node.queries._reads, "record_cache", None)
         assert status_of(await line.get(path, "Authorization: Bearer root")) == 500
     assert status_of(await line.get(path, "Authorization: Bearer root")) == 200
 

@@ -40,7 +40,7 @@ from kotoba_server.gateway import bodies, rendering
 from kotoba_server.gateway.main import create_app
 from kotoba_server.gateway.rendering import query_answer
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import (
     TIMESTAMP,
@@ -304,7 +304,7 @@ async def test_a_large_graph_leaves_others_their_turn() -> None:
     database = FakeDatabase()
     database.rows = [GraphRow(nodes=[vertex("alice")] * 2_500, edges=[KNOWS] * 2_500)]
     result = await database.execute_query(FindNodes())
-    await while_others_run(query_answer(result, Pace(asyncio.Lock())), turns_min=20)
+    await while_others_run(query_answer(result, TimeSlice(asyncio.Lock())), turns_min=20)
 
 
 @pytest.mark.parametrize("rows", [[vertex("alice")] * 5_000, [vertex("a", a="x" * 300_000)] * 20])
@@ -312,7 +312,7 @@ async def test_rows_that_are_many_or_large_leave_others_their_turn(rows: list[Ve
     database = FakeDatabase()
     database.rows = list(rows)
     result = await database.execute_query(FindNodes())
-    answer = await while_others_run(query_answer(result, Pace(asyncio.Lock())))
+    answer = await while_others_run(query_answer(result, TimeSlice(asyncio.Lock())))
     document = json.loads(answer.body)
     assert len(document["rows"]) == len(rows)
     assert document["rows"][-1]["cid"] == cid_text(rows[-1].digest)

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from kotoba_server.peers import authentication
-from kotoba_server.peers.authentication import ClusterSecret, Door
+from kotoba_server.peers.authentication import ClusterSecret, PeerAuthenticator
 
 SECRET = ClusterSecret("known to all of us")
 PATH = "/internal/v1/call/x"
 
 
 def test_a_proof_is_admitted_once() -> None:
-    door = Door(SECRET)
+    door = PeerAuthenticator(SECRET)
     proof = SECRET.ask(door.challenge, PATH, b"body")
     asked = door.admit(proof, PATH)
     assert asked is not None
@@ -20,7 +20,7 @@ def test_a_proof_is_admitted_once() -> None:
 
 
 def test_a_proof_is_for_its_path_its_node_and_its_secret() -> None:
-    door, other = Door(SECRET), Door(SECRET)
+    door, other = PeerAuthenticator(SECRET), PeerAuthenticator(SECRET)
     assert door.admit(SECRET.ask(door.challenge, PATH, b""), PATH + "y") is None
     assert door.admit(SECRET.ask(other.challenge, PATH, b""), PATH) is None
     assert door.admit(SECRET.ask(b"", PATH, b""), PATH) is None
@@ -28,7 +28,7 @@ def test_a_proof_is_for_its_path_its_node_and_its_secret() -> None:
 
 
 def test_no_part_of_a_proof_can_be_changed() -> None:
-    door = Door(SECRET)
+    door = PeerAuthenticator(SECRET)
     proof = SECRET.ask(door.challenge, PATH, b"")
     for place in range(len(proof)):
         changed = proof[:place] + bytes([proof[place] ^ 1]) + proof[place + 1 :]
@@ -39,7 +39,7 @@ def test_no_part_of_a_proof_can_be_changed() -> None:
 
 
 def test_what_is_remembered_is_bounded_and_nothing_under_way_is_refused() -> None:
-    door = Door(SECRET)
+    door = PeerAuthenticator(SECRET)
     first = door.challenge
     late, too_late = SECRET.ask(first, PATH, b""), SECRET.ask(first, PATH, b"")
     for _ in range(authentication.CALLS_PER_CHALLENGE):

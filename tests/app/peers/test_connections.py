@@ -17,7 +17,7 @@ from kotoba_server.cli.commands.certs import NodeSpec, make_certificates
 from kotoba_server.daemon.dev_cluster import free_ports
 from kotoba_server.gateway.main import create_app
 from kotoba_server.http import connections
-from kotoba_server.http.connections import GRACE_S, HEAD_S_MAX, IDLE_S_MAX, Connections, Pace
+from kotoba_server.http.connections import GRACE_S, HEAD_S_MAX, IDLE_S_MAX, Connections, MinimumRate
 from kotoba_server.http.protocol import HEAD_BYTES_MAX, PIPELINED_MAX, BoundedHttp
 from kotoba_server.http.server import ASGIApp, EmbeddedServer, Receive, Scope, Send
 from kotoba_server.tls import NodeTls, TlsFiles
@@ -497,7 +497,7 @@ async def test_a_websocket_does_not_begin_before_the_answer_to_another_request(
 
 
 def test_a_pace_counts_from_where_it_began() -> None:
-    pace = Pace()
+    pace = MinimumRate()
     assert pace.is_kept(0.0, 100, owing=True)
     assert pace.is_kept(GRACE_S, 100, owing=True)
     assert not pace.is_kept(GRACE_S + 1, 100, owing=True)

@@ -13,7 +13,7 @@ from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.errors import OutcomeUnknown, RetryError, StorageFull
 from cluster_core.graph.operations import CreateNode
-from cluster_core.jobs.rebalance.local_replicas import read_resident
+from cluster_core.jobs.rebalance.local_replicas import read_replica_record
 from cluster_core.scan.plan import Count
 from cluster_core.scan.results import CountRow
 from cluster_core.storage import keys
@@ -76,7 +76,7 @@ def keys_of(one: KotobaCluster, group: GroupId) -> list[bytes]:
         for family in (DATA, RAFT)
         for key, _ in one.engine.scan(family, prefix, keys.after(prefix))
     ]
-    return [key for key in found if key != keys.resident(group)]
+    return [key for key in found if key != keys.replica_record(group)]
 
 
 async def test_a_node_is_emptied_under_writes_and_stays_empty(tmp_path: Path) -> None:
@@ -111,8 +111,8 @@ async def test_a_node_is_emptied_under_writes_and_stays_empty(tmp_path: Path) ->
         assert list(nodes[0].node.host.replicas) == [META_GROUP]
         assert not any(keys_of(nodes[0], group) for group in emptied)
         assert nodes[0].engine is not None
-        resident = read_resident(nodes[0].engine, emptied[0])
-        assert (resident.here, resident.removed > 0) == (0, True)
+        replica_record = read_replica_record(nodes[0].engine, emptied[0])
+        assert (replica_record.here, replica_record.removed > 0) == (0, True)
         assert await count(nodes[0]) == written
     finally:
         await asyncio.gather(*(one.stop() for one in nodes))

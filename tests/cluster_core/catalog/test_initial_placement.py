@@ -10,22 +10,22 @@ import pytest
 from cluster_core.catalog.initial_placement import partition_table
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import META_GROUP
-from cluster_core.topology.membership.bootstrap import Founding, Profile
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from cluster_core.topology.placement import ring
 from cluster_core.topology.placement.meta_voters import VOTERS_MAX
 
 
-def founding(voters: int, witnesses: int = 0, replication_factor: int = 3) -> Founding:
+def initial_cluster(voters: int, witnesses: int = 0, replication_factor: int = 3) -> InitialCluster:
     members = [Profile(f"node{n}", f"store{n}", f"127.0.0.1:{n}") for n in range(1, voters + 1)]
     members += [
         Profile(f"witness{n}", f"storew{n}", f"127.0.0.1:9{n}", role="witness")
         for n in range(1, witnesses + 1)
     ]
-    return Founding.of(members, ClusterConfig(replication_factor=replication_factor))
+    return InitialCluster.of(members, ClusterConfig(replication_factor=replication_factor))
 
 
 def test_every_group_has_its_replicas_and_they_are_numbered_by_preference() -> None:
-    tables = partition_table(founding(5))
+    tables = partition_table(initial_cluster(5))
     assert len(tables) == 65
     for group, table in tables.items():
         if group != META_GROUP:
@@ -35,17 +35,17 @@ def test_every_group_has_its_replicas_and_they_are_numbered_by_preference() -> N
 
 
 def test_a_small_cluster_has_as_many_replicas_as_nodes() -> None:
-    assert all(len(table.voters) == 2 for table in partition_table(founding(2)).values())
+    assert all(len(table.voters) == 2 for table in partition_table(initial_cluster(2)).values())
 
 
 def test_the_meta_group_is_everywhere_and_has_at_most_five_voters() -> None:
-    meta = partition_table(founding(7))[META_GROUP]
+    meta = partition_table(initial_cluster(7))[META_GROUP]
     assert len(meta.members) == 7
     assert len(meta.voters) == VOTERS_MAX
 
 
 def test_a_witness_learns_from_every_group_and_votes_in_none() -> None:
-    for table in partition_table(founding(3, witnesses=1)).values():
+    for table in partition_table(initial_cluster(3, witnesses=1)).values():
         learners = [node for replica, node in table.members.items() if replica not in table.voters]
         assert learners == ["witness1"]
         assert table.members[1] != "witness1"
@@ -54,14 +54,14 @@ def test_a_witness_learns_from_every_group_and_votes_in_none() -> None:
 def test_a_cluster_keeps_its_places_whatever_a_later_version_computes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    kept = msgspec.msgpack.encode(founding(5))
-    before = partition_table(founding(5))
+    kept = msgspec.msgpack.encode(initial_cluster(5))
+    before = partition_table(initial_cluster(5))
     monkeypatch.setattr(ring, "_point", lambda text: crc32(text.encode()))
-    assert partition_table(founding(5)) != before
-    assert partition_table(msgspec.msgpack.decode(kept, type=Founding)) == before
+    assert partition_table(initial_cluster(5)) != before
+    assert partition_table(msgspec.msgpack.decode(kept, type=InitialCluster)) == before
 
 
 def test_all_nodes_compute_the_same_table() -> None:
-    members = founding(5, witnesses=1).members
-    again = Founding.of(reversed(members), ClusterConfig())
-    assert partition_table(again) == partition_table(founding(5, witnesses=1))
+    members = initial_cluster(5, witnesses=1).members
+    again = InitialCluster.of(reversed(members), ClusterConfig())
+    assert partition_table(again) == partition_table(initial_cluster(5, witnesses=1))

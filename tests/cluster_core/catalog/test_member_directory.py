@@ -11,9 +11,9 @@ from tests.cluster_core.single_node import single_node
 async def test_who_has_a_newer_list_may_be_a_member_that_we_have_not_heard_of() -> None:
     """No refusal, which an operator would be warned of: every second newcomer meets with it."""
     async with single_node(ClusterConfig(partition_count=1)) as cluster:
-        ours = cluster.node.acquaintances.hello()
+        ours = cluster.node.member_directory.hello()
         stranger = replace(ours, node_id="node2", store_id="another", address="node2:1")
         with pytest.raises(Refused, match="node2 is no member of this cluster"):
-            cluster.life.on_hello(stranger)
+            cluster.lifecycle.on_hello(stranger)
         with pytest.raises(Unavailable, match="node1 has yet to hear that node2 is a member"):
-            cluster.life.on_hello(replace(stranger, members=ours.members + 1))
+            cluster.lifecycle.on_hello(replace(stranger, members=ours.members + 1))

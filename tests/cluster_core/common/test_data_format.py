@@ -146,7 +146,7 @@ def test_the_newest_format_is_that_of_the_newest_cluster_version() -> None:
 async def test_the_format_rises_with_the_cluster_version(tmp_path, monkeypatch) -> None:
     async def run_next_release():
         cluster = KotobaCluster("node1", ClusterConfig(partition_count=1), data_dir=tmp_path)
-        cluster.life.protocols = Protocols(SPOKEN.oldest, SPOKEN.newest + 1)
+        cluster.lifecycle.protocols = Protocols(SPOKEN.oldest, SPOKEN.newest + 1)
         await cluster.start("127.0.0.1:8080")
         try:
             await cluster.ready()

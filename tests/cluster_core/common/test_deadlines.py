@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.common.deadlines import EXPIRY_S, Expiry, Looks
+from cluster_core.common.deadlines import EXPIRY_S, Expiry, Ticker
 from tests.simulation.harness.loop import SimLoop
 
 
@@ -23,7 +23,7 @@ def test_looks_that_begin_together_fall_together() -> None:
         seen: dict[float, list[float]] = {0.1: [], 0.2: [], 0.5: []}
 
         async def look(every_s: float) -> None:
-            looks = Looks(every_s)
+            looks = Ticker(every_s)
             while True:
                 await looks.next()
                 seen[every_s].append(round(clock(), 6))
@@ -47,7 +47,7 @@ def test_looks_that_begin_together_fall_together() -> None:
 def test_what_was_missed_is_not_made_up_for() -> None:
     async def scenario() -> None:
         clock = asyncio.get_running_loop().time
-        looks, began = Looks(0.1), clock()
+        looks, began = Ticker(0.1), clock()
         await asyncio.sleep(0.75)
         await looks.next()
         assert clock() == pytest.approx(began + 0.8)
@@ -60,7 +60,7 @@ def test_what_was_missed_is_not_made_up_for() -> None:
 def test_a_timer_that_is_early_does_not_look_twice() -> None:
     async def scenario() -> None:
         clock = asyncio.get_running_loop().time
-        looks, began = Looks(0.1), clock()
+        looks, began = Ticker(0.1), clock()
         await asyncio.sleep(0.0999)
         await looks.next()
         assert clock() == pytest.approx(began + 0.2)

@@ -11,7 +11,7 @@ import pytest
 
 from cluster_core.cypher import operators, regex_match
 from cluster_core.cypher.errors import CypherError
-from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Signature, World
+from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, FunctionContext, Signature
 from cluster_core.cypher.sizes import DEPTH_MAX, bounded
 from cluster_core.cypher.values import Datum, kind_of
 from cluster_core.errors import TooLarge
@@ -19,7 +19,7 @@ from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import INT_MAX, INT_MIN
 from tests.cluster_core.cypher.data import EDGES
 
-WORLD = World(1_709_208_000_000, random.Random(0), lambda _: bytes(32))
+WORLD = FunctionContext(1_709_208_000_000, random.Random(0), lambda _: bytes(32))
 """Noon of 2024-02-29."""
 
 TIMES = [

@@ -8,7 +8,7 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.cypher.governor import TURN_WORK, Turns
-from cluster_core.cypher.runtime.context import Run
+from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.errors import Overloaded
 from tests.cluster_core.single_node import single_node
 
@@ -18,13 +18,13 @@ HEAVY = "RETURN range(1, 40000) = range(1, 40000)"
 async def test_heavy_pieces_of_many_statements_do_not_add_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    of_turns, charge = [0], Run.charge
+    of_turns, charge = [0], ExecutionContext.charge
 
-    def counted(self: Run, work: int) -> None:
+    def counted(self: ExecutionContext, work: int) -> None:
         of_turns[-1] += work
         charge(self, work)
 
-    monkeypatch.setattr(Run, "charge", counted)
+    monkeypatch.setattr(ExecutionContext, "charge", counted)
     async with single_node(ClusterConfig(partition_count=2)) as node:
         await node.execute_cypher(HEAVY)
         of_one = of_turns.pop()

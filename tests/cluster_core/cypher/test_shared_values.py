@@ -12,7 +12,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.statements import write_buffer
-from cluster_core.coordinator.statements.write_overlay import Finding
+from cluster_core.coordinator.statements.write_overlay import WriteOverlay
 from cluster_core.cypher.sizes import weight
 from cluster_core.errors import TooLarge
 from tests.cluster_core.cypher.town import rows_of, value_of
@@ -35,14 +35,14 @@ def spy(owner: object, name: str) -> Any:
 async def test_large_values_are_sought_a_few_at_a_time(node: KotobaCluster) -> None:
     text = "x" * 200_000
     await rows_of(node, "UNWIND [1, 7, 20] AS i CREATE (:A {k: $k, i: i})", k=text)
-    with spy(Finding, "seek") as seek:
+    with spy(WriteOverlay, "seek") as seek:
         assert await value_of(node, JOIN, k=text) == 3
     assert max(weight(list(map(list, call.args[3]))) for call in seek.mock_calls) < 1 << 20
 
 
 async def test_what_fits_no_node_is_not_sent_to_the_store(node: KotobaCluster) -> None:
     text = "x" * (3 << 20)
-    with spy(Finding, "seek") as seek, spy(Finding, "scan") as scan:
+    with spy(WriteOverlay, "seek") as seek, spy(WriteOverlay, "scan") as scan:
         assert await value_of(node, JOIN, k=text) == 0
         assert await rows_of(node, "MATCH (n:A {k: $k}) RETURN n", k=text) == []
     assert (seek.call_count, scan.call_args.args[1].where) == (0, None)
@@ -51,7 +51,7 @@ async def test_what_fits_no_node_is_not_sent_to_the_store(node: KotobaCluster) -
 async def test_what_many_rows_find_is_put_together_once(node: KotobaCluster) -> None:
     statement = """UNWIND range(1, 20) AS i CREATE (:A {k: 1})
         WITH i / i AS k MATCH (n:A {k: k}) RETURN count(*)"""
-    with spy(Finding, "_as_left") as asked:
+    with spy(WriteOverlay, "_as_left") as asked:
         assert await value_of(node, statement) == 400
     assert asked.call_count == 1
 
@@ -76,7 +76,7 @@ async def test_a_node_that_was_changed_often_is_looked_at_once(node: KotobaClust
     [
         (
             "CREATE (n {list: range(1, 2000)}) WITH n UNWIND range(1, 100) AS i SET n.i = i",
-            write_buffer.Changes,
+            write_buffer.WriteBuffer,
             "set_properties",
         ),
         (

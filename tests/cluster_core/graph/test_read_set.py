@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster_core.coordinator.statements.read_tracker import Notes
+from cluster_core.coordinator.statements.read_tracker import ReadTracker
 from cluster_core.graph.operations import CreateNode, create
-from cluster_core.graph.read_set import Footprint, Premises
+from cluster_core.graph.read_set import Footprint, ReadSet
 from cluster_core.graph.records import VERTEX, first_record
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where
 from cluster_core.scan.predicates import compile_where
@@ -39,10 +39,10 @@ conditions: st.SearchStrategy[Where] = st.recursive(
 
 @given(st.lists(conditions, min_size=1, max_size=3), st.dictionaries(names, values))
 def test_whatever_a_search_finds_touches_its_premises(searches: list[Where], found: Any) -> None:
-    notes = Notes(1)
+    notes = ReadTracker(1)
     for where in searches:
         notes.search(VERTEX, ("A",), where)
-    footprint = Footprint(notes.premises(1)[0][1])
+    footprint = Footprint(notes.read_set(1)[0][1])
     made = create(CreateNode(("A", "B"), found), bytes(16), 1)
     key, record = keys.entity(1, made.digest), first_record(VERTEX, made.digest, made.block)
     if any(compile_where(where)(found) for where in searches):
@@ -62,7 +62,7 @@ def test_whatever_a_search_finds_touches_its_premises(searches: list[Where], fou
     ],
 )
 def test_an_edge_touches_the_lists_that_it_is_in(prefix: bytes, is_touched: bool) -> None:
-    footprint = Footprint(Premises(1, lists=[prefix]))
+    footprint = Footprint(ReadSet(1, lists=[prefix]))
     written = keys.out_edge(1, HUB, "T", FAR, EDGE)
     assert footprint.is_touched(written, b"\1", lambda _: b"") == is_touched
 
@@ -70,4 +70,4 @@ def test_an_edge_touches_the_lists_that_it_is_in(prefix: bytes, is_touched: bool
 @pytest.mark.parametrize("fields", [[2**64 - 1], [1, [b""]], [1, [], [b""]], [1, [], [bytes(20)]]])
 def test_what_no_node_would_say_cannot_be_read(fields: list[Any]) -> None:
     with pytest.raises(msgspec.ValidationError):
-        msgspec.msgpack.decode(msgspec.msgpack.encode([13, *fields]), type=Premises)
+        msgspec.msgpack.decode(msgspec.msgpack.encode([13, *fields]), type=ReadSet)

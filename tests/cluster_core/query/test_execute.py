@@ -145,7 +145,7 @@ async def test_a_version_may_be_of_any_transaction_that_is_not_decided_yet(
     home = cluster.home(vertex)
     node = cluster.alpha.serving_node(home)
     await cluster.ask(Blocks(cids=(version,), sources=(vertex,)), node=node)
-    assert cluster.mesh[node].settled == [(home, cluster.now, None)]
+    assert cluster.rpc[node].settled == [(home, cluster.now, None)]
 
 
 async def test_a_block_that_is_newer_than_the_read_is_not_there(cluster: TwoNodes) -> None:
@@ -358,7 +358,7 @@ async def test_a_traversal_stops_in_the_middle_of_a_hub_at_its_bounds(cluster: T
     result = await cluster.ask(query, limits=LimitConfig(query_visited_max=100))
     assert (len(result.rows), result.bound) == (99, "visited")
     assert result.statistics.scanned < 3_500
-    cluster.alpha.delay = cluster.mesh["beta"].delay = 0.2
+    cluster.alpha.delay = cluster.rpc["beta"].delay = 0.2
     with pytest.raises(OutcomeUnknown, match="timeout_ms"):
         await cluster.ask(query, timeout=0.1)
 
@@ -801,7 +801,7 @@ async def test_hubs_and_wide_frontiers_are_read_in_pieces(
 async def test_a_replica_waits_until_it_has_applied_the_read_point(cluster: TwoNodes) -> None:
     vertex = cluster.add_vertex()
     home = cluster.home(vertex)
-    serving = cluster.mesh[cluster.alpha.serving_node(home)]
+    serving = cluster.rpc[cluster.alpha.serving_node(home)]
     await cluster.ask(Get(cids=(vertex,)), point=ReadPoint(cluster.now, {home: 7}))
     assert serving.waited == [(home, 7)]
     assert serving.settled == [(home, cluster.now, [vertex])]
@@ -835,7 +835,7 @@ async def test_an_eventual_read_takes_what_is_there(cluster: TwoNodes) -> None:
     ]
     for query in queries:
         assert (await cluster.ask(query, point=point)).rows
-    assert all(node.settled == [] for node in cluster.mesh.values())
+    assert all(node.settled == [] for node in cluster.rpc.values())
 
 
 @pytest.mark.parametrize("name", ["alpha", "beta"])
@@ -843,7 +843,7 @@ async def test_a_transaction_that_committed_later_restarts_the_whole_query(
     cluster: TwoNodes, name: str
 ) -> None:
     star(cluster, 5)
-    cluster.mesh[name].fault = ReadAgain(cluster.now + 5)
+    cluster.rpc[name].fault = ReadAgain(cluster.now + 5)
     with pytest.raises(ReadAgain) as again:
         await cluster.ask(Count())
     assert again.value.timestamp == cluster.now + 5
@@ -851,7 +851,7 @@ async def test_a_transaction_that_committed_later_restarts_the_whole_query(
 
 async def test_a_node_that_fails_fails_the_query_with_its_own_error(cluster: TwoNodes) -> None:
     star(cluster, 5)
-    cluster.mesh["beta"].fault = Unreachable("beta is gone")
+    cluster.rpc["beta"].fault = Unreachable("beta is gone")
     with pytest.raises(Unreachable, match="beta is gone"):
         await cluster.ask(FindNodes())
 

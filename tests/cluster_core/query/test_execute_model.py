@@ -406,7 +406,7 @@ async def test_traverse_reaches_each_vertex_and_edge_at_its_smallest_depth(
     )
     nodes, edges = bfs(graph, query)
     with patch.object(traverse, "PIECE_MIN", data.draw(st.sampled_from([1, 256]))):
-        node = data.draw(st.sampled_from(sorted(cluster.mesh)))
+        node = data.draw(st.sampled_from(sorted(cluster.rpc)))
         result = await cluster.ask(query, at=at, node=node)
     if query.return_ == "count":
         assert result.rows == [CountRow(count=len(nodes))]
@@ -528,6 +528,6 @@ async def test_every_node_gives_the_same_answer(cluster: TwoNodes, data: st.Data
         ShortestPath(source=start[0], target=some_vertex(cluster, data), direction="both"),
     ]
     for query in queries:
-        answers = [await cluster.ask(query, node=name) for name in cluster.mesh]
+        answers = [await cluster.ask(query, node=name) for name in cluster.rpc]
         assert all(answer.rows == answers[0].rows for answer in answers)
         assert all(answer.cursor == answers[0].cursor for answer in answers)

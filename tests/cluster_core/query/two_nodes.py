@@ -62,7 +62,7 @@ from cluster_core.scan.local import run_task_bytes
 from cluster_core.scan.plan import Query
 from cluster_core.scan.results import QueryResult
 from cluster_core.storage import keys
-from cluster_core.storage.cache import Warm
+from cluster_core.storage.cache import RecordCache
 from cluster_core.storage.memory import MemoryEngine
 from cluster_core.storage.mvcc import newest
 
@@ -72,11 +72,11 @@ PARTITIONS = 6
 class QueryNode:
     """One cluster node: a host of queries, with an engine of its own."""
 
-    def __init__(self, node_id: NodeId, mesh: dict[NodeId, QueryNode]) -> None:
+    def __init__(self, node_id: NodeId, rpc: dict[NodeId, QueryNode]) -> None:
         self.node_id = node_id
         self.partition_count = PARTITIONS
         self.engine = MemoryEngine()
-        self.keep_warm(1 << 20)
+        self.keep_cached(1 << 20)
         self.settled: list[tuple[int, Timestamp, Collection[Name] | None]] = []
         self.waited: list[tuple[int, int]] = []
         self.requests = 0
@@ -88,13 +88,13 @@ class QueryNode:
         """Of each partition."""
         self.known: list[IndexDefinition] = []
         """The property indexes that this node takes for ready."""
-        self._mesh = mesh
-        mesh[node_id] = self
+        self._rpc = rpc
+        rpc[node_id] = self
 
-    def keep_warm(self, bytes_max: int) -> None:
-        self.warm = Warm(self.engine, bytes_max)
+    def keep_cached(self, bytes_max: int) -> None:
+        self.record_cache = RecordCache(self.engine, bytes_max)
         for partition in range(PARTITIONS):
-            self.warm.begin(group_of(partition))
+            self.record_cache.begin(group_of(partition))
 
     def steady_s(self) -> float:
         return asyncio.get_running_loop().time()
@@ -103,13 +103,13 @@ class QueryNode:
         return self.known
 
     def serving_node(self, partition: int, point: ReadPoint | None = None) -> NodeId:
-        names = sorted(self._mesh)
+        names = sorted(self._rpc)
         return names[partition % len(names)]
 
     async def run_remote(self, node: NodeId, task: bytes) -> bytes:
         self.requests += 1
         await asyncio.sleep(self.delay)
-        return await run_task_bytes(self._mesh[node], task)
+        return await run_task_bytes(self._rpc[node], task)
 
     def unsettled(self, partitions: Iterable[int], point: ReadPoint) -> list[int]:
         return list(partitions)
@@ -156,10 +156,10 @@ class TwoNodes:
     """The cluster. Every change happens at a timestamp of its own, and is remembered."""
 
     def __init__(self, *, nodes: int = 2) -> None:
-        self.mesh: dict[NodeId, QueryNode] = {}
+        self.rpc: dict[NodeId, QueryNode] = {}
         for name in ("alpha", "beta", "gamma")[:nodes]:
-            QueryNode(name, self.mesh)
-        self.alpha = self.mesh["alpha"]
+            QueryNode(name, self.rpc)
+        self.alpha = self.rpc["alpha"]
         self.now: Timestamp = 1 << 16
         self.snapshots: dict[Timestamp, Snapshot] = {self.now: Snapshot()}
         self._nonce = 0
@@ -188,7 +188,7 @@ class TwoNodes:
     ) -> QueryResult:
         deadline = asyncio.get_running_loop().time() + timeout
         point = point or ReadPoint(self.now if at is None else at)
-        return await execute(query, self.mesh[node], point, limits, deadline)
+        return await execute(query, self.rpc[node], point, limits, deadline)
 
     # Changes
 
@@ -261,13 +261,13 @@ class TwoNodes:
         self.move_horizon(horizon)
         for partition in range(PARTITIONS):
             group = group_of(partition)
-            collection = mvcc_gc.Collection(self._engine(group), group, horizon)
+            collection = mvcc_gc.GcPass(self._engine(group), group, horizon)
             while collection.step():
                 pass
 
     def move_horizon(self, horizon: Timestamp) -> None:
         """Refuse reads below it; all is still there."""
-        for node in self.mesh.values():
+        for node in self.rpc.values():
             node.kept_since = horizon
 
     # Indexes
@@ -286,7 +286,7 @@ class TwoNodes:
             self._enter(None, entity)
         self._tick()
         ready = structs.replace(building, state=IndexState.READY, since=self.now)
-        for node in self.mesh.values():
+        for node in self.rpc.values():
             node.known.append(ready)
         return self._define(ready)
 
@@ -301,7 +301,7 @@ class TwoNodes:
             for key, _ in engine.scan(DATA, prefix, keys.after(prefix)):
                 batch.delete(DATA, key)
             engine.write(batch)
-        for node in self.mesh.values():
+        for node in self.rpc.values():
             node.known = [one for one in node.known if one.id != ready.id or not known]
 
     def _define(self, definition: IndexDefinition) -> IndexDefinition:
@@ -345,7 +345,7 @@ class TwoNodes:
         return self._nonce.to_bytes(16, "big")
 
     def _engine(self, group: int) -> MemoryEngine:
-        return self.mesh[self.alpha.serving_node(group - 1)].engine
+        return self.rpc[self.alpha.serving_node(group - 1)].engine
 
     def _put(self, group: int, user_key: bytes, value: bytes) -> None:
         self._put_plain(group, keys.versioned(user_key, self.now), value)
@@ -354,5 +354,5 @@ class TwoNodes:
         engine = self._engine(group)
         batch = engine.batch()
         batch.put(DATA, key, value)
-        self.mesh[self.alpha.serving_node(group - 1)].warm.forget(group, [key])
+        self.rpc[self.alpha.serving_node(group - 1)].record_cache.forget(group, [key])
         engine.write(batch)

@@ -46,8 +46,8 @@ class Oracle:
         """What each replica took for durable when that was last looked at."""
         self.acknowledged: dict[int, tuple[int, int]] = {}
         """Term and index of what each replica acknowledged last."""
-        self.founding = Configuration.of(group.voters, group.learners)
-        self.configurations: list[tuple[int, Configuration]] = [(0, self.founding)]
+        self.initial_cluster = Configuration.of(group.voters, group.learners)
+        self.configurations: list[tuple[int, Configuration]] = [(0, self.initial_cluster)]
         """The committed ones, with their indexes."""
         self.restored = 0
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from cluster_core.common.hlc import COUNTER_BITS, HybridClock
-from cluster_core.replication.ack_barrier import Holds
+from cluster_core.replication.ack_barrier import AckBarrier
 
 
 class Wall:
@@ -16,11 +16,11 @@ class Wall:
         return 0.0
 
 
-def holds_at(timestamp: int) -> tuple[Holds, HybridClock]:
+def holds_at(timestamp: int) -> tuple[AckBarrier, HybridClock]:
     clock = HybridClock(Wall())
     clock.ceiling_persisted(1 << 60)
     clock.merge(timestamp)
-    return Holds(clock), clock
+    return AckBarrier(clock), clock
 
 
 NOW = 1_000 << COUNTER_BITS

@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.common.hlc import AHEAD_MS_MAX, TIMESTAMP_MAX, HybridClock, first_of_ms
 from cluster_core.errors import NoLeader, Refused
-from cluster_core.replication.clock_skew import ROUND_EVERY_S, BelievedWall, ClockWatch
+from cluster_core.replication.clock_skew import ROUND_EVERY_S, ClockSkewMonitor, VerifiedWallClock
 
 MINUTE_MS = 60_000
 
@@ -56,13 +56,13 @@ class Node:
     def __init__(self, name: str, size: int, offset_ms: int) -> None:
         self.name = name
         self.real = Wall(offset_ms)
-        self.wall = BelievedWall(self.real)
-        self.mesh = FakeMesh(name)
+        self.wall = VerifiedWallClock(self.real)
+        self.rpc = FakeMesh(name)
         self.clock = HybridClock(self.wall)
         self.believed = 0
-        self.watch = ClockWatch(
+        self.watch = ClockSkewMonitor(
             self.wall,
-            self.mesh,  # type: ignore[arg-type]
+            self.rpc,  # type: ignore[arg-type]
             self.clock,
             judges=lambda: [f"n{number}" for number in range(size)],
             offset_ms_max=500,
@@ -81,10 +81,10 @@ class Node:
 
 def cluster(*offsets_ms: int) -> list[Node]:
     nodes = [Node(f"n{number}", len(offsets_ms), ms) for number, ms in enumerate(offsets_ms)]
-    meshes = {node.name: node.mesh for node in nodes}
+    meshes = {node.name: node.rpc for node in nodes}
     for node in nodes:
-        node.mesh.nodes = meshes
-        node.mesh.peers = frozenset(meshes) - {node.name}
+        node.rpc.nodes = meshes
+        node.rpc.peers = frozenset(meshes) - {node.name}
     return nodes
 
 
@@ -107,7 +107,7 @@ async def test_a_clock_that_starts_far_ahead_gives_no_time_and_says_so() -> None
     wrong, *others = cluster(MINUTE_MS, 0, 0)
     for node in (wrong, *others):
         await node.look()
-    assert wrong.mesh.told == ["n1", "n2"]
+    assert wrong.rpc.told == ["n1", "n2"]
     await wrong.look()
     assert wrong.wall.wall_ms() == 0
     assert wrong.watch.own_ahead_ms == MINUTE_MS
@@ -148,10 +148,10 @@ async def test_peers_that_are_behind_do_not_make_us_wrong(offsets: tuple[int, ..
 
 async def test_nothing_is_believed_before_a_majority_was_heard() -> None:
     node, *_ = cluster(0, 0, 0, 0, 0)
-    node.mesh.lost = {"n2", "n3", "n4"}
+    node.rpc.lost = {"n2", "n3", "n4"}
     await node.look()
     assert not node.wall.is_believed
-    node.mesh.lost = {"n3", "n4"}
+    node.rpc.lost = {"n3", "n4"}
     await node.look()
     assert node.wall.is_believed
 
@@ -186,7 +186,7 @@ async def test_a_node_whose_clock_is_behind_follows_the_others_and_nobody_furthe
 
 async def test_a_node_that_starts_behind_follows_the_only_one_that_it_finds() -> None:
     behind, right, lost = cluster(-HOUR_MS, 0, 0)
-    behind.mesh.lost = {lost.name}
+    behind.rpc.lost = {lost.name}
     await behind.look()
     assert takes(behind, right.real.wall_ms())
 
@@ -195,7 +195,7 @@ async def test_one_peer_of_two_takes_nobody_along() -> None:
     node, wrong, right = cluster(0, HOUR_MS, 0)
     await node.look()
     assert not takes(node, wrong.real.wall_ms())
-    node.mesh.lost = {right.name}
+    node.rpc.lost = {right.name}
     await node.look()
     assert not takes(node, wrong.real.wall_ms())
 
@@ -226,6 +226,6 @@ async def test_who_answers_nonsense_keeps_nobody_from_being_believed() -> None:
     async def nonsense(_peer: str, _body: bytes) -> bytes:
         return b"\x01"
 
-    confused.mesh.handlers["clock"] = nonsense
+    confused.rpc.handlers["clock"] = nonsense
     await node.look()
     assert node.wall.is_believed

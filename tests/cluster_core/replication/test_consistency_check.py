@@ -16,7 +16,7 @@ from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.ports import DATA
 from cluster_core.errors import NoLeader, Refused
 from cluster_core.raft import Configuration
-from cluster_core.replication.consistency_check import Comparison
+from cluster_core.replication.consistency_check import ConsistencyChecker
 from cluster_core.storage import keys
 from cluster_core.storage.memory import MemoryEngine
 from tests.simulation.harness.loop import SimLoop
@@ -47,7 +47,7 @@ class Leader:
 
     def __init__(self, *, leads: bool = True, interval_ms: int = 300_000) -> None:
         self.engine = MemoryEngine()
-        self.mesh = FakeMesh()
+        self.rpc = FakeMesh()
         self.replica = SimpleNamespace(
             group=GROUP,
             id=1,
@@ -61,9 +61,9 @@ class Leader:
             require_intact=lambda: None,
         )
         self.host = SimpleNamespace(node_id="node1", replicas={GROUP: self.replica})
-        self.comparison = Comparison(
+        self.comparison = ConsistencyChecker(
             cast("Any", self.host),
-            cast("Any", self.mesh),
+            cast("Any", self.rpc),
             self.engine,
             ReplicationConfig(full_sync_interval_ms=interval_ms),
             random.Random(1),
@@ -73,12 +73,12 @@ class Leader:
 
     async def report(self, replica: int, digest: bytes, *, index: int = 7) -> None:
         body = msgspec.msgpack.encode((GROUP, replica, index, digest))
-        await self.mesh.handlers["compare.report"](f"node{replica}", body)
+        await self.rpc.handlers["compare.report"](f"node{replica}", body)
         await asyncio.sleep(0.001)
 
     @property
     def convicted(self) -> list[str]:
-        return sorted({node for node, method, _ in self.mesh.asked if method == "compare.verdict"})
+        return sorted({node for node, method, _ in self.rpc.asked if method == "compare.verdict"})
 
 
 def run(scenario: Awaitable[None]) -> None:
@@ -128,7 +128,7 @@ def test_reports_are_taken_by_a_leader_and_from_who_has_the_replica() -> None:
             await Leader(leads=False).report(2, SAME)
         body = msgspec.msgpack.encode((GROUP, 2, 7, SAME))
         with pytest.raises(Refused):
-            await Leader().mesh.handlers["compare.report"]("node3", body)
+            await Leader().rpc.handlers["compare.report"]("node3", body)
 
     run(scenario())
 

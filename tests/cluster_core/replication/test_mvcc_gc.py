@@ -10,7 +10,7 @@ from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import Timestamp, id_of
 from cluster_core.graph.records import VERTEX, is_first_version, next_record, record_version
 from cluster_core.replication import mvcc_gc
-from cluster_core.replication.mvcc_gc import Collection, Sieve, kept_pairs
+from cluster_core.replication.mvcc_gc import GcPass, VersionFilter, kept_pairs
 from cluster_core.storage import keys, mvcc
 from cluster_core.storage.memory import MemoryEngine
 
@@ -78,7 +78,7 @@ def test_reads_at_the_horizon_and_later_see_the_same_before_during_and_after(
     engine = engine_with(written)
     before = {timestamp: seen_at(engine, timestamp) for timestamp in range(horizon, 32)}
     comparable = list(kept_pairs(engine, GROUP, horizon))
-    collection = Collection(engine, GROUP, horizon)
+    collection = GcPass(engine, GROUP, horizon)
     history_step, mvcc_gc.STEP_PAIRS = mvcc_gc.STEP_PAIRS, step  # type: ignore[misc]
     try:
         for _ in range(1_000):
@@ -98,7 +98,7 @@ def test_reads_at_the_horizon_and_later_see_the_same_before_during_and_after(
 
 def test_kept_are_the_newest_version_below_the_horizon_and_all_above() -> None:
     engine = engine_with({(1, 2): True, (1, 4): True, (1, 9): True, (2, 3): True, (2, 5): False})
-    while_collecting = Collection(engine, GROUP, 5)
+    while_collecting = GcPass(engine, GROUP, 5)
     while while_collecting.step():
         pass
     entity = keys.entity(GROUP, digest(1))
@@ -115,7 +115,7 @@ def test_a_key_with_more_versions_than_a_step_looks_at_is_collected_all_the_same
     written: Versions = {(1, timestamp): True for timestamp in range(1, 3_000)}
     written[1, 3_000] = False
     engine = engine_with(written)
-    collection = Collection(engine, GROUP, 3_000)
+    collection = GcPass(engine, GROUP, 3_000)
     steps = 0
     while collection.step():
         steps += 1
@@ -138,7 +138,7 @@ def test_a_version_that_came_again_is_still_found() -> None:
     batch.put(DATA, keys.version(GROUP, version), id_of(vertex))
     engine.write(batch)
     comparable = list(kept_pairs(engine, GROUP, 3))
-    collection = Collection(engine, GROUP, 3)
+    collection = GcPass(engine, GROUP, 3)
     while collection.step():
         pass
     assert engine.get(DATA, keys.version(GROUP, version)) == id_of(vertex)
@@ -163,7 +163,7 @@ def test_who_lacks_a_pointer_differs() -> None:
 
 
 def test_a_sieve_keeps_a_tombstone_above_the_horizon() -> None:
-    sieve = Sieve(5)
+    sieve = VersionFilter(5)
     assert sieve.keeps(keys.versioned(b"key", 6), b"")
     assert not sieve.keeps(keys.versioned(b"key", 5), b"")
     assert not sieve.keeps(keys.versioned(b"key", 4), b"alive")

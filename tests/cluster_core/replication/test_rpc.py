@@ -17,7 +17,7 @@ from cluster_core.common.tracing import REQUEST_ID
 from cluster_core.common.types import NodeId
 from cluster_core.errors import InternalError, NoLeader, NotFound, OutcomeUnknown
 from cluster_core.raft.messages import Append, Entry, Heartbeat, Message
-from cluster_core.replication.rpc import ERROR, RAFT, RAFT_FRAME_BYTES, REPLY, Mesh
+from cluster_core.replication.rpc import ERROR, RAFT, RAFT_FRAME_BYTES, REPLY, PeerRpc
 
 
 class StoppedClock:
@@ -33,30 +33,30 @@ class Wire:
 
     def __init__(self, node_id: NodeId) -> None:
         self.node_id = node_id
-        self.other: Mesh | None = None
+        self.other: PeerRpc | None = None
 
     def send(self, peer: NodeId, frame: bytes) -> None:
         if self.other is not None:
             asyncio.get_running_loop().call_soon(self.other.on_frames, self.node_id, [frame])
 
 
-def pair(heard: list[Any] | None = None) -> tuple[Mesh, Mesh]:
+def pair(heard: list[Any] | None = None) -> tuple[PeerRpc, PeerRpc]:
     """``heard``: where Raft messages go; by default there may be none."""
     wires = Wire("a"), Wire("b")
-    meshes = [_mesh(wire, heard) for wire in wires]
+    meshes = [_rpc(wire, heard) for wire in wires]
     wires[0].other, wires[1].other = meshes[1], meshes[0]
     meshes[0].on_peer_up("b")
     meshes[1].on_peer_up("a")
     return meshes[0], meshes[1]
 
 
-def _mesh(wire: Wire, heard: list[Any] | None) -> Mesh:
+def _rpc(wire: Wire, heard: list[Any] | None) -> PeerRpc:
     def on_messages(_peer: NodeId, messages: list[Any]) -> None:
         assert heard is not None
         heard.extend(messages)
 
     clock = HybridClock(StoppedClock())
-    return Mesh(wire.node_id, clock, cast("Transport", wire), on_messages)
+    return PeerRpc(wire.node_id, clock, cast("Transport", wire), on_messages)
 
 
 class Slow:
@@ -105,7 +105,7 @@ async def test_a_lost_peer_leaves_requests_unknown_and_refuses_new_ones() -> Non
     await b.close()
 
 
-async def _asked(cancellable: bool) -> tuple[Mesh, Mesh, Slow, asyncio.Task[bytes]]:
+async def _asked(cancellable: bool) -> tuple[PeerRpc, PeerRpc, Slow, asyncio.Task[bytes]]:
     a, b = pair()
     slow = Slow()
     a.handle("slow", slow, cancellable=cancellable)

@@ -38,10 +38,10 @@ def tangle() -> TwoNodes:
 async def test_pieces_are_the_same_from_memory_as_from_the_engine(
     monkeypatch: pytest.MonkeyPatch, ways: tuple[bool, bool], labels: list[str] | None, limit: int
 ) -> None:
-    monkeypatch.setattr(local_expand, "WARM_LIMIT_MIN", 1)
+    monkeypatch.setattr(local_expand, "CACHE_LIMIT_MIN", 1)
     monkeypatch.setattr(cache, "PAIRS_MAX", 15)  # some are hubs
     cluster, cold = tangle(), tangle()
-    cold.alpha.keep_warm(0)
+    cold.alpha.keep_cached(0)
     for at in (sorted(cluster.snapshots)[-5], cluster.now):
         vertices, after = list(map(id_of, cluster.graph.vertices)), b""
         while vertices:
@@ -51,7 +51,7 @@ async def test_pieces_are_the_same_from_memory_as_from_the_engine(
             piece = await expand(cluster, task, at)
             assert piece == await expand(cold, task, at)
             vertices, after = [] if piece.next is None else vertices[piece.next :], piece.after
-    assert cluster.alpha.warm.hits
+    assert cluster.alpha.record_cache.hits
 
 
 async def test_an_edge_is_not_told_whose_deletion_ends_in_a_pause_of_the_read(

@@ -9,19 +9,19 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.catalog.member_directory import ACQUAINT, Known
+from cluster_core.catalog.member_directory import ACQUAINT, KnownMembers
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import InvalidRequest, Refused, Unavailable
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.server.bootstrap import JOIN, admit
-from cluster_core.topology.membership.bootstrap import Founding, Profile
-from cluster_core.topology.membership.members import MemberList, founding_members
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
+from cluster_core.topology.membership.members import MemberList, initial_members
 from tests.cluster_core.single_node import single_node
 
 CONFIG = ClusterConfig(partition_count=4)
-FOUNDING = Founding.of([Profile("node9", "store", "node9:1")], CONFIG)
-LATER = founding_members(FOUNDING).prefer((7,))
+INITIAL_CLUSTER = InitialCluster.of([Profile("node9", "store", "node9:1")], CONFIG)
+LATER = initial_members(INITIAL_CLUSTER).prefer((7,))
 """Of node9 alone, and later than the list with which a cluster begins."""
 
 
@@ -34,8 +34,8 @@ class Here:
     async def join(self, profile: Profile, deadline: float) -> None:
         self.joined.append(profile)
 
-    def known(self) -> Known:
-        return Known(founding_members(FOUNDING))
+    def known(self) -> KnownMembers:
+        return KnownMembers(initial_members(INITIAL_CLUSTER))
 
 
 async def test_a_certificate_lets_in_the_node_that_it_names() -> None:
@@ -43,10 +43,14 @@ async def test_a_certificate_lets_in_the_node_that_it_names() -> None:
     node2 = Profile("node2", "another store", "node2:1")
     body = msgspec.msgpack.encode(node2)
     with pytest.raises(Refused, match="the certificate is that of node3, not of node2"):
-        await admit(body, "node3", founding=FOUNDING, members=here, acquaintances=here)
+        await admit(
+            body, "node3", initial_cluster=INITIAL_CLUSTER, members=here, member_directory=here
+        )
     assert here.joined == []
     for certified in ("node2", None):  # without TLS there is none
-        await admit(body, certified, founding=FOUNDING, members=here, acquaintances=here)
+        await admit(
+            body, certified, initial_cluster=INITIAL_CLUSTER, members=here, member_directory=here
+        )
     assert here.joined == [node2, node2]
 
 
@@ -62,7 +66,9 @@ async def test_an_address_says_nothing_to_a_browser_or_a_shell(where: str) -> No
     ):
         body = msgspec.msgpack.encode(node2)
         with pytest.raises(msgspec.ValidationError):
-            await admit(body, None, founding=FOUNDING, members=here, acquaintances=here)
+            await admit(
+                body, None, initial_cluster=INITIAL_CLUSTER, members=here, member_directory=here
+            )
     assert here.joined == []
 
 
@@ -71,16 +77,16 @@ async def test_what_cannot_be_read_or_is_of_another_cluster_changes_nothing() ->
         for method in (JOIN, ACQUAINT, SNAPSHOT):
             for body in (b"", b"\xc1", b"\x90", b"\x91\xa1\xff"):
                 with pytest.raises(InvalidRequest):
-                    await cluster.life.on_call(method, body)
+                    await cluster.lifecycle.on_call(method, body)
         without_us = LATER
-        await cluster.life.on_call(ACQUAINT, introduction(cluster, without_us))
-        assert cluster.node.acquaintances.members.version == 0
+        await cluster.lifecycle.on_call(ACQUAINT, introduction(cluster, without_us))
+        assert cluster.node.member_directory.members.version == 0
 
 
 async def test_who_is_missing_in_a_list_that_forgets_was_removed_long_ago() -> None:
     async with single_node(CONFIG) as cluster:
         without_us = replace(LATER, forgets=True)
-        await cluster.life.on_call(ACQUAINT, introduction(cluster, without_us))
+        await cluster.lifecycle.on_call(ACQUAINT, introduction(cluster, without_us))
         async with asyncio.timeout(5):
             while (await cluster.readiness()).is_ready:  # noqa: ASYNC110 (there is no event)
                 await asyncio.sleep(0.01)
@@ -90,5 +96,5 @@ async def test_who_is_missing_in_a_list_that_forgets_was_removed_long_ago() -> N
 
 def introduction(cluster: KotobaCluster, members: MemberList) -> bytes:
     """As another node tells of ``members``."""
-    told: Any = (cluster.node.founding.cluster_id, members.version, {}, members)
+    told: Any = (cluster.node.initial_cluster.cluster_id, members.version, {}, members)
     return msgspec.msgpack.encode(told)

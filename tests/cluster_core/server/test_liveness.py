@@ -43,12 +43,12 @@ class Cluster:
         self.nodes = {name: self._start(name) for name in NODES}
 
     def _start(self, name: str) -> Liveness:
-        mesh = self.meshes[name] = FakeMesh(name, self.meshes)
+        rpc = self.meshes[name] = FakeMesh(name, self.meshes)
         liveness = Liveness(
-            mesh,  # type: ignore[arg-type]
+            rpc,  # type: ignore[arg-type]
             MembershipConfig(),
             random.Random(name),
-            up=mesh.up,
+            up=rpc.up,
             present=lambda: NODES,
             on_change=self.changes[name].append,
         )

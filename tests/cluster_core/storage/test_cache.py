@@ -6,14 +6,14 @@ import tracemalloc
 import pytest
 
 from cluster_core.common.ports import DATA
-from cluster_core.replication.mvcc_gc import Collection
+from cluster_core.replication.mvcc_gc import GcPass
 from cluster_core.storage import keys
 from cluster_core.storage.cache import (
     EVERY_LABEL,
     PAIRS_MAX,
     RECORD_BYTES_MAX,
     Labels,
-    Warm,
+    RecordCache,
     span_of,
 )
 from cluster_core.storage.memory import MemoryEngine
@@ -33,17 +33,17 @@ def entry(vertex: int, label: str, far: int) -> bytes:
 class Store:
     def __init__(self, bytes_max: int = 1 << 20) -> None:
         self.engine = MemoryEngine()
-        self.warm = Warm(self.engine, bytes_max)
-        self.warm.begin(GROUP)
+        self.record_cache = RecordCache(self.engine, bytes_max)
+        self.record_cache.begin(GROUP)
 
     def write(self, key: bytes, timestamp: int = 1, value: bytes = b"\1") -> None:
         batch = self.engine.batch()
         batch.put(DATA, keys.versioned(key, timestamp), value)
-        self.warm.forget(GROUP, [key])
+        self.record_cache.forget(GROUP, [key])
         self.engine.write(batch)
 
     def entries(self, vertex: int, labels: Labels = EVERY_LABEL, at: int = 9) -> list[bytes] | None:
-        runs = self.warm.edges(GROUP, keys.OUT, named(vertex), labels, at)
+        runs = self.record_cache.edges(GROUP, keys.OUT, named(vertex), labels, at)
         if runs is None:
             return None
         return [
@@ -63,23 +63,25 @@ def test_it_says_what_the_engine_does_in_whatever_order_times_come(bytes_max: in
             key = draw.choice([record, entry(vertex, draw.choice(["A", "AB"]), draw.randrange(3))])
             store.write(key, now - draw.randrange(30), draw.choice([b"", b"\1" + named(now)]))
         if now % 100 == 0:
-            collection = Collection(store.engine, GROUP, now - 30)
+            collection = GcPass(store.engine, GROUP, now - 30)
             while collection.step():
                 pass
         labels = draw.choice([EVERY_LABEL, (), (b"A\0",), (b"AB\0", b"C\0")])
         spans = [span_of(prefix, label) for label in labels]
         stored = [key for span in spans for key, _, _ in scan_at(store.engine, *span, at)]
         assert store.entries(vertex, labels, at) in (None, stored)
-        assert store.warm.record(GROUP, named(vertex), at) == read_at(store.engine, record, at)
-        assert store.warm.size <= bytes_max
-    assert (store.warm.hits > 500) == bool(bytes_max)
+        assert store.record_cache.record(GROUP, named(vertex), at) == read_at(
+            store.engine, record, at
+        )
+        assert store.record_cache.size <= bytes_max
+    assert (store.record_cache.hits > 500) == bool(bytes_max)
 
 
 def test_what_was_not_read_for_the_longest_time_goes() -> None:
     store = Store(1_000)
     for vertex in (1, 2, 1, 3, 1, 2):
         store.entries(vertex)
-    assert (store.warm.hits, store.warm.misses) == (2, 4)
+    assert (store.record_cache.hits, store.record_cache.misses) == (2, 4)
 
 
 def test_a_hub_is_left_to_the_engine_but_not_its_rare_label() -> None:
@@ -88,17 +90,17 @@ def test_a_hub_is_left_to_the_engine_but_not_its_rare_label() -> None:
     for far in range(3 * PAIRS_MAX):
         store.write(entry(1, "MANY", far))
     assert store.entries(1, (b"RARE\0",)) == [entry(1, "RARE", 0)]
-    assert store.warm.pairs_read == 1
+    assert store.record_cache.pairs_read == 1
     assert [store.entries(1) for _ in range(3)] == [None] * 3
-    assert store.warm.pairs_read < 2 * PAIRS_MAX
-    assert store.warm.size < 1_000
+    assert store.record_cache.pairs_read < 2 * PAIRS_MAX
+    assert store.record_cache.size < 1_000
 
 
 def test_a_large_record_and_one_that_is_not_there_take_no_room() -> None:
     store, large = Store(), bytes(RECORD_BYTES_MAX + 1)
     store.write(keys.entity(GROUP, named(1)), 1, large)
-    assert [store.warm.record(GROUP, named(n)) for n in (1, 2)] == [(1, large), None]
-    assert store.warm.size == 0
+    assert [store.record_cache.record(GROUP, named(n)) for n in (1, 2)] == [(1, large), None]
+    assert store.record_cache.size == 0
 
 
 @pytest.mark.parametrize("labels", ["", "A", "ABC"])

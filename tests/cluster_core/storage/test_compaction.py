@@ -55,7 +55,7 @@ def rest(engine: RocksEngine) -> None:
     """Longer than the pause between two times."""
     for _ in range(15):
         engine.tidy()
-    wait(lambda: not engine._tidying.is_at_work)
+    wait(lambda: not engine._compaction.is_at_work)
 
 
 def wait(holds: Callable[[], bool]) -> None:
@@ -95,7 +95,7 @@ def test_nothing_is_done_while_much_is_written(engine: RocksEngine, store: Path)
     for _ in range(15):
         write(engine, DATA, 2 * MIB)
         engine.tidy()
-    assert not engine._tidying.is_at_work
+    assert not engine._compaction.is_at_work
     assert not table_bytes(store)
 
 
@@ -128,9 +128,9 @@ def test_what_was_deleted_key_by_key_leaves_the_disk(engine: RocksEngine, store:
 def test_closing_while_it_tidies_up_loses_nothing(store: Path) -> None:
     engine = RocksEngine(store, write_buffer_bytes=64 * MIB)
     write(engine, DATA, 32 * MIB)
-    engine._tidying.deleted(DATA, b"k", b"l")
+    engine._compaction.deleted(DATA, b"k", b"l")
     for now in (0.0, 10.0):
-        engine._tidying.look(now, 0, ROOM)
+        engine._compaction.look(now, 0, ROOM)
     engine.close()
     engine = RocksEngine(store)
     assert len(list(engine.scan(DATA, b"", b"z"))) == 32 * MIB // VALUE
@@ -177,7 +177,7 @@ def test_ranges_are_compacted_together_where_there_is_little(
     size: int, compacted: list[tuple[bytes, bytes]]
 ) -> None:
     family = Family(size)
-    work = compaction.Tidying([cast("Rdict", one) for one in (family, Family(0), Family(0))])
+    work = compaction.IdleCompaction([cast("Rdict", one) for one in (family, Family(0), Family(0))])
     for begin, end in ((b"\0\2C8", b"\0\2C9"), (b"\0\1C1", b"\0\1C2"), (b"\0\1C2", b"\0\1C4")):
         work.deleted(0, begin, end)
     work.look(0.0, 0, ROOM)
@@ -187,7 +187,7 @@ def test_ranges_are_compacted_together_where_there_is_little(
 
 def test_what_there_is_no_room_for_waits() -> None:
     family = Family(100 * MIB)
-    work = compaction.Tidying([cast("Rdict", one) for one in (family, Family(0), Family(0))])
+    work = compaction.IdleCompaction([cast("Rdict", one) for one in (family, Family(0), Family(0))])
     work.deleted(0, b"\0\1C1", b"\0\1C2")
     work.deleted(0, b"\0\2C1", b"\0\2C2")
     compacted = []

@@ -87,7 +87,7 @@ def store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RocksEngi
 
 def tidy(engine: RocksEngine) -> None:
     engine.tidy()
-    while engine._tidying.is_at_work:
+    while engine._compaction.is_at_work:
         time.sleep(0.01)
 
 

@@ -31,7 +31,7 @@ from cluster_core.storage import keys
 from cluster_core.txn import detach, executor
 from cluster_core.txn.detach import EdgeDeletion, EdgesRequest
 from cluster_core.txn.records import RecordState, decode_transaction
-from cluster_core.txn.resolution import Settlement
+from cluster_core.txn.resolution import IntentResolver
 from tests.cluster_core.single_node import count, execute, single_node
 from tests.held import hold_back
 
@@ -134,7 +134,7 @@ async def nodes_once_deleted(cluster: KotobaCluster, monkeypatch: pytest.MonkeyP
     """How many are counted when the deletion of a hub is answered: certain, and not carried out."""
     hub, _ = await hub_with(cluster, EDGES)
     assert await count(cluster, "edges") == EDGES  # so they are settled, and hold nothing
-    go_on = hold_back(monkeypatch, Settlement, "_finish")
+    go_on = hold_back(monkeypatch, IntentResolver, "_finish")
     await cluster.execute_operation(DeleteNode(hub, detach=True), timeout_ms=2_000)
     counting = asyncio.ensure_future(count(cluster, "nodes"))
     await asyncio.wait([counting], timeout=0.2)

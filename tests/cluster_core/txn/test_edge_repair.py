@@ -20,7 +20,7 @@ from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteNode
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import MemoryDisk, MemoryEngine, keys, mvcc
 from cluster_core.txn import edge_repair
-from cluster_core.txn.resolution import Decided, Settlement
+from cluster_core.txn.resolution import Decided, IntentResolver
 from tests.cluster_core.single_node import execute
 
 CONFIG: Final = ClusterConfig(partition_count=2)
@@ -56,11 +56,11 @@ def lose(disk: MemoryDisk, *lost: bytes) -> None:
     """What begins so is gone, and the cluster was recovered."""
     engine = MemoryEngine(disk)
     _, identity = Identity.find(engine) or pytest.fail("this is nobody's store")
-    assert identity.founding is not None
+    assert identity.initial_cluster is not None
     assert identity.known is not None
-    founding = msgspec.structs.replace(identity.founding, lost=((1, 2),))
+    initial_cluster = msgspec.structs.replace(identity.initial_cluster, lost=((1, 2),))
     batch = engine.batch()
-    for key, value in founded_records(founding, identity.known):
+    for key, value in founded_records(initial_cluster, identity.known):
         batch.put(RAFT, key, value)
     for prefix in lost:
         batch.delete_range(DATA, prefix, keys.after(prefix))
@@ -90,14 +90,14 @@ async def until(node: KotobaCluster, holds: Callable[[Replica], bool]) -> None:
 
 
 async def test_a_half_that_is_still_an_intent_is_mended_too() -> None:
-    resolve, disk = Settlement.resolve, MemoryDisk()
+    resolve, disk = IntentResolver.resolve, MemoryDisk()
 
-    async def at_the_source_alone(self: Settlement, decided: Sequence[Decided]) -> None:
+    async def at_the_source_alone(self: IntentResolver, decided: Sequence[Decided]) -> None:
         await resolve(self, [one for one in decided if one[0] == SOURCE])
         await asyncio.Future()
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Settlement, "resolve", at_the_source_alone)
+        patch.setattr(IntentResolver, "resolve", at_the_source_alone)
         async with running(disk) as node:
             source, target, edge = await an_edge(node)
             await until(node, lambda replica: bool(replica.intents) == (replica.group == TARGET))
@@ -105,7 +105,7 @@ async def test_a_half_that_is_still_an_intent_is_mended_too() -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(edge_repair, "LOOK_EVERY_S", 0.01)  # ahead of the sweep
         async with running(disk) as node:
-            await until(node, lambda one: node.node.mending.is_done(one) and not one.intents)
+            await until(node, lambda one: node.node.edge_repair.is_done(one) and not one.intents)
             assert node.engine is not None
             assert halves(node.engine) == (set(), set())
 
@@ -130,7 +130,7 @@ async def test_the_half_at_the_source_decides_while_there_is_a_target(half: str)
     )
     async with running(disk) as node:
         assert node.engine is not None
-        await until(node, node.node.mending.is_done)
+        await until(node, node.node.edge_repair.is_done)
         left = {id_of(edge)} if half == "entry" else set()
         assert halves(node.engine) == (left, left)
         await execute(node, [DeleteNode(source, detach=half == "entry")])

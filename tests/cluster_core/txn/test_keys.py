@@ -36,7 +36,7 @@ from cluster_core.graph.operations import (
 from cluster_core.scan.plan import Get
 from cluster_core.storage import keys
 from cluster_core.txn.items import Item
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.cluster_core.single_node import execute, single_node
 
 CONFIG = replace(ClusterConfig(), partition_count=4)
@@ -97,7 +97,7 @@ async def test_a_change_under_a_key_is_no_transaction(
 ) -> None:
     """It would hold the vertex until all of it is done, and who writes often to one would wait."""
     vertices = await three(cluster)
-    monkeypatch.delattr(Transactions, "begin")
+    monkeypatch.delattr(TwoPhaseCommit, "begin")
     for vertex in vertices:
         await cluster.execute_operation(UpdateNode(vertex, {"n": 1}), idempotency_key=str(vertex))
 

@@ -128,6 +128,6 @@ async def test_a_participant_that_refused_for_certain_is_left_alone(
     with pytest.raises(NotFound):
         await cluster.execute_transaction([*operations, BatchOperation(DeleteNode(missing))])
     await until(lambda: not any(replica.intents for replica in partitions(cluster)))
-    await until(lambda: not cluster.node._settlement._tasks)
+    await until(lambda: not cluster.node._resolver._tasks)
     assert not cluster.node.host.replicas[held + 1].table(keys.REFUSAL)
     assert await count(cluster, "nodes") == 0

@@ -14,7 +14,7 @@ from cluster_core.replication.command import decode_command
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import (
-    Remembered,
+    IdempotencyRecord,
     encode_remembered,
     owner_of,
     owners_refused,
@@ -56,7 +56,7 @@ async def put(cluster: KotobaCluster, pairs: dict[bytes, bytes]) -> None:
 
 
 def entry(timestamp: Timestamp) -> bytes:
-    return encode_remembered(Remembered(b"fingerprint", [], timestamp))
+    return encode_remembered(IdempotencyRecord(b"fingerprint", [], timestamp))
 
 
 def dedupe_key(number: int) -> bytes:
@@ -152,7 +152,7 @@ async def test_an_answer_that_comes_while_its_batch_is_forgotten_keeps_the_entry
     replica, now = partition(cluster), cluster.now()
     draft = replica.draft()
     draft.advance(now)
-    remember(replica, draft, new, Remembered(b"fingerprint", [], now))
+    remember(replica, draft, new, IdempotencyRecord(b"fingerprint", [], now))
     remember_batch(replica, draft, batch, b"fingerprint", now)
     written = replica.propose(draft, asyncio.get_running_loop().time() + DEADLINE_S)
     await asyncio.gather(forgetting, written)

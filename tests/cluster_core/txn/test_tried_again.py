@@ -11,7 +11,7 @@ from cluster_core.common.types import Digest, partition_of
 from cluster_core.errors import Conflict, StorageFull
 from cluster_core.graph.operations import CreateEdge, CreateNode, DeleteEdge, DeleteNode
 from cluster_core.txn.attempt import Transaction
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.cluster_core.single_node import single_node
 
 PARTITIONS = 4
@@ -27,16 +27,16 @@ async def test_a_deletion_whose_second_try_needs_no_transaction_succeeds(
             digest = (await cluster.execute_operation(CreateNode())).digest
             made[partition_of(digest, PARTITIONS)] = digest
         edge = await cluster.execute_operation(CreateEdge("KNOWS", made[0], made[1]))
-        run = Transactions.run
+        run = TwoPhaseCommit.run
 
         async def fail(
-            self: Transactions, transactions: Sequence[Transaction], deadline: float
+            self: TwoPhaseCommit, transactions: Sequence[Transaction], deadline: float
         ) -> None:
-            monkeypatch.setattr(Transactions, "run", run)
+            monkeypatch.setattr(TwoPhaseCommit, "run", run)
             await cluster.execute_operation(DeleteEdge(edge.digest, made[0]))
             transactions[0].refuse(2, StorageFull("there is no room"))
             transactions[0].refuse(3, Conflict("a lock is in the way"))
 
-        monkeypatch.setattr(Transactions, "run", fail)
+        monkeypatch.setattr(TwoPhaseCommit, "run", fail)
         deleted = await cluster.execute_operation(DeleteNode(made[0], detach=True))
         assert deleted.digest == made[0]

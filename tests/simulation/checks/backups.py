@@ -9,7 +9,7 @@ from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import BackupDamaged
 from cluster_core.jobs.archive.chains import Chain, stretches, sums_of
 from cluster_core.jobs.archive.manifests import Manifest
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, added
 from cluster_core.jobs.archive.verify import verify
 
@@ -21,22 +21,22 @@ Versions = Mapping[tuple[Timestamp, Digest], Digest | None]
 
 async def compare_backups(target: Target, versions: Versions) -> list[Manifest]:
     """Of all that ``target`` has, which are returned."""
-    shelf = Shelf(target)
-    found = await shelf.catalogue()
+    repository = BackupRepository(target)
+    found = await repository.catalogue()
     assert not found.damaged, found.damaged
     try:
         for backup in found.backups:
-            _compare(backup, await rows_of(shelf, backup), versions)
+            _compare(backup, await rows_of(repository, backup), versions)
         for chain in stretches(found.backups):
-            verified = await verify(shelf, Chain(tuple(chain), chain[-1].span.upto))
+            verified = await verify(repository, Chain(tuple(chain), chain[-1].span.upto))
             assert verified.total == added(*sums_of(chain)), "the sums are not those of the graph"
     except BackupDamaged as error:
         raise AssertionError(error.detail) from None
     return found.backups
 
 
-async def rows_of(shelf: Shelf, backup: Manifest) -> list[Row]:
-    return [row for name in backup.pages for row in (await shelf.page(backup.span, name)).rows]
+async def rows_of(repository: BackupRepository, backup: Manifest) -> list[Row]:
+    return [row for name in backup.pages for row in (await repository.page(backup.span, name)).rows]
 
 
 def _compare(backup: Manifest, rows: list[Row], versions: Versions) -> None:

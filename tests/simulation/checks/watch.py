@@ -6,9 +6,9 @@ from typing import Final
 
 from cluster_core.common.types import GroupId
 from cluster_core.graph.indexes import IndexState
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.server import Server
 from cluster_core.topology.placement.table import GroupTable
-from tests.simulation.checks.invariants.cache_coherence import WarmVertices
+from tests.simulation.checks.invariants.cache_coherence import CacheCoherence
 from tests.simulation.checks.invariants.clock_bounds import ClockBounds
 from tests.simulation.checks.invariants.clock_monotonicity import ClockMonotonicity
 from tests.simulation.checks.invariants.closed_timestamps import ClosedTimestampsHold
@@ -67,7 +67,7 @@ class Watch:
             MemberLists(),
             ClusterVersions(world),
             OwnTables(),
-            WarmVertices(),
+            CacheCoherence(),
         ]
         self._next = 0.0
         self._sizes: dict[Life, int] = {}
@@ -122,7 +122,7 @@ class Watch:
         answers = [result for _, result in history.acknowledged]
         for invariant in (
             ReplicaEquality(),
-            WarmVertices(),
+            CacheCoherence(),
             TransactionAtomicity(),
             NoLostWrite(answers),
             IndexConsistency(),
@@ -148,7 +148,7 @@ class Watch:
         return all(one.state is IndexState.READY for one in known)
 
 
-def _is_settled(node: ClusterNode, group: GroupId, table: GroupTable) -> bool:
+def _is_settled(node: Server, group: GroupId, table: GroupTable) -> bool:
     replica, wanted = node.host.replicas.get(group), table.replica_at(node.node_id)
     if replica is None:
         return table.settled and wanted is None

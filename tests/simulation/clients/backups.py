@@ -13,10 +13,10 @@ from cluster_core.jobs.backup.copier import STEP_S_MAX
 from tests.simulation.checks.backups import Versions, compare_backups
 from tests.simulation.clients.workload import Client, NotExecuted, Unsure
 
-__all__ = ["Archivist"]
+__all__ = ["BackupClient"]
 
 
-class Archivist(Client):
+class BackupClient(Client):
     """:meth:`audit` looks at all that came of it."""
 
     async def _do_something(self) -> None:

@@ -35,7 +35,7 @@ from tests.simulation.checks.serializability import INITIAL, Transaction, check
 from tests.simulation.clients.workload import Client, History, NotExecuted, Unsure
 from tests.simulation.harness.world import SimNode, World
 
-__all__ = ["Bank", "Teller"]
+__all__ = ["Bank", "BankClient"]
 
 ACCOUNTS: Final = 6
 DOCTORS: Final = 4
@@ -96,7 +96,7 @@ def _have_met(first: Transaction, then: Transaction) -> bool:
     return bool(first.reads.keys() & then.reads.keys())
 
 
-class Teller(Client):
+class BankClient(Client):
     """A client of the bank."""
 
     def __init__(self, bank: Bank, name: str, *, home: SimNode | None = None, attempts: int = 5):

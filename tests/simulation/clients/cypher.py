@@ -25,7 +25,7 @@ from tests.simulation.checks.replay import Happened, replay
 from tests.simulation.clients.workload import Client, History, NotExecuted, Unsure
 from tests.simulation.harness.world import SimNode, World
 
-__all__ = ["Desk", "Scribe"]
+__all__ = ["CypherClient", "CypherHistory"]
 
 CELLS: Final = 3
 NAMES: Final = ("red", "green")
@@ -83,7 +83,7 @@ class _Step:
 
 
 @dataclass
-class Desk:
+class CypherHistory:
     """What the scribes know together."""
 
     history: History = field(default_factory=History)
@@ -94,12 +94,14 @@ class Desk:
     """Whether there has to be one; or what has happened if there is."""
 
 
-class Scribe(Client):
+class CypherClient(Client):
     """See the module."""
 
-    def __init__(self, desk: Desk, world: World, name: str, *, home: SimNode | None = None) -> None:
-        super().__init__(world, desk.history, name, home=home)
-        self.desk = desk
+    def __init__(
+        self, cypher_history: CypherHistory, world: World, name: str, *, home: SimNode | None = None
+    ) -> None:
+        super().__init__(world, cypher_history.history, name, home=home)
+        self.cypher_history = cypher_history
 
     async def open(self) -> None:
         """Before the others begin."""
@@ -112,7 +114,7 @@ class Scribe(Client):
                     timeout_ms=timeout_ms,
                 )
             )
-            self.desk.cells.append(made.digest)
+            self.cypher_history.cells.append(made.digest)
         await self._ask("CREATE CONSTRAINT IF NOT EXISTS FOR (b:Badge) REQUIRE b.name IS UNIQUE")
 
     async def _ask(self, statement: str) -> CypherResult:
@@ -137,7 +139,7 @@ class Scribe(Client):
         """Found by its CID, or by a search."""
         if self.random.random() < 0.3:
             return f"MATCH ({variable}:Cell {{name: {number}}})"
-        cid = cid_text(self.desk.cells[number])
+        cid = cid_text(self.cypher_history.cells[number])
         return f"MATCH ({variable}) WHERE elementId({variable}) = '{cid}'"
 
     def _some_step(self) -> _Step:
@@ -210,7 +212,7 @@ class Scribe(Client):
         await self._record(self._begun(name, steps), request, is_keyed=False, has_receipt=writes)
 
     async def _operate(self, name: str) -> None:
-        random, n, cells = self.random, self.history.value(), self.desk.cells
+        random, n, cells = self.random, self.history.value(), self.cypher_history.cells
         one, other, tag = random.randrange(CELLS), random.randrange(CELLS), random.choice(NAMES)
         kinds: list[tuple[Operation, Callable[[_Graph], list[int]]]] = [
             (UpdateNode(cells[one], {"n": -n}), lambda g: g.put(one, -n)[:0]),
@@ -241,7 +243,7 @@ class Scribe(Client):
     async def _record(
         self, happened: Happened[_Graph], request: _Request, *, is_keyed: bool, has_receipt: bool
     ) -> None:
-        receipts = self.desk.receipts if has_receipt else {}
+        receipts = self.cypher_history.receipts if has_receipt else {}
         receipts[happened.name] = False
         try:
             outcome, note = await self._attempt(request, attempts=None if is_keyed else 1)
@@ -249,14 +251,14 @@ class Scribe(Client):
             receipts[happened.name] = happened
             if is_keyed:
                 again = partial(self._record, is_keyed=True, has_receipt=has_receipt)
-                self.desk.unanswered.append(
+                self.cypher_history.unanswered.append(
                     partial(self._insist, partial(again, happened, request))
                 )
             return
         happened.answers, happened.timestamp, happened.wrote = outcome
         happened.returned = self.history.position()
         receipts[happened.name] = True
-        self.desk.happened.append(happened)
+        self.cypher_history.happened.append(happened)
         self.world.note(f"{happened.name} at {happened.timestamp}: {happened.answers} [{note}]")
 
     async def _insist(self, record: Callable[[], Awaitable[None]]) -> None:
@@ -267,28 +269,28 @@ class Scribe(Client):
 
     async def conclude(self) -> None:
         """Without faults: ask again what has no answer."""
-        unanswered, self.desk.unanswered = self.desk.unanswered, []
+        unanswered, self.cypher_history.unanswered = self.cypher_history.unanswered, []
         for ask_again in unanswered:
             with suppress(NotExecuted):
                 await ask_again()
                 continue
             raise AssertionError("a statement is refused without any fault")
-        assert not self.desk.unanswered, "a statement gets no answer without any fault"
+        assert not self.cypher_history.unanswered, "a statement gets no answer without any fault"
 
     async def audit(self) -> None:
         """When nothing is undecided any more."""
-        desk = self.desk
+        cypher_history = self.cypher_history
         rows = (await self._ask("MATCH (r:Receipt) RETURN r.of, r")).rows
         written = {name: receipt.record.created_at for name, receipt in rows}
         assert len(written) == len(rows), "a statement was executed twice"
-        for name, expected in desk.receipts.items():
+        for name, expected in cypher_history.receipts.items():
             if isinstance(expected, bool):
                 assert expected == (name in written), (
                     f"{name} was told {expected}, and it is not so"
                 )
             elif name in written:
                 expected.timestamp = written[name]
-                desk.happened.append(expected)
+                cypher_history.happened.append(expected)
         everything = _Step(
             "MATCH (t) WHERE t:Cell OR t:Tag OR t:Badge WITH collect(t) AS nodes "
             "OPTIONAL MATCH ()-[e:NEAR]->() WITH nodes, collect(e) AS edges "
@@ -299,4 +301,4 @@ class Scribe(Client):
             writes=False,
         )
         await self._state("audit", everything, is_keyed=True)
-        replay(desk.happened, _Graph())
+        replay(cypher_history.happened, _Graph())

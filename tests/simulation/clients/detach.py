@@ -27,7 +27,7 @@ from cluster_core.scan.results import CountRow, QueryResult
 from tests.simulation.clients.workload import Client, NotExecuted, Unsure
 from tests.simulation.harness.world import SIM_CONFIG
 
-__all__ = ["HUB_LIMITS", "Hub", "Hubs", "Surveyor"]
+__all__ = ["HUB_LIMITS", "DetachClient", "Hub", "Hubs"]
 
 HUB_LIMITS: Final = replace(SIM_CONFIG.limits, detach_step_edges_max=2, detach_chunk_keys_max=1)
 """Deletions in chunks of half an edge, four edges a page."""
@@ -67,7 +67,7 @@ class Hubs:
         return f"SPOKE{self._names}"
 
 
-class Surveyor(Client):
+class DetachClient(Client):
     """See the module; what it finds wrong ends the run."""
 
     def __init__(self, hubs: Hubs, *args: Any, **kwargs: Any) -> None:

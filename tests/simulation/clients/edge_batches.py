@@ -30,7 +30,7 @@ from cluster_core.scan.plan import FindEdges, Get
 from cluster_core.txn.edge_batches import EDGES_MIN
 from tests.simulation.clients.workload import Client, NotExecuted, Unsure
 
-__all__ = ["Loom", "Weaver"]
+__all__ = ["EdgeBatchClient", "EdgeBatchHistory"]
 
 _PEGS: Final = 6
 _THINK_S: Final = 0.1
@@ -46,7 +46,7 @@ class _Thread:
     unsure: bool = False
 
 
-class Loom:
+class EdgeBatchHistory:
     """What the weavers share."""
 
     def __init__(self) -> None:
@@ -65,18 +65,18 @@ class Loom:
         return edge.source in self.pegs and edge.target in self.pegs
 
 
-class Weaver(Client):
+class EdgeBatchClient(Client):
     """See the module."""
 
-    def __init__(self, loom: Loom, *args: Any, **kwargs: Any) -> None:
+    def __init__(self, edge_history: EdgeBatchHistory, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self.loom = loom
+        self.edge_history = edge_history
 
     async def _do_something(self) -> None:
         kind = self.random.random()
         with suppress(Unsure):
-            if len(self.loom.pegs) < _PEGS:
-                self.loom.pegs.append(await self._vertex())
+            if len(self.edge_history.pegs) < _PEGS:
+                self.edge_history.pegs.append(await self._vertex())
                 return
             if kind < 0.25:
                 await self.merge()
@@ -84,7 +84,7 @@ class Weaver(Client):
                 doomed = await self._vertex()
                 await asyncio.gather(self.weave(doomed), self._delete(doomed))
             else:
-                await self.weave(_NOBODY if kind < 0.7 else self.loom.pegs[0])
+                await self.weave(_NOBODY if kind < 0.7 else self.edge_history.pegs[0])
         await asyncio.sleep(_THINK_S)
 
     async def _vertex(self) -> Digest:
@@ -98,14 +98,14 @@ class Weaver(Client):
     async def weave(self, odd: Digest) -> None:
         """A batch in which two edges have the end ``odd``: once without a key, or under one twice,
         the second time while the first may be under way."""
-        ends = [self.random.choices(self.loom.pegs, k=2) for _ in range(EDGES_MIN + 3)]
+        ends = [self.random.choices(self.edge_history.pegs, k=2) for _ in range(EDGES_MIN + 3)]
         for pair in self.random.sample(ends, 2):
             pair[self.random.randrange(2)] = odd
         threads = [
             _Thread(CreateEdge("WOVEN", source, target, {"number": self.history.value()}))
             for source, target in ends
         ]
-        self.loom.threads += threads
+        self.edge_history.threads += threads
         key = self.random.choice([None, f"woven-{self.history.value()}"])
         delays_s = [0.0, self.random.choice([0.0, 0.01, 0.3])] if key else [0.0]
         await asyncio.gather(*(self._try(threads, key, delay_s) for delay_s in delays_s))
@@ -126,7 +126,7 @@ class Weaver(Client):
             await self._read_back(threads)
 
     def _hear(self, thread: _Thread, outcome: OperationResult | KotobaError) -> None:
-        stays = self.loom.stays(thread.edge)
+        stays = self.edge_history.stays(thread.edge)
         if isinstance(outcome, OperationResult):
             first = thread.result = thread.result or outcome
             assert first == outcome or not stays, f"two answers: {first} and {outcome}"
@@ -136,19 +136,23 @@ class Weaver(Client):
             thread.unsure = True
 
     async def _read_back(self, threads: list[_Thread]) -> None:
-        made = [one.result.digest for one in threads if one.result and self.loom.stays(one.edge)]
+        made = [
+            one.result.digest for one in threads if one.result and self.edge_history.stays(one.edge)
+        ]
         if made:
             assert len(await self._edges(Get(cids=tuple(made)))) == len(made), "an edge is not seen"
 
     async def merge(self) -> None:
-        self.loom.merges += 1
-        label = f"TIED{self.loom.merges // 3}"
-        ends = [self.random.choices(self.loom.pegs, k=2) for _ in range(2 * EDGES_MIN)]
+        self.edge_history.merges += 1
+        label = f"TIED{self.edge_history.merges // 3}"
+        ends = [self.random.choices(self.edge_history.pegs, k=2) for _ in range(2 * EDGES_MIN)]
         merges = [MergeEdge(label=label, source=source, target=target) for source, target in ends]
         outcomes = await self._send([FindingOperation(one) for one in merges], None)
         for one, outcome in zip(merges, outcomes, strict=True):
             if isinstance(outcome, OperationResult):
-                first = self.loom.merged.setdefault((label, one.source, one.target), outcome.digest)
+                first = self.edge_history.merged.setdefault(
+                    (label, one.source, one.target), outcome.digest
+                )
                 assert first == outcome.digest, "merges have made an edge twice"
 
     async def _send(
@@ -174,13 +178,13 @@ class Weaver(Client):
         """When all is at rest."""
         edges = await self._edges(FindEdges(limit=self.world.config.limits.query_rows_max))
         woven = [edge for edge in edges if edge.label == "WOVEN"]
-        for one in self.loom.threads:
+        for one in self.edge_history.threads:
             found = [edge.digest for edge in woven if edge.properties == one.edge.properties]
             assert len(found) <= 1, f"{one} was made twice"
             if one.result is None:
                 assert one.unsure or not found, f"{one} was said to have failed"
-            elif self.loom.stays(one.edge):
+            elif self.edge_history.stays(one.edge):
                 assert found == [one.result.digest], f"{one} is lost"
         tied = Counter((e.label, e.source, e.target) for e in edges if e.label.startswith("TIED"))
         assert set(tied.values()) <= {1}, "merges have made an edge twice"
-        assert tied.keys() >= self.loom.merged.keys(), "a merged edge is lost"
+        assert tied.keys() >= self.edge_history.merged.keys(), "a merged edge is lost"

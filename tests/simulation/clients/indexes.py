@@ -26,7 +26,7 @@ from cluster_core.scan.plan import (
 from cluster_core.scan.results import CountRow, QueryResult
 from tests.simulation.clients.workload import Client, NotExecuted, Unsure
 
-__all__ = ["Librarian"]
+__all__ = ["IndexClient"]
 
 _INDEXES: Final = [
     ("Thing", "value"),
@@ -38,7 +38,7 @@ _INDEXES: Final = [
 _ROWS: Final = 10_000
 
 
-class Librarian(Client):
+class IndexClient(Client):
     """``disagreements`` that it finds end the run."""
 
     used = 0

@@ -21,7 +21,7 @@ from tests.simulation.checks.invariants.unique_ownership import ONLY
 from tests.simulation.checks.linearizability import REJECTED, UNKNOWN, Rejected
 from tests.simulation.clients.workload import Client, Unsure
 
-__all__ = ["OwnerModel", "Registrar"]
+__all__ = ["OwnerModel", "UniqueKeyClient"]
 
 LABEL: Final = "Member"
 FICKLE: Final = "Fickle"
@@ -100,7 +100,7 @@ def _may_be(state: bytes | None, owner: bytes) -> bool:
     return state in (owner, SOMEBODY)
 
 
-class Registrar(Client):
+class UniqueKeyClient(Client):
     """See the module. Registrars share a history of their own."""
 
     async def open(self) -> None:

@@ -14,11 +14,11 @@ from cluster_core.coordinator.read.point_reads import Stored
 from cluster_core.scan.plan import Get
 from cluster_core.scan.results import QueryResult, Statistics
 
-__all__ = ["Promptly"]
+__all__ = ["PointReader"]
 
 
 @dataclass(frozen=True, slots=True)
-class Promptly:
+class PointReader:
     """Gives how many reads were answered so."""
 
     scenario: Callable[[int], object]

@@ -90,22 +90,22 @@ def simulate(
     seed: int = 1,
 ) -> Mesh:
     loop = SimLoop()
-    mesh = Mesh(loop, faults, seed)
+    rpc = Mesh(loop, faults, seed)
 
     async def run() -> None:
-        await main(mesh)
-        for node in mesh.nodes:
+        await main(rpc)
+        for node in rpc.nodes:
             await node.crash()
 
     with asyncio.Runner(loop_factory=lambda: loop) as runner:
         runner.run(run())
     assert loop.failures == []
-    return mesh
+    return rpc
 
 
 def test_frames_arrive_in_order_and_those_of_one_turn_in_one_chunk() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = await mesh.pair()
+    async def main(rpc: Mesh) -> None:
+        a, b = await rpc.pair()
         assert a.ups == ["b"]
         assert b.ups == ["a"]
         for number in range(50):
@@ -121,8 +121,8 @@ def test_frames_arrive_in_order_and_those_of_one_turn_in_one_chunk() -> None:
 
 
 def test_frames_are_dropped_before_the_stream_stands_and_to_strangers() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = mesh.node("a"), mesh.node("b")
+    async def main(rpc: Mesh) -> None:
+        a, b = rpc.node("a"), rpc.node("b")
         await a.start(["b"])
         a.transport.send("b", b"too early")
         a.transport.send("stranger", b"?")
@@ -138,8 +138,8 @@ def test_frames_are_dropped_before_the_stream_stands_and_to_strangers() -> None:
 
 
 def test_nodes_of_different_clusters_do_not_connect() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = mesh.node("a"), mesh.node("b")
+    async def main(rpc: Mesh) -> None:
+        a, b = rpc.node("a"), rpc.node("b")
         await a.start(["b"], cluster_id="one")
         await b.start(["a"], cluster_id="two")
         await asyncio.sleep(10)
@@ -149,15 +149,15 @@ def test_nodes_of_different_clusters_do_not_connect() -> None:
 
 
 def test_a_crash_is_heard_within_milliseconds_and_a_new_process_is_connected() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = await mesh.pair()
+    async def main(rpc: Mesh) -> None:
+        a, b = await rpc.pair()
         a.transport.send("b", b"last words")
         await asyncio.sleep(0)
         await a.crash()
         await asyncio.sleep(0.01)
         assert set(b.downs) == {"a"}
         a.transport.send("b", b"from the dead")
-        reborn = mesh.node("a")
+        reborn = rpc.node("a")
         await reborn.start(["b"])
         await asyncio.sleep(2)
         assert reborn.ups == ["b"]
@@ -172,8 +172,8 @@ def test_a_crash_is_heard_within_milliseconds_and_a_new_process_is_connected() -
 
 
 def test_a_broken_stream_loses_a_suffix_and_both_ends_hear_of_it() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = await mesh.pair()
+    async def main(rpc: Mesh) -> None:
+        a, b = await rpc.pair()
         for number in range(2000):
             a.transport.send("b", number.to_bytes(2, "big"))
             await asyncio.sleep(0.001)
@@ -189,8 +189,8 @@ def test_a_broken_stream_loses_a_suffix_and_both_ends_hear_of_it() -> None:
 
 
 def test_single_frames_vanish_without_notice() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = await mesh.pair()
+    async def main(rpc: Mesh) -> None:
+        a, b = await rpc.pair()
         for number in range(1000):
             a.transport.send("b", number.to_bytes(2, "big"))
             await asyncio.sleep(0.001)
@@ -203,9 +203,9 @@ def test_single_frames_vanish_without_notice() -> None:
 
 @pytest.mark.parametrize("way", [("a", "b"), ("b", "a")])
 def test_a_one_way_cut_takes_both_streams_down_after_the_watchdog(way: tuple[str, str]) -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = await mesh.pair()
-        mesh.network.cut(*way)
+    async def main(rpc: Mesh) -> None:
+        a, b = await rpc.pair()
+        rpc.network.cut(*way)
         for source, target in ((a, "b"), (b, "a")):
             source.transport.send(target, b"hello")
         await asyncio.sleep(1)
@@ -218,7 +218,7 @@ def test_a_one_way_cut_takes_both_streams_down_after_the_watchdog(way: tuple[str
         assert set(b.downs) == {"a"}
         await asyncio.sleep(10)
         assert len(a.ups) == len(b.ups) == 1
-        mesh.network.heal_all()
+        rpc.network.heal_all()
         await asyncio.sleep(2)
         assert len(a.ups) == len(b.ups) == 2
         assert blind.frames == []
@@ -227,14 +227,14 @@ def test_a_one_way_cut_takes_both_streams_down_after_the_watchdog(way: tuple[str
 
 
 def test_a_short_cut_that_holds_delivers_late_and_in_order() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = await mesh.pair()
-        mesh.network.cut("a", "b", hold=True)
+    async def main(rpc: Mesh) -> None:
+        a, b = await rpc.pair()
+        rpc.network.cut("a", "b", hold=True)
         for number in range(3):
             a.transport.send("b", b"%d" % number)
             await asyncio.sleep(0.1)
         assert b.frames == []
-        mesh.network.heal("a", "b")
+        rpc.network.heal("a", "b")
         a.transport.send("b", b"3")
         await asyncio.sleep(1)
         assert [frame for _, frame in b.frames] == [b"0", b"1", b"2", b"3"]
@@ -244,8 +244,8 @@ def test_a_short_cut_that_holds_delivers_late_and_in_order() -> None:
 
 
 def test_a_peer_that_is_taken_off_the_list_is_disconnected() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = await mesh.pair()
+    async def main(rpc: Mesh) -> None:
+        a, b = await rpc.pair()
         a.transport.set_peers({})
         await asyncio.sleep(1)
         a.transport.send("b", b"?")
@@ -257,8 +257,8 @@ def test_a_peer_that_is_taken_off_the_list_is_disconnected() -> None:
 
 
 def test_calls_answer_refuse_and_fail() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = mesh.node("a"), mesh.node("b")
+    async def main(rpc: Mesh) -> None:
+        a, b = rpc.node("a"), rpc.node("b")
         await b.transport.listen("b", b)
         assert await a.transport.call("b", "echo", b"x", timeout=1) == b"echo:x"
         with pytest.raises(Refused) as refusal:
@@ -266,15 +266,15 @@ def test_calls_answer_refuse_and_fail() -> None:
         assert refusal.value.extra == {"why": "test"}
         with pytest.raises(Unreachable):
             await a.transport.call("nowhere", "echo", b"", timeout=1)
-        started = mesh.loop.time()
+        started = rpc.loop.time()
         with pytest.raises(Unreachable):
             await a.transport.call("b", "hang", b"", timeout=2)
-        assert mesh.loop.time() == pytest.approx(started + 2)
+        assert rpc.loop.time() == pytest.approx(started + 2)
         for way in (("a", "b"), ("b", "a")):
-            mesh.network.cut(*way)
+            rpc.network.cut(*way)
             with pytest.raises(Unreachable):
                 await a.transport.call("b", "echo", b"", timeout=2)
-            mesh.network.heal(*way)
+            rpc.network.heal(*way)
         # refused, echoed and hung, and the call whose answer was lost was executed as well
         assert b.calls == 4
 
@@ -282,8 +282,8 @@ def test_calls_answer_refuse_and_fail() -> None:
 
 
 def test_a_call_to_a_node_that_crashes_is_unreachable() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = mesh.node("a"), mesh.node("b")
+    async def main(rpc: Mesh) -> None:
+        a, b = rpc.node("a"), rpc.node("b")
         await b.transport.listen("b", b)
         asking = asyncio.create_task(a.transport.call("b", "hang", b"", timeout=9))
         await asyncio.sleep(1)
@@ -295,8 +295,8 @@ def test_a_call_to_a_node_that_crashes_is_unreachable() -> None:
 
 
 def test_the_same_seed_gives_the_same_run() -> None:
-    async def main(mesh: Mesh) -> None:
-        nodes = [mesh.node(name) for name in "abc"]
+    async def main(rpc: Mesh) -> None:
+        nodes = [rpc.node(name) for name in "abc"]
         for node in nodes:
             await node.start(list("abc"))
         for number in range(300):
@@ -305,11 +305,11 @@ def test_the_same_seed_gives_the_same_run() -> None:
                     node.transport.send(peer, b"%d" % number)
             await asyncio.sleep(0.001)
             if number == 100:
-                mesh.network.cut("a", "b")
+                rpc.network.cut("a", "b")
             if number == 200:
-                mesh.network.heal_all()
+                rpc.network.heal_all()
         for node in nodes:
-            mesh.network.trace(f"{node.name} {node.frames} {node.ups} {node.downs}")
+            rpc.network.trace(f"{node.name} {node.frames} {node.ups} {node.downs}")
 
     faults = {"frame_loss_rate": 0.1, "break_rate": 0.02, "slow_rate": 0.1}
     first, again, other = (
@@ -320,9 +320,9 @@ def test_the_same_seed_gives_the_same_run() -> None:
 
 
 def test_raft_messages_may_stray_and_requests_may_not() -> None:
-    async def main(mesh: Mesh) -> None:
-        a, b = await mesh.pair()
-        mesh.network.faults.stray_rate = 0.5
+    async def main(rpc: Mesh) -> None:
+        a, b = await rpc.pair()
+        rpc.network.faults.stray_rate = 0.5
         messages = [bytes((0x94, RAFT, number)) for number in range(100)]
         requests = [bytes((0x94, REQUEST, number)) for number in range(100)]
         for message, request in zip(messages, requests, strict=True):
@@ -341,12 +341,12 @@ def test_raft_messages_may_stray_and_requests_may_not() -> None:
 
 
 def test_what_is_far_away_takes_longer() -> None:
-    async def main(mesh: Mesh) -> None:
-        mesh.network.distance = lambda source, target: 0.04 if target == "b" else 0.01
-        a, b = await mesh.pair()
-        start = mesh.loop.time()
+    async def main(rpc: Mesh) -> None:
+        rpc.network.distance = lambda source, target: 0.04 if target == "b" else 0.01
+        a, b = await rpc.pair()
+        start = rpc.loop.time()
         await a.transport.call("b", "echo", b"", timeout=1)
-        assert 0.05 < mesh.loop.time() - start < 0.06
+        assert 0.05 < rpc.loop.time() - start < 0.06
         a.transport.send("b", b"a frame")
         await asyncio.sleep(0.039)
         assert not b.frames

@@ -173,7 +173,7 @@ class Turnover:
         """Where they are."""
         if node.founded is None:
             return False
-        known = node.founded.acquaintances
+        known = node.founded.member_directory
         places = {name_of(one.node_id): known.place_of(one.node_id) for one in known.members}
         return all(
             other.name in places and places[other.name].address == other.address

@@ -28,7 +28,7 @@ from cluster_core.common.ports import OtherCluster
 from cluster_core.errors import StorageFailed
 from cluster_core.jobs.archive.memory import MemoryTarget
 from cluster_core.server.health import readiness_of
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.server import Server
 from cluster_core.storage.memory import MemoryDisk, MemoryEngine
 from cluster_core.topology.membership.handshake import FIRST_CLUSTER_VERSION, SPOKEN
 from tests.simulation.harness.clock import SimClock
@@ -98,7 +98,7 @@ class SimNode:
         return self._cluster
 
     @property
-    def founded(self) -> ClusterNode | None:
+    def founded(self) -> Server | None:
         """The composition inside, once this node belongs to a cluster and while it runs."""
         return None if self._cluster is None else self._cluster.founded
 
@@ -121,8 +121,8 @@ class SimNode:
         self._process = Process(f"{self.name}/{self.incarnation}", world.loop)
         self._transport = SimTransport(world.network, self._process, self.address)
         self._cluster = self._process.call(self._compose)
-        self._cluster.life.protocols = self.protocols
-        self._cluster.life.raise_format = self._raise_format
+        self._cluster.lifecycle.protocols = self.protocols
+        self._cluster.lifecycle.raise_format = self._raise_format
         self._starting = self._process.run(self._cluster.start(self.address))
         self._starting.add_done_callback(self._note_start)
 

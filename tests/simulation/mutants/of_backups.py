@@ -14,7 +14,7 @@ from cluster_core.jobs.archive import repository
 from cluster_core.jobs.archive.manifests import Manifest, encode_manifest
 from cluster_core.jobs.archive.rows import row_of
 from cluster_core.jobs.backup import runner, scanner, segment_reader
-from cluster_core.jobs.backup.copier import Copying
+from cluster_core.jobs.backup.copier import BackupCopier
 from cluster_core.jobs.backup.job_table import JobTable
 from cluster_core.jobs.backup.jobs import Job
 from cluster_core.jobs.backup.pins import Pins
@@ -60,10 +60,10 @@ def keeps_pins_for_ever(patch: pytest.MonkeyPatch) -> None:
 def copies_what_is_not_closed(patch: pytest.MonkeyPatch) -> None:
     """A replica is read as it is."""
 
-    async def at_once(self: segment_reader.PageReading, step: segment_reader.Step) -> Replica:
+    async def at_once(self: segment_reader.SegmentReader, step: segment_reader.Step) -> Replica:
         return self._router.host.replicas[group_of(step.partition)]
 
-    patch.setattr(segment_reader.PageReading, "_closed_replica", at_once)
+    patch.setattr(segment_reader.SegmentReader, "_closed_replica", at_once)
 
 
 def archives_rot(patch: pytest.MonkeyPatch) -> None:
@@ -73,7 +73,7 @@ def archives_rot(patch: pytest.MonkeyPatch) -> None:
 
 def believes_one_replica(patch: pytest.MonkeyPatch) -> None:
     """No other one makes the sum of a page."""
-    patch.setattr(Copying, "_by", lambda self, reader, _, step: self._ask(reader, step))
+    patch.setattr(BackupCopier, "_by", lambda self, reader, _, step: self._ask(reader, step))
 
 
 def goes_on_without_its_pages(patch: pytest.MonkeyPatch) -> None:
@@ -88,16 +88,16 @@ def goes_on_without_its_pages(patch: pytest.MonkeyPatch) -> None:
 
 def takes_any_folder_of_that_name(patch: pytest.MonkeyPatch) -> None:
     """No node looks for job.json."""
-    patch.setattr(repository.Shelf, "require_shared", _nothing)
+    patch.setattr(repository.BackupRepository, "require_shared", _nothing)
 
 
 def finishes_without_a_look(patch: pytest.MonkeyPatch) -> None:
     """backup.json is written whether or not the pages are still there."""
 
-    async def blindly(self: repository.Shelf, manifest: Manifest) -> None:
+    async def blindly(self: repository.BackupRepository, manifest: Manifest) -> None:
         await self._create(manifest.span, repository.MANIFEST, encode_manifest(manifest))
 
-    patch.setattr(repository.Shelf, "finish", blindly)
+    patch.setattr(repository.BackupRepository, "finish", blindly)
 
 
 def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
@@ -124,12 +124,12 @@ def compares_no_sums(patch: pytest.MonkeyPatch) -> None:
 
 def archives_no_answers(patch: pytest.MonkeyPatch) -> None:
     """What partitions remember of requests is in no backup."""
-    patch.setattr(scanner.Scanning, "_requests", lambda *_: iter(()))
+    patch.setattr(scanner.BackupScanner, "_requests", lambda *_: iter(()))
 
 
 def trusts_that_requests_are_timed(patch: pytest.MonkeyPatch) -> None:
     """An increment asks for requests by their time, also of when there was no pin."""
-    patch.setattr(scanner.Scanning, "_is_timed", lambda _: True)
+    patch.setattr(scanner.BackupScanner, "_is_timed", lambda _: True)
 
 
 def detaches_only_with_room(patch: pytest.MonkeyPatch) -> None:

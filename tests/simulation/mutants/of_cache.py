@@ -8,7 +8,7 @@ from cluster_core.common.ports import Batch
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import cache, keys
-from cluster_core.storage.cache import Warm
+from cluster_core.storage.cache import RecordCache
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules.cache import IN_CHUNKS, change_what_was_read, replace_what_was_read
 
@@ -20,7 +20,7 @@ CHANGES = Everywhere(change_what_was_read, IN_CHUNKS)
 
 def forgets_to_forget(patch: pytest.MonkeyPatch) -> None:
     """What was read once stays as it was."""
-    patch.setattr(Warm, "forget", lambda *_: None)
+    patch.setattr(RecordCache, "forget", lambda *_: None)
 
 
 def keeps_what_a_commit_changes(patch: pytest.MonkeyPatch) -> None:
@@ -53,13 +53,13 @@ def dates_lists_by_the_living(patch: pytest.MonkeyPatch) -> None:
 
 def keeps_what_a_snapshot_replaced(patch: pytest.MonkeyPatch) -> None:
     """All replicas that a process ever has of a group count as one."""
-    begin = Warm.begin
+    begin = RecordCache.begin
 
-    def once(self: Warm, group: GroupId) -> None:
+    def once(self: RecordCache, group: GroupId) -> None:
         if group not in self._lives:
             begin(self, group)
 
-    patch.setattr(Warm, "begin", once)
+    patch.setattr(RecordCache, "begin", once)
 
 
 MUTANTS = [

@@ -10,12 +10,12 @@ import pytest
 from cluster_core.graph.indexes import IndexDefinition
 from cluster_core.jobs.disaster_recovery import plan
 from cluster_core.jobs.disaster_recovery.catalog_state import Pairs, carried_over
-from cluster_core.jobs.disaster_recovery.survivors import Group
+from cluster_core.jobs.disaster_recovery.survivors import SurvivingGroup
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.replica import Replica
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding
-from cluster_core.txn.edge_repair import Mending
+from cluster_core.topology.membership.bootstrap import InitialCluster
+from cluster_core.txn.edge_repair import EdgeRepair
 from tests.simulation.mutants.hunt import Everywhere, Mutant
 from tests.simulation.schedules.disaster_recovery import lose_a_majority, lose_a_partition
 from tests.simulation.schedules.steps import TWO_PARTITIONS
@@ -30,15 +30,17 @@ def keeps_the_cluster_id(patch: pytest.MonkeyPatch) -> None:
 
 def gives_ids_again(patch: pytest.MonkeyPatch) -> None:
     """The new cluster counts its replicas from 1: logs know others by these ids."""
-    patch.setattr(Group, "next_id", 1)
+    patch.setattr(SurvivingGroup, "next_id", 1)
 
 
 def believes_an_old_table(patch: pytest.MonkeyPatch) -> None:
     """What the meta group had decided about replicas goes along with all else."""
 
-    def with_tables(before: Pairs, founding: Founding, built: Sequence[IndexDefinition]) -> Pairs:
+    def with_tables(
+        before: Pairs, initial_cluster: InitialCluster, built: Sequence[IndexDefinition]
+    ) -> Pairs:
         tables = [pair for pair in before if pair[0][2:3] == keys.PLACEMENT]
-        return [*carried_over(before, founding, built), *tables]
+        return [*carried_over(before, initial_cluster, built), *tables]
 
     patch.setattr(plan, "carried_over", with_tables)
 
@@ -46,10 +48,12 @@ def believes_an_old_table(patch: pytest.MonkeyPatch) -> None:
 def leaves_edges_torn(patch: pytest.MonkeyPatch) -> None:
     """Each partition is called whole as it is."""
 
-    async def glance(self: Mending, replica: Replica, evaluation: Evaluation, table: bytes) -> bool:
+    async def glance(
+        self: EdgeRepair, replica: Replica, evaluation: Evaluation, table: bytes
+    ) -> bool:
         return False
 
-    patch.setattr(Mending, "_walk", glance)
+    patch.setattr(EdgeRepair, "_walk", glance)
 
 
 MUTANTS = [

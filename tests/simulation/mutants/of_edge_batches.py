@@ -13,7 +13,7 @@ from cluster_core.graph.parts import PutEdge
 from cluster_core.txn import edge_batches, participant, two_phase_commit
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.edge_batches import Bundled, _Company, _Edge
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.edge_batches import (
@@ -26,7 +26,7 @@ from tests.simulation.schedules.edge_batches import (
 __all__ = ["MUTANTS"]
 
 AREA = "Transactions"
-WEAVING = Whole(Plan(seconds=2, clients=0, tellers=0, weavers=4, chaos=False))
+WEAVING = Whole(Plan(seconds=2, clients=0, bank_clients=0, edge_batch_clients=4, chaos=False))
 
 
 def bundles_half_edges(patch: pytest.MonkeyPatch) -> None:
@@ -62,7 +62,7 @@ def names_bundled_edges_otherwise(patch: pytest.MonkeyPatch) -> None:
 
 def stages_bundles_at_once(patch: pytest.MonkeyPatch) -> None:
     """A prepare of a bundle counts when it is proposed."""
-    patch.setattr(Transactions, "_until_prepared", lambda self, bundle: asyncio.sleep(0))
+    patch.setattr(TwoPhaseCommit, "_until_prepared", lambda self, bundle: asyncio.sleep(0))
 
 
 def waits_for_a_bundle_to_the_end(patch: pytest.MonkeyPatch) -> None:

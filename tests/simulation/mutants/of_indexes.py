@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from cluster_core.catalog.index_backfill import IndexBuilder
+from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.common.types import Digest, GroupId, Timestamp
 from cluster_core.graph import evaluate, indexes
 from cluster_core.graph.indexes import IndexDefinition, Indexes, IndexState
@@ -53,20 +53,20 @@ def fills_nothing_in(patch: pytest.MonkeyPatch) -> None:
     """An index is ready without what there was before it."""
 
     def nothing(
-        self: IndexBuilder, group: GroupId, kind: int, label: str, after: Digest
+        self: IndexBackfill, group: GroupId, kind: int, label: str, after: Digest
     ) -> list[Digest]:
         return []
 
-    patch.setattr(IndexBuilder, "_labelled", nothing)
+    patch.setattr(IndexBackfill, "_labelled", nothing)
 
 
 def waits_for_no_earlier_transaction(patch: pytest.MonkeyPatch) -> None:
     """The backfill begins while intents that know nothing of the index are undecided."""
 
-    async def at_once(self: IndexBuilder, replica: Replica, since: Timestamp) -> None:
+    async def at_once(self: IndexBackfill, replica: Replica, since: Timestamp) -> None:
         return None
 
-    patch.setattr(IndexBuilder, "_wait_for_earlier", at_once)
+    patch.setattr(IndexBackfill, "_wait_for_earlier", at_once)
 
 
 MUTANTS = [

@@ -9,19 +9,19 @@ import pytest
 from msgspec.structs import replace
 
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import Acquaintances
+from cluster_core.catalog.member_directory import MemberDirectory
 from cluster_core.catalog.members import Members
 from cluster_core.common.deadlines import within
 from cluster_core.common.ports import Engine, Hello, Random
 from cluster_core.common.types import META_GROUP, GroupId, NodeId, NodeName
 from cluster_core.errors import KotobaError, Refused
 from cluster_core.jobs.rebalance import rebalancer
-from cluster_core.replication.clock_skew import ClockWatch
+from cluster_core.replication.clock_skew import ClockSkewMonitor
 from cluster_core.replication.replica import Replica
 from cluster_core.server import bootstrap
-from cluster_core.server.join import Arrival
-from cluster_core.server.server import ClusterNode
-from cluster_core.topology.membership.bootstrap import Forming, Join, Profile
+from cluster_core.server.join import JoinProgress
+from cluster_core.server.server import Server
+from cluster_core.topology.membership.bootstrap import Bootstrap, Join, Profile
 from cluster_core.topology.membership.members import MemberList
 from cluster_core.topology.placement import balance, zones
 from cluster_core.topology.placement.balance import Shortfall
@@ -72,16 +72,16 @@ def computes_the_founding(patch: pytest.MonkeyPatch) -> None:
 
     def anew(body: bytes) -> bootstrap._Admission:
         admission = decode(body)
-        meta, *partitions = admission.founding.groups
-        founding = replace(admission.founding, groups=(meta, *reversed(partitions)))
-        return replace(admission, founding=founding)
+        meta, *partitions = admission.initial_cluster.groups
+        initial_cluster = replace(admission.initial_cluster, groups=(meta, *reversed(partitions)))
+        return replace(admission, initial_cluster=initial_cluster)
 
     patch.setattr(bootstrap, "_decode_admission", anew)
 
 
 def joins_half_upgraded(patch: pytest.MonkeyPatch) -> None:
     """Whoever is let in joins, whether it understands the members or not."""
-    patch.setattr(Forming, "_too_old", lambda self: None)
+    patch.setattr(Bootstrap, "_too_old", lambda self: None)
 
 
 def admits_twice(patch: pytest.MonkeyPatch) -> None:
@@ -91,42 +91,42 @@ def admits_twice(patch: pytest.MonkeyPatch) -> None:
 
 def joins_after_proposing(patch: pytest.MonkeyPatch) -> None:
     """Who has agreed to found a cluster joins another one, since there is one."""
-    decide = Forming.next
+    decide = Bootstrap.next
 
-    def eager(self: Forming) -> object:
+    def eager(self: Bootstrap) -> object:
         members = self._members_heard()
         return Join(members) if members and self._adoptable() is None else decide(self)
 
-    patch.setattr(Forming, "next", eager)
+    patch.setattr(Bootstrap, "next", eager)
 
 
 def founds_beside_its_cluster(patch: pytest.MonkeyPatch) -> None:
     """An empty node without peers does not heed who looks for it."""
-    patch.setattr(Forming, "on_search", lambda self, address: None)
+    patch.setattr(Bootstrap, "on_search", lambda self, address: None)
 
 
 def serves_too_early(patch: pytest.MonkeyPatch) -> None:
     """A newcomer is made a member whatever its clock says."""
 
-    async def hasty(self: Arrival) -> str:
+    async def hasty(self: JoinProgress) -> str:
         self._members.refresh()
         with suppress(KotobaError):
             await self._members.arrive(within(2))
         return "about to serve"
 
-    patch.setattr(Arrival, "_arrive", hasty)
+    patch.setattr(JoinProgress, "_arrive", hasty)
 
 
 def judges_by_the_founders(patch: pytest.MonkeyPatch) -> None:
     """A clock is right when most of those who founded the cluster say so."""
-    begin = ClockWatch.__init__
+    begin = ClockSkewMonitor.__init__
 
-    def narrow(self: ClockWatch, *parts: object, **more: object) -> None:
+    def narrow(self: ClockSkewMonitor, *parts: object, **more: object) -> None:
         begin(self, *parts, **more)  # type: ignore[arg-type]
         judges = self._judges
         self._judges = lambda: [*judges()][:1]
 
-    patch.setattr(ClockWatch, "__init__", narrow)
+    patch.setattr(ClockSkewMonitor, "__init__", narrow)
 
 
 def fills_one_zone(patch: pytest.MonkeyPatch) -> None:
@@ -147,20 +147,20 @@ def promotes_one_by_one(patch: pytest.MonkeyPatch) -> None:
 
 def drops_who_is_new(patch: pytest.MonkeyPatch) -> None:
     """The meta group is heard only from those who have a replica by its own log."""
-    follow = ClusterNode._follow_members
+    follow = Server._follow_members
 
-    def by_the_log(self: ClusterNode) -> None:
+    def by_the_log(self: Server) -> None:
         follow(self)
         meta = self.host.find(META_GROUP)
         if meta is not None:
             meta.members = self.members.applied.meta_table().members
 
-    patch.setattr(ClusterNode, "_follow_members", by_the_log)
+    patch.setattr(Server, "_follow_members", by_the_log)
 
 
 def asks_the_log_for_addresses(patch: pytest.MonkeyPatch) -> None:
     """Nodes do not tell each other where they are."""
-    patch.setattr(Acquaintances, "_learn_places", lambda self, places: None)
+    patch.setattr(MemberDirectory, "_learn_places", lambda self, places: None)
 
 
 def tells_what_may_not_be(patch: pytest.MonkeyPatch) -> None:
@@ -168,7 +168,7 @@ def tells_what_may_not_be(patch: pytest.MonkeyPatch) -> None:
     put = Members._put
 
     async def hasty(self: Members, replica: Replica, before: MemberList, after: MemberList) -> None:
-        self._acquaintances.learn(after)
+        self._member_directory.learn(after)
         await put(self, replica, before, after)
 
     patch.setattr(Members, "_put", hasty)
@@ -199,15 +199,15 @@ def judges_drains_alone(patch: pytest.MonkeyPatch) -> None:
 
 def refuses_the_lost(patch: pytest.MonkeyPatch) -> None:
     """Who was said to be lost is not heard any more, though it is back and has votes."""
-    greet = Acquaintances.on_hello
+    greet = MemberDirectory.on_hello
 
-    def strict(self: Acquaintances, theirs: Hello, certified: NodeName | None) -> int:
+    def strict(self: MemberDirectory, theirs: Hello, certified: NodeName | None) -> int:
         member = self.members.find(theirs.node_id)
         if member is not None and member.state == "lost":
             raise Refused("it is lost")
         return greet(self, theirs, certified)
 
-    patch.setattr(Acquaintances, "on_hello", strict)
+    patch.setattr(MemberDirectory, "on_hello", strict)
 
 
 def erases_itself(patch: pytest.MonkeyPatch) -> None:
@@ -218,7 +218,7 @@ def erases_itself(patch: pytest.MonkeyPatch) -> None:
         identity = await load(engine, name, random)
         if identity.own is not None and identity.own.state == "removed":
             identity.store_id = random.randbytes(16).hex()
-            identity.proposed = identity.founding = identity.known = None
+            identity.proposed = identity.initial_cluster = identity.known = None
         return identity
 
     patch.setattr(Identity, "load", anew)

@@ -16,7 +16,7 @@ from cluster_core.common.ports import Engine, Hello, Random
 from cluster_core.common.types import NodeId, NodeName
 from cluster_core.raft import Raft
 from cluster_core.topology.membership import handshake
-from cluster_core.topology.membership.bootstrap import Forming, Founding, Profile
+from cluster_core.topology.membership.bootstrap import Bootstrap, InitialCluster, Profile
 from cluster_core.topology.membership.gossip import Gossip
 from tests.cluster_core.topology.membership.forming_schedules import World
 from tests.simulation.mutants.hunt import Everywhere, Mutant
@@ -34,35 +34,35 @@ __all__ = ["MUTANTS"]
 def founds_on_its_own_proposal(patch: pytest.MonkeyPatch) -> None:
     """Without the durable proposals of the other members."""
 
-    def hasty(self: Forming, founding: Founding) -> bool:
+    def hasty(self: Bootstrap, initial_cluster: InitialCluster) -> bool:
         return True
 
-    patch.setattr(Forming, "_all_proposed", hasty)
+    patch.setattr(Bootstrap, "_all_proposed", hasty)
 
 
 def forgets_its_proposal(patch: pytest.MonkeyPatch) -> None:
     """A store that has proposed a cluster may propose another one in its next life."""
-    begin = Forming.__init__
+    begin = Bootstrap.__init__
 
     def anew(
-        self: Forming,
+        self: Bootstrap,
         own: Profile,
         peers: Sequence[str],
         config: ClusterConfig,
-        proposed: Founding | None,
+        proposed: InitialCluster | None,
     ) -> None:
         begin(self, own, peers, config, None)
 
-    patch.setattr(Forming, "__init__", anew)
+    patch.setattr(Bootstrap, "__init__", anew)
 
 
 def knows_a_disk_by_its_node(patch: pytest.MonkeyPatch) -> None:
     """A cluster that names this node is this node's, whichever disk it names."""
 
-    def by_name(self: Forming, member: Profile) -> bool:
+    def by_name(self: Bootstrap, member: Profile) -> bool:
         return member.node_id == self._own.node_id
 
-    patch.setattr(Forming, "_is_ours", by_name)
+    patch.setattr(Bootstrap, "_is_ours", by_name)
 
 
 def draws_the_same_store_again(patch: pytest.MonkeyPatch) -> None:
@@ -125,7 +125,7 @@ def greets_by_name_alone(patch: pytest.MonkeyPatch) -> None:
         return judge(theirs, ours, store_id and theirs.store_id, certified=certified)
 
     patch.setattr(member_directory, "judge", careless)
-    patch.setattr(member_directory.Acquaintances, "_is_copy", lambda self, node, place: False)
+    patch.setattr(member_directory.MemberDirectory, "_is_copy", lambda self, node, place: False)
 
 
 def believes_its_own_ears(patch: pytest.MonkeyPatch) -> None:

@@ -86,7 +86,12 @@ MUTANTS = [
         rule="a message counts only between the replicas that it names",
         scenario=Whole(
             Plan(
-                nodes=5, seconds=5, clients=2, tellers=0, only=("move_replicas", "crash"), pace=0.3
+                nodes=5,
+                seconds=5,
+                clients=2,
+                bank_clients=0,
+                only=("move_replicas", "crash"),
+                pace=0.3,
             )
         ),
         first=4,

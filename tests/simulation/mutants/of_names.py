@@ -181,6 +181,6 @@ MUTANTS = [
         broken=replaces_before_it_carries_out,
         area=AREA,
         rule="intents are carried out before a command replaces them",
-        scenario=Whole(Plan(seconds=4, clients=0, tellers=0, surveyors=4)),
+        scenario=Whole(Plan(seconds=4, clients=0, bank_clients=0, detach_clients=4)),
     ),
 ]

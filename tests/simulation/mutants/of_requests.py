@@ -33,12 +33,12 @@ from cluster_core.graph.operations import (
 )
 from cluster_core.graph.parts import Outcome, PutEdge, PutEdgeIn, View
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.mvcc_gc import Collection
+from cluster_core.replication.mvcc_gc import GcPass
 from cluster_core.replication.replica import Replica
-from cluster_core.scan.scatter_gather import Gather
+from cluster_core.scan.scatter_gather import ScatterGather
 from cluster_core.storage import keys
 from cluster_core.txn import executor, sweep
-from cluster_core.txn.idempotency import Remembered, decode_remembered
+from cluster_core.txn.idempotency import IdempotencyRecord, decode_remembered
 from cluster_core.txn.items import Item, TransactionItem
 from cluster_core.txn.sweep import Sweep
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
@@ -138,7 +138,7 @@ def answers_whatever_is_asked(patch: pytest.MonkeyPatch) -> None:
 
     def first_answer(
         evaluation: Evaluation, dedupe: bytes, fingerprint: bytes
-    ) -> Remembered | None:
+    ) -> IdempotencyRecord | None:
         value = evaluation.plain(keys.dedupe(evaluation.group, dedupe))
         return None if value is None else decode_remembered(value)
 
@@ -165,13 +165,13 @@ def forgets_keys_by_itself(patch: pytest.MonkeyPatch) -> None:
 
 def looks_where_a_name_points(patch: pytest.MonkeyPatch) -> None:
     """A CID that its own partition does not know is looked for in no other one."""
-    locate = Gather._locate_chunk
+    locate = ScatterGather._locate_chunk
 
-    async def nearby(self: Gather, digests: Any, exact: bool) -> Any:
+    async def nearby(self: ScatterGather, digests: Any, exact: bool) -> Any:
         found = await locate(self, digests, exact)
         return [one for one in found if one.partition == self.home(one.asked)]
 
-    patch.setattr(Gather, "_locate_chunk", nearby)
+    patch.setattr(ScatterGather, "_locate_chunk", nearby)
 
 
 def places_edges_by_their_own_name(patch: pytest.MonkeyPatch) -> None:
@@ -214,7 +214,7 @@ def forgets_entries_before_answers(patch: pytest.MonkeyPatch) -> None:
 
 def collects_what_came_again(patch: pytest.MonkeyPatch) -> None:
     """A version takes its CID along when it is collected, whoever else has it."""
-    patch.setattr(Collection, "_came_again", lambda self, key, version: False)
+    patch.setattr(GcPass, "_came_again", lambda self, key, version: False)
 
 
 def remembers_changes_only(patch: pytest.MonkeyPatch) -> None:
@@ -335,7 +335,7 @@ MUTANTS = [
         broken=looks_where_a_name_points,
         area=AREA,
         rule="the CID of an edge is looked for in all partitions",
-        scenario=Whole(Plan(seconds=1, tellers=0, chaos=False)),
+        scenario=Whole(Plan(seconds=1, bank_clients=0, chaos=False)),
     ),
     Mutant(
         broken=places_edges_by_their_own_name,

@@ -11,10 +11,10 @@ from cluster_core.common.types import GroupId
 from cluster_core.jobs.archive import repository
 from cluster_core.jobs.ingest import partitions, segment_loader, sst_builder
 from cluster_core.jobs.ingest.job import Job, Tally
-from cluster_core.jobs.ingest.key_buffer import Gathering
+from cluster_core.jobs.ingest.key_buffer import KeyBuffer
 from cluster_core.jobs.ingest.partitions import Partitions
 from cluster_core.jobs.ingest.restores import Restores
-from cluster_core.jobs.ingest.verifier import Checking
+from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.snapshots import sender
@@ -47,12 +47,12 @@ def takes_pages_of_any_turn(patch: pytest.MonkeyPatch) -> None:
 
 def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
     """Keys count as loaded when the leader has them in its memory."""
-    add = Gathering.add
+    add = KeyBuffer.add
 
-    async def hastily(self: Gathering, *piece: Any, lingers: bool) -> None:
+    async def hastily(self: KeyBuffer, *piece: Any, lingers: bool) -> None:
         unheeded(asyncio.ensure_future(add(self, *piece, lingers=lingers)))
 
-    patch.setattr(Gathering, "add", hastily)
+    patch.setattr(KeyBuffer, "add", hastily)
 
 
 def trusts_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
@@ -88,7 +88,7 @@ def collects_while_restoring(patch: pytest.MonkeyPatch) -> None:
 
 def trusts_the_sums(patch: pytest.MonkeyPatch) -> None:
     """Nobody looks for the ends of edges."""
-    patch.setattr(Checking, "_has_vertex", lambda *_: True)
+    patch.setattr(IngestVerifier, "_has_vertex", lambda *_: True)
 
 
 def opens_on_any_sum(patch: pytest.MonkeyPatch) -> None:

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from cluster_core.graph.derived import Pair
 from cluster_core.jobs.standby import driver, partitions, primary, restart_fence
-from cluster_core.jobs.standby.partitions import FollowingPartitions
-from cluster_core.jobs.standby.primary import Source
-from cluster_core.jobs.standby.protocol import Asked
-from cluster_core.jobs.standby.restart_fence import Hearing
-from cluster_core.jobs.standby.state import Tie
+from cluster_core.jobs.standby.partitions import StandbyPartitions
+from cluster_core.jobs.standby.primary import Primary
+from cluster_core.jobs.standby.protocol import StandbyRequest
+from cluster_core.jobs.standby.restart_fence import RestartFence
+from cluster_core.jobs.standby.state import StandbyState
 from cluster_core.jobs.standby.windows import Loads
 from cluster_core.replication.mode import Mode
 from cluster_core.storage import keys
@@ -48,14 +48,14 @@ def promotes_without_a_gap(patch: pytest.MonkeyPatch) -> None:
 
 def builds_at_its_own_time(patch: pytest.MonkeyPatch) -> None:
     """A follower's index gets its first entries at the present, as in an open cluster."""
-    entries = FollowingPartitions._entries
+    entries = StandbyPartitions._entries
 
-    def now(self: FollowingPartitions, asked: Any) -> tuple[list[Pair], bytes | None]:
+    def now(self: StandbyPartitions, asked: Any) -> tuple[list[Pair], bytes | None]:
         pairs, position = entries(self, asked)
         at = self._clock.latest
         return [(keys.versioned(key[:-8], at), value) for key, value in pairs], position
 
-    patch.setattr(FollowingPartitions, "_entries", now)
+    patch.setattr(StandbyPartitions, "_entries", now)
 
 
 def lets_the_giver_win(patch: pytest.MonkeyPatch) -> None:
@@ -65,7 +65,7 @@ def lets_the_giver_win(patch: pytest.MonkeyPatch) -> None:
 
 def answers_for_any_cluster(patch: pytest.MonkeyPatch) -> None:
     """Whoever is at the address is taken for the source."""
-    patch.setattr(Source, "_require_meant", lambda *_: None)
+    patch.setattr(Primary, "_require_meant", lambda *_: None)
 
 
 def switches_before_it_has_all(patch: pytest.MonkeyPatch) -> None:
@@ -82,13 +82,19 @@ def opens_below_its_source(patch: pytest.MonkeyPatch) -> None:
 
 def hands_over_what_was_taken_back(patch: pytest.MonkeyPatch) -> None:
     """The source does not look whether it is still fenced."""
-    handed_over = Source._handed_over
+    handed_over = Primary._handed_over
 
-    def anyway(self: Source, asked: Asked, tie: Tie, *seen: Any) -> Tie:
-        tie = replace(tie, state="fenced") if tie.state == "open" else tie
-        return handed_over(self, asked, tie, *seen)
+    def anyway(
+        self: Primary, asked: StandbyRequest, standby_state: StandbyState, *seen: Any
+    ) -> StandbyState:
+        standby_state = (
+            replace(standby_state, state="fenced")
+            if standby_state.state == "open"
+            else standby_state
+        )
+        return handed_over(self, asked, standby_state, *seen)
 
-    patch.setattr(Source, "_handed_over", anyway)
+    patch.setattr(Primary, "_handed_over", anyway)
 
 
 def follows_who_was_promoted(patch: pytest.MonkeyPatch) -> None:
@@ -106,12 +112,12 @@ def restarts_without_hearing(patch: pytest.MonkeyPatch) -> None:
 
 def hears_what_is_old(patch: pytest.MonkeyPatch) -> None:
     """That a follower has asked counts, however long ago."""
-    heard = Hearing._heard
+    heard = RestartFence._heard
 
-    def just_now(self: Hearing) -> Any:
+    def just_now(self: RestartFence) -> Any:
         return replace(heard(self), ages_s=dict.fromkeys(heard(self).ages_s, 0.0))
 
-    patch.setattr(Hearing, "_heard", just_now)
+    patch.setattr(RestartFence, "_heard", just_now)
 
 
 def survives_without_hearing(patch: pytest.MonkeyPatch) -> None:

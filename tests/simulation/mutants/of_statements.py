@@ -11,9 +11,9 @@ import pytest
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.coordinator.statements import retry, statements, transactions
-from cluster_core.coordinator.statements.read_tracker import Notes
-from cluster_core.coordinator.statements.retry import Tries
-from cluster_core.graph.read_set import Premises
+from cluster_core.coordinator.statements.read_tracker import ReadTracker
+from cluster_core.coordinator.statements.retry import RetryLoop
+from cluster_core.graph.read_set import ReadSet
 from cluster_core.replication import evaluation
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.intents import encode_intent
@@ -45,7 +45,7 @@ def _nothing(*_: object) -> None:
 
 def has_no_premises(patch: pytest.MonkeyPatch) -> None:
     """A statement commits whatever it made of its snapshot."""
-    patch.setattr(Notes, "premises", lambda *_: [])
+    patch.setattr(ReadTracker, "read_set", lambda *_: [])
 
 
 def trusts_its_entities(patch: pytest.MonkeyPatch) -> None:
@@ -70,7 +70,7 @@ def sifts_only_the_present(patch: pytest.MonkeyPatch) -> None:
 
 def notes_no_keys(patch: pytest.MonkeyPatch) -> None:
     """A unique key that nobody had is no premise."""
-    patch.setattr(Notes, "unique_keys", _nothing)
+    patch.setattr(ReadTracker, "unique_keys", _nothing)
 
 
 def compares_what_is_applied(patch: pytest.MonkeyPatch) -> None:
@@ -88,7 +88,7 @@ def compares_with_a_lost_past(patch: pytest.MonkeyPatch) -> None:
     """A snapshot below the horizon is as good as any."""
     require = read_validation.require_untouched
 
-    def careless(view: Evaluation, given: Premises) -> None:
+    def careless(view: Evaluation, given: ReadSet) -> None:
         require(view, msgspec.structs.replace(given, since=max(given.since, view.horizon)))
 
     for module in (participant, atomic):
@@ -125,7 +125,7 @@ def holds_premises_in_memory(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
         evaluation,
         "encode_intent",
-        lambda intent: encode_intent(msgspec.structs.replace(intent, premises=None)),
+        lambda intent: encode_intent(msgspec.structs.replace(intent, read_set=None)),
     )
 
 
@@ -136,21 +136,21 @@ def replays_whatever_comes(patch: pytest.MonkeyPatch) -> None:
 
 def remembers_where_it_writes(patch: pytest.MonkeyPatch) -> None:
     """The home of a statement under a key is that of its first operation."""
-    commit = Tries.commit
+    commit = RetryLoop.commit
 
-    def elsewhere(self: Tries, store: Any, operations: Any, keyed: Any = None) -> Any:
+    def elsewhere(self: RetryLoop, store: Any, operations: Any, keyed: Any = None) -> Any:
         if keyed is not None and operations:
             keyed = msgspec.structs.replace(keyed, partition=operations[0].partition)
         return commit(self, store, operations, keyed)
 
-    patch.setattr(Tries, "commit", elsewhere)
+    patch.setattr(RetryLoop, "commit", elsewhere)
 
 
 def remembers_no_idle_run(patch: pytest.MonkeyPatch) -> None:
     """A statement that changed nothing leaves nothing under its key."""
     committed = retry.committed
 
-    def forgetful(tries: Tries, keyed: Any, store: Any, result: Any, operations: Any) -> Any:
+    def forgetful(tries: RetryLoop, keyed: Any, store: Any, result: Any, operations: Any) -> Any:
         return committed(tries, keyed if operations else None, store, result, operations)
 
     patch.setattr(statements, "committed", forgetful)
@@ -171,7 +171,7 @@ MUTANTS = [
         broken=has_no_premises,
         area=AREA,
         rule="a statement is committed only while what it read is so",
-        scenario=Whole(Plan(seconds=2, clients=0, tellers=0, scribes=4)),
+        scenario=Whole(Plan(seconds=2, clients=0, bank_clients=0, cypher_clients=4)),
         within=3,
     ),
     _seen_by(trusts_its_entities, "an entity that was read is a premise", commit_after_a_write),

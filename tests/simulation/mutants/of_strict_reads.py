@@ -12,17 +12,17 @@ from unittest import mock
 import pytest
 
 from cluster_core.common.types import GroupId, NodeId, Timestamp
-from cluster_core.coordinator.read.point_reads import PromptReads
-from cluster_core.coordinator.read.read_index import Moment
+from cluster_core.coordinator.read.point_reads import PointReads
+from cluster_core.coordinator.read.read_index import ReadIndex
 from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
 from cluster_core.raft import Ready
-from cluster_core.replication.ack_barrier import Holds, Reader
+from cluster_core.replication.ack_barrier import AckBarrier, Reader
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.intents import IntentIndex
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.host import ReadPoint
-from tests.simulation.harness.point_reads import Promptly
+from tests.simulation.harness.point_reads import PointReader
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.mutants.of_transactions import reads_at_its_moment
 from tests.simulation.runs import Plan
@@ -48,31 +48,31 @@ AREA = "Clocks and reads"
 def answers_writes_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
     """Though the snapshot does not have them and is not told yet."""
 
-    def at_once(_: Holds, future: asyncio.Future[Timestamp], timestamp: Timestamp) -> None:
+    def at_once(_: AckBarrier, future: asyncio.Future[Timestamp], timestamp: Timestamp) -> None:
         if not future.done():
             future.set_result(timestamp)
 
-    patch.setattr(Holds, "answer", at_once)
+    patch.setattr(AckBarrier, "answer", at_once)
 
 
 def tells_readers_what_is_above_a_snapshot(patch: pytest.MonkeyPatch) -> None:
     """A write that is held may be seen, and acted upon, before it is acknowledged."""
 
-    async def at_once(_: Holds, timestamp: Timestamp) -> None:
+    async def at_once(_: AckBarrier, timestamp: Timestamp) -> None:
         return None
 
-    patch.setattr(Holds, "passed", at_once)
+    patch.setattr(AckBarrier, "passed", at_once)
 
 
 def tells_a_snapshot_whose_holds_have_ended(patch: pytest.MonkeyPatch) -> None:
     """A hold that ended by itself is taken for one that was on."""
-    end = Holds.end
+    end = AckBarrier.end
 
-    def pretend(holds: Holds, reader: Reader) -> bool:
+    def pretend(holds: AckBarrier, reader: Reader) -> bool:
         end(holds, reader)
         return True
 
-    patch.setattr(Holds, "end", pretend)
+    patch.setattr(AckBarrier, "end", pretend)
 
 
 def tells_a_snapshot_whose_leaders_have_changed(patch: pytest.MonkeyPatch) -> None:
@@ -111,22 +111,22 @@ def misses_what_is_resolved_meanwhile(patch: pytest.MonkeyPatch) -> None:
 
 def reads_promptly_what_is_here(patch: pytest.MonkeyPatch) -> None:
     """A read without a task does not wait until the moment's index is applied."""
-    confirmed: Callable[..., None] = PromptReads._confirmed
+    confirmed: Callable[..., None] = PointReads._confirmed
 
-    def at_once(self: PromptReads, *read: Any) -> None:
+    def at_once(self: PointReads, *read: Any) -> None:
         *before, asked = read
         if asked.exception() is None:
             moment, asked = asked.result(), asyncio.Future()
-            asked.set_result(Moment(0, moment.timestamp))
+            asked.set_result(ReadIndex(0, moment.timestamp))
         confirmed(self, *before, asked)
 
-    patch.setattr(PromptReads, "_confirmed", at_once)
+    patch.setattr(PointReads, "_confirmed", at_once)
 
 
 def reads_promptly_past_intents(patch: pytest.MonkeyPatch) -> None:
     """Nor does it look whether a transaction is undecided."""
     for name in ("read", "_stored"):
-        patch.setattr(PromptReads, name, _blind_to_intents(getattr(PromptReads, name)))
+        patch.setattr(PointReads, name, _blind_to_intents(getattr(PointReads, name)))
 
 
 def _blind_to_intents(method: Callable[..., Any]) -> Callable[..., Any]:
@@ -174,21 +174,21 @@ MUTANTS = [
         broken=reads_promptly_what_is_here,
         area=AREA,
         rule="a read without a task waits for the index of its moment too",
-        scenario=Promptly(Whole(Plan(seconds=3))),
+        scenario=PointReader(Whole(Plan(seconds=3))),
         within=5,
     ),
     Mutant(
         broken=reads_promptly_past_intents,
         area=AREA,
         rule="and leaves a partition with intents to the usual way",
-        scenario=Promptly(Everywhere(read_what_is_being_resolved)),
+        scenario=PointReader(Everywhere(read_what_is_being_resolved)),
         within=3,
     ),
     Mutant(
         broken=overlooks_what_a_flush_changes,
         area=AREA,
         rule="who answers a round looks at every replica that had a flush",
-        scenario=Whole(Plan(seconds=1, tellers=0, chaos=False)),
+        scenario=Whole(Plan(seconds=1, bank_clients=0, chaos=False)),
         within=1,
     ),
     Mutant(

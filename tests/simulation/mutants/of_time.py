@@ -14,18 +14,18 @@ from cluster_core.common.ports import Clock
 from cluster_core.common.types import GroupId, Timestamp
 from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.coordinator.read.snapshot_rounds import SnapshotRounds
-from cluster_core.coordinator.read.staleness import Ages
+from cluster_core.coordinator.read.staleness import StalenessBound
 from cluster_core.replication import closed_timestamps, confirmed_leaders, mvcc_gc
 from cluster_core.replication.ack_barrier import Reader
-from cluster_core.replication.clock_skew import ClockWatch, Reading
+from cluster_core.replication.clock_skew import ClockSkewMonitor, Reading
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Evaluation
-from cluster_core.replication.heartbeats import Beats
+from cluster_core.replication.heartbeats import CoalescedHeartbeats
 from cluster_core.replication.replica import Replica
-from cluster_core.replication.rpc import RAFT, Mesh
+from cluster_core.replication.rpc import RAFT, PeerRpc
 from cluster_core.scan import local, scatter_gather
 from cluster_core.scan.host import QueryHost, ReadPoint
-from cluster_core.scan.task_context import Work
+from cluster_core.scan.task_context import TaskContext
 from cluster_core.scan.tasks import Budget, Result, Task
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import FORGETFUL, Plan
@@ -67,18 +67,18 @@ def promises_above_its_ceiling(patch: pytest.MonkeyPatch) -> None:
 def believes_its_wall_clock(patch: pytest.MonkeyPatch) -> None:
     """However far it is ahead of everybody else's."""
 
-    def trusting(self: ClockWatch, reading: Reading, offsets: list[int]) -> None:
+    def trusting(self: ClockSkewMonitor, reading: Reading, offsets: list[int]) -> None:
         self._wall.believe(reading)
 
-    patch.setattr(ClockWatch, "_judge", trusting)
+    patch.setattr(ClockSkewMonitor, "_judge", trusting)
 
 
 def takes_no_note_of_clocks(patch: pytest.MonkeyPatch) -> None:
     """A follower acknowledges a round without raising its clock to the one that it carried."""
-    on_frames, merge = Mesh.on_frames, HybridClock.merge
+    on_frames, merge = PeerRpc.on_frames, HybridClock.merge
     deaf = False
 
-    def listen(self: Mesh, peer: str, frames: list[bytes]) -> None:
+    def listen(self: PeerRpc, peer: str, frames: list[bytes]) -> None:
         nonlocal deaf
         for frame in frames:
             deaf = frame[1] == RAFT
@@ -89,7 +89,7 @@ def takes_no_note_of_clocks(patch: pytest.MonkeyPatch) -> None:
         if not deaf:
             merge(self, timestamp, sender)
 
-    patch.setattr(Mesh, "on_frames", listen)
+    patch.setattr(PeerRpc, "on_frames", listen)
     patch.setattr(HybridClock, "merge", take_note)
 
 
@@ -139,7 +139,7 @@ def closes_above_undecided_intents(patch: pytest.MonkeyPatch) -> None:
 
 def closes_unconfirmed(patch: pytest.MonkeyPatch) -> None:
     """A leader closes the present though no majority has acknowledged its clock."""
-    patch.setattr(Beats, "acknowledged", lambda *_: TIMESTAMP_MAX)
+    patch.setattr(CoalescedHeartbeats, "acknowledged", lambda *_: TIMESTAMP_MAX)
 
 
 def closes_before_it_is_committed(patch: pytest.MonkeyPatch) -> None:
@@ -160,14 +160,14 @@ def takes_closed_for_applied(patch: pytest.MonkeyPatch) -> None:
 def judges_ages_by_its_own_clock(patch: pytest.MonkeyPatch) -> None:
     """A snapshot is as old as it is far behind the timestamps of the node that has it."""
 
-    def of(self: Ages, timestamp: Timestamp) -> int:
+    def of(self: StalenessBound, timestamp: Timestamp) -> int:
         return max(0, self._clock.latest - timestamp) >> COUNTER_BITS
 
-    def oldest_within(self: Ages, age_ms: int) -> Timestamp:
+    def oldest_within(self: StalenessBound, age_ms: int) -> Timestamp:
         return max(0, self._clock.latest - (age_ms << COUNTER_BITS))
 
-    patch.setattr(Ages, "of", of)
-    patch.setattr(Ages, "oldest_within", oldest_within)
+    patch.setattr(StalenessBound, "of", of)
+    patch.setattr(StalenessBound, "oldest_within", oldest_within)
 
 
 def reads_below_the_horizon(patch: pytest.MonkeyPatch) -> None:
@@ -184,7 +184,7 @@ def looks_at_the_horizon_once(patch: pytest.MonkeyPatch) -> None:
             index = point.applied.get(partition)
             if index is not None:
                 await host.wait_applied(partition, index)
-        return await local._run(task, Work(host, point, budget, local.partitions_of(task)))
+        return await local._run(task, TaskContext(host, point, budget, local.partitions_of(task)))
 
     patch.setattr(local, "run_task", run_task)
     patch.setattr(scatter_gather, "run_task", run_task)
@@ -217,35 +217,35 @@ def merges_whatever_it_hears(patch: pytest.MonkeyPatch) -> None:
 
 def collects_above_the_horizon(patch: pytest.MonkeyPatch) -> None:
     """Each replica up to its own clock, not up to a horizon of the log."""
-    collection = mvcc_gc.Collection
+    collection = mvcc_gc.GcPass
 
     def greedy(engine: Any, group: GroupId, horizon: Timestamp) -> Any:
         return collection(engine, group, horizon + (60_000 << 16))
 
-    patch.setattr(mvcc_gc, "Collection", greedy)
+    patch.setattr(mvcc_gc, "GcPass", greedy)
 
 
 def keeps_a_horizon_of_its_own(patch: pytest.MonkeyPatch) -> None:
     """It is no entry of the log: each replica gives up what is old enough by its own clock."""
 
-    def by_itself(self: mvcc_gc.Retention, replica: Replica) -> None:
+    def by_itself(self: mvcc_gc.MvccGarbageCollector, replica: Replica) -> None:
         closed_here = self._closed.of(replica.group).timestamp
         wanted = min(self._clock.latest - self._retention, closed_here)
         if wanted > replica.horizon + self._retention // mvcc_gc.ADVANCES:
             replica.horizon = wanted
 
-    patch.setattr(mvcc_gc.Retention, "_advance", by_itself)
+    patch.setattr(mvcc_gc.MvccGarbageCollector, "_advance", by_itself)
 
 
 def keeps_every_version_but_the_newest(patch: pytest.MonkeyPatch) -> None:
     """The newest version below the horizon is given up with the others."""
-    keeps = mvcc_gc.Sieve.keeps
+    keeps = mvcc_gc.VersionFilter.keeps
 
-    def drops(self: mvcc_gc.Sieve, key: bytes, value: bytes) -> bool:
+    def drops(self: mvcc_gc.VersionFilter, key: bytes, value: bytes) -> bool:
         first = key[:-8] != self._done
         return keeps(self, key, value) and not (first and key[:-8] == self._done)
 
-    patch.setattr(mvcc_gc.Sieve, "keeps", drops)
+    patch.setattr(mvcc_gc.VersionFilter, "keeps", drops)
 
 
 MUTANTS = [
@@ -302,7 +302,7 @@ MUTANTS = [
         area=AREA,
         rule="T is read where all that was proposed before is applied",
         scenario=Whole(
-            Plan(seconds=5, clients=0, tellers=6, only=("slow_disk", "slow_network"), pace=0.3)
+            Plan(seconds=5, clients=0, bank_clients=6, only=("slow_disk", "slow_network"), pace=0.3)
         ),
     ),
     Mutant(
@@ -310,7 +310,7 @@ MUTANTS = [
         area=AREA,
         rule="a snapshot sees what was in flight at its leaders",
         scenario=Whole(
-            Plan(seconds=5, clients=0, tellers=6, only=("slow_disk", "slow_network"), pace=0.3)
+            Plan(seconds=5, clients=0, bank_clients=6, only=("slow_disk", "slow_network"), pace=0.3)
         ),
         first=9,
         quick=False,
@@ -319,7 +319,9 @@ MUTANTS = [
         broken=reads_what_is_not_applied_yet,
         area=AREA,
         rule="a replica serves a read when it has applied what the leader named",
-        scenario=Whole(Plan(seconds=5, tellers=0, only=("slow_disk", "slow_network"), pace=0.3)),
+        scenario=Whole(
+            Plan(seconds=5, bank_clients=0, only=("slow_disk", "slow_network"), pace=0.3)
+        ),
         quick=False,
     ),
     Mutant(

@@ -21,13 +21,13 @@ from cluster_core.replication.locks import LockTable
 from cluster_core.replication.replica import Replica
 from cluster_core.scan.host import ReadPoint
 from cluster_core.storage import keys
-from cluster_core.storage.cache import Warm
+from cluster_core.storage.cache import RecordCache
 from cluster_core.txn import executor, participant, recovery, two_phase_commit
 from cluster_core.txn.attempt import Transaction
 from cluster_core.txn.records import TransactionRecord, decode_transaction
 from cluster_core.txn.recovery import Recovery
-from cluster_core.txn.resolution import Committed, Settlement, _delete_record
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.resolution import Committed, IntentResolver, _delete_record
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.steps import FIVE_PARTITIONS
@@ -44,14 +44,16 @@ from tests.simulation.schedules.transactions import (
 __all__ = ["MUTANTS", "reads_at_its_moment"]
 
 AREA = "Transactions"
-BANK = Whole(Plan(seconds=6, clients=0, tellers=5))
+BANK = Whole(Plan(seconds=6, clients=0, bank_clients=5))
 """Transfers and nothing else: they meet all the time."""
 
-MUTED = Whole(Plan(seconds=6, clients=0, tellers=6, only=("mute",), pace=0.5))
+MUTED = Whole(Plan(seconds=6, clients=0, bank_clients=6, only=("mute",), pace=0.5))
 """Leaders answer that they have prepared, and nobody else has it when another is elected."""
 
 DYING = Whole(
-    Plan(seconds=6, clients=0, tellers=6, only=("crash", "slow_disk"), pace=0.3, impatient=True)
+    Plan(
+        seconds=6, clients=0, bank_clients=6, only=("crash", "slow_disk"), pace=0.3, impatient=True
+    )
 )
 """Coordinators die, slow disks leave much undecided when they do, and others decide it at once."""
 
@@ -120,14 +122,14 @@ def forgets_intents_in_a_restart(patch: pytest.MonkeyPatch) -> None:
 def commits_before_all_are_prepared(patch: pytest.MonkeyPatch) -> None:
     """A prepare counts when it is proposed, not when it is applied."""
     patch.setattr(two_phase_commit, "_prepared", lambda transaction: True)
-    staged = Transactions._staged
+    staged = TwoPhaseCommit._staged
 
-    async def hasty(self: Transactions, ones: Any, *rest: Any) -> None:
+    async def hasty(self: TwoPhaseCommit, ones: Any, *rest: Any) -> None:
         for one in ones:
             one.applied = []
         await staged(self, ones, *rest)
 
-    patch.setattr(Transactions, "_staged", hasty)
+    patch.setattr(TwoPhaseCommit, "_staged", hasty)
 
 
 def aborts_what_is_prepared(patch: pytest.MonkeyPatch) -> None:
@@ -163,7 +165,7 @@ def goes_on_after_its_abort_is_forgotten(patch: pytest.MonkeyPatch) -> None:
 def deletes_records_too_early(patch: pytest.MonkeyPatch) -> None:
     """Before every participant has applied its resolve."""
 
-    async def hasty(self: Settlement, committed: list[Committed]) -> None:
+    async def hasty(self: IntentResolver, committed: list[Committed]) -> None:
         settled = await self._change_records(committed, self._commit_record)
         await self._change_records(settled, _delete_record)
         decided = [
@@ -176,7 +178,7 @@ def deletes_records_too_early(patch: pytest.MonkeyPatch) -> None:
         ]
         await self.resolve(decided)
 
-    patch.setattr(Settlement, "finish", hasty)
+    patch.setattr(IntentResolver, "finish", hasty)
 
 
 def waits_in_a_circle(patch: pytest.MonkeyPatch) -> None:
@@ -196,12 +198,12 @@ def waits_in_a_circle(patch: pytest.MonkeyPatch) -> None:
 
 def grows_young_again(patch: pytest.MonkeyPatch) -> None:
     """Each attempt begins anew, so whoever loses is the younger the next time as well."""
-    begin = Transactions.begin
+    begin = TwoPhaseCommit.begin
 
-    def anew(self: Transactions, request: Any, parts: Any, _: Timestamp) -> Transaction:
+    def anew(self: TwoPhaseCommit, request: Any, parts: Any, _: Timestamp) -> Transaction:
         return begin(self, request, parts, self._clock.now())
 
-    patch.setattr(Transactions, "begin", anew)
+    patch.setattr(TwoPhaseCommit, "begin", anew)
 
 
 def reads_at_its_moment(patch: pytest.MonkeyPatch) -> None:
@@ -214,15 +216,15 @@ def reads_at_its_moment(patch: pytest.MonkeyPatch) -> None:
         given.set(point.timestamp)
         return point
 
-    record = Warm.record
+    record = RecordCache.record
 
     def by_then(
-        self: Warm, group: int, name: bytes, timestamp: Timestamp | None = None
+        self: RecordCache, group: int, name: bytes, timestamp: Timestamp | None = None
     ) -> tuple[Timestamp, bytes] | None:
         return record(self, group, name, given.get() if timestamp is None else timestamp)
 
     patch.setattr(Reads, "strong", noting)
-    patch.setattr(Warm, "record", by_then)
+    patch.setattr(RecordCache, "record", by_then)
 
 
 def reads_on_at_an_old_moment(patch: pytest.MonkeyPatch) -> None:
@@ -260,7 +262,7 @@ def keeps_the_answer_of_an_abort(patch: pytest.MonkeyPatch) -> None:
 
 def believes_an_undecided_attempt(patch: pytest.MonkeyPatch) -> None:
     """A retry is answered from the dedupe entry of an attempt that may still be aborted."""
-    patch.setattr(Transactions, "undecided", lambda self, evaluation, transaction: False)
+    patch.setattr(TwoPhaseCommit, "undecided", lambda self, evaluation, transaction: False)
 
 
 MUTANTS = [
@@ -277,7 +279,7 @@ MUTANTS = [
         broken=drops_shared_locks,
         area=AREA,
         rule="who creates an edge holds both its ends",
-        scenario=Whole(Plan(seconds=6, clients=12, tellers=0, chaos=False)),
+        scenario=Whole(Plan(seconds=6, clients=12, bank_clients=0, chaos=False)),
         first=1,
         quick=False,
     ),
@@ -285,7 +287,7 @@ MUTANTS = [
         broken=writes_past_locks,
         area=AREA,
         rule="a write of one partition obeys locks as well",
-        scenario=Whole(Plan(seconds=6, clients=12, tellers=0, chaos=False)),
+        scenario=Whole(Plan(seconds=6, clients=12, bank_clients=0, chaos=False)),
         quick=False,
     ),
     Mutant(
@@ -301,7 +303,7 @@ MUTANTS = [
         broken=forgets_intents_in_a_restart,
         area=AREA,
         rule="intents are state, and survive a restart",
-        scenario=Whole(Plan(seconds=6, clients=0, tellers=5, only=("crash",), pace=0.5)),
+        scenario=Whole(Plan(seconds=6, clients=0, bank_clients=5, only=("crash",), pace=0.5)),
         first=2,
     ),
     Mutant(
@@ -352,14 +354,14 @@ MUTANTS = [
         broken=keeps_the_answer_of_an_abort,
         area=AREA,
         rule="an abort takes its dedupe entry away",
-        scenario=Whole(Plan(seconds=6, clients=10, tellers=0, only=("mute",), pace=0.5)),
+        scenario=Whole(Plan(seconds=6, clients=10, bank_clients=0, only=("mute",), pace=0.5)),
         quick=False,
     ),
     Mutant(
         broken=believes_an_undecided_attempt,
         area=AREA,
         rule="a retry decides the earlier attempt first",
-        scenario=Whole(Plan(seconds=6, clients=10, tellers=0, only=("mute",), pace=0.5)),
+        scenario=Whole(Plan(seconds=6, clients=10, bank_clients=0, only=("mute",), pace=0.5)),
         quick=False,
     ),
     Mutant(

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster_core.catalog.index_backfill import IndexBuilder
+from cluster_core.catalog.index_backfill import IndexBackfill
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import GroupId, id_of
 from cluster_core.coordinator.write import delivery, merges
@@ -30,7 +30,7 @@ from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes, UniqueKe
 from cluster_core.replication.evaluation import Draft
 from cluster_core.storage import keys
 from cluster_core.txn import atomic, executor, key_owners
-from cluster_core.txn.resolution import Settlement
+from cluster_core.txn.resolution import IntentResolver
 from tests.simulation.clients.detach import HUB_LIMITS
 from tests.simulation.harness.world import SIM_CONFIG, World
 from tests.simulation.mutants.hunt import Break, Everywhere, Mutant
@@ -94,16 +94,16 @@ def enters_what_is_gone(patch: pytest.MonkeyPatch) -> None:
 
 def forgives_twins(patch: pytest.MonkeyPatch) -> None:
     """An index is ready after a pass that has met twins, once they are told apart."""
-    look = IndexBuilder._pass
+    look = IndexBackfill._pass
     seen: set[GroupId] = set()
 
-    async def once(self: IndexBuilder, replica: Any, evaluation: Any, definition: Any) -> bool:
+    async def once(self: IndexBackfill, replica: Any, evaluation: Any, definition: Any) -> bool:
         if replica.group in seen:
             return True
         seen.add(replica.group)
         return await look(self, replica, evaluation, definition)
 
-    patch.setattr(IndexBuilder, "_pass", once)
+    patch.setattr(IndexBackfill, "_pass", once)
 
 
 def knows_only_its_own_indexes(patch: pytest.MonkeyPatch) -> None:
@@ -189,7 +189,7 @@ def frees_keys_last(patch: pytest.MonkeyPatch) -> None:
     async def nothing(*_: object) -> None:
         return None
 
-    patch.setattr(Settlement, "_free_keys", nothing)
+    patch.setattr(IntentResolver, "_free_keys", nothing)
 
 
 def clears_what_the_leader_has(patch: pytest.MonkeyPatch) -> None:

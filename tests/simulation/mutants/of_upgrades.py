@@ -17,7 +17,7 @@ def upgrades_without_the_absent(patch: pytest.MonkeyPatch) -> None:
     """Members that are down do not count for the cluster version."""
 
     def connected(self: ClusterVersion, members: MemberList) -> list[NodeId]:
-        return [self._acquaintances.own, *self._connected]
+        return [self._member_directory.own, *self._connected]
 
     patch.setattr(ClusterVersion, "_servers", connected)
 

@@ -19,7 +19,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import confirm
 from cluster_core.txn import idempotency
 from cluster_core.txn.executor import Executor, _Begun, _Job
-from cluster_core.txn.idempotency import Remembered
+from cluster_core.txn.idempotency import IdempotencyRecord
 from tests.simulation.mutants.hunt import Everywhere, Mutant, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules.requests import (
@@ -96,7 +96,7 @@ def remembers_requests_later(patch: pytest.MonkeyPatch) -> None:
     def remember(self: Executor, job: _Job) -> None:
         assert job.result is not None
         item, group = job.item, group_of(job.item.partition)
-        entry = Remembered(item.fingerprint, [job.result], job.result.timestamp)
+        entry = IdempotencyRecord(item.fingerprint, [job.result], job.result.timestamp)
         try:
             leading, _ = self._router.leading(group)
             draft = leading.draft()

@@ -13,8 +13,8 @@ from cluster_core.coordinator.read.read_points import Reads
 from cluster_core.graph.parts import Lock, Part, View
 from cluster_core.txn import executor, participant
 from cluster_core.txn.detach import EdgeDeletion
-from cluster_core.txn.resolution import Committed, Settlement
-from cluster_core.txn.two_phase_commit import Transactions
+from cluster_core.txn.resolution import Committed, IntentResolver
+from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 from tests.simulation.harness.broken import BROKEN_RUNS
 from tests.simulation.runs import run
 
@@ -44,7 +44,7 @@ def finding(first: int = 1, **trouble: Any) -> str:
 
 def verdict(seed: int, **trouble: Any) -> str:
     try:
-        run(seed, seconds=4, clients=0, tellers=0, surveyors=4, **trouble)
+        run(seed, seconds=4, clients=0, bank_clients=0, detach_clients=4, **trouble)
     except AssertionError as error:
         return str(error)
     finally:
@@ -58,13 +58,13 @@ def test_nothing_is_found_where_nothing_is_broken() -> None:
 
 def test_intents_that_go_before_the_edges_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """The edges follow, but nothing holds off who looks meanwhile."""
-    delete = Settlement._delete_edges
+    delete = IntentResolver._delete_edges
 
-    async def too_late(self: Settlement, committed: Committed) -> bool:
+    async def too_late(self: IntentResolver, committed: Committed) -> bool:
         self._spawn(delete(self, committed))
         return True
 
-    monkeypatch.setattr(Settlement, "_delete_edges", too_late)
+    monkeypatch.setattr(IntentResolver, "_delete_edges", too_late)
     assert finding()
 
 
@@ -72,17 +72,17 @@ def test_edges_that_go_before_the_record_is_committed_are_found(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """When all are prepared, which one that lost against another transaction may be as well."""
-    prepare = Transactions._prepare
+    prepare = TwoPhaseCommit._prepare
 
-    async def eager(self: Transactions, transactions: Any, deadline: float) -> None:
+    async def eager(self: TwoPhaseCommit, transactions: Any, deadline: float) -> None:
         await prepare(self, transactions, deadline)
         for one in transactions:
             if one.request.detach and one.applied:
                 vertex, now = one.request.detach, self._clock.now()
                 edges = self._deletion.delete_edges(one.home, one.id, vertex, now)
-                self._settlement._spawn(edges)
+                self._resolver._spawn(edges)
 
-    monkeypatch.setattr(Transactions, "_prepare", eager)
+    monkeypatch.setattr(TwoPhaseCommit, "_prepare", eager)
     assert finding()
 
 

@@ -9,8 +9,8 @@ import pytest
 from cluster_core.common.ports import Batch
 from cluster_core.common.types import ReplicaId, Timestamp
 from cluster_core.raft import Raft
-from cluster_core.replication.consistency_check import Comparison, _Verdict
-from cluster_core.replication.mvcc_gc import KeptSieve
+from cluster_core.replication.consistency_check import ConsistencyChecker, _Verdict
+from cluster_core.replication.mvcc_gc import RetainedVersionFilter
 from cluster_core.replication.replica import Replica
 from tests.simulation.harness.broken import BROKEN_RUNS, assert_found
 from tests.simulation.schedules.divergence import (
@@ -27,26 +27,26 @@ pytestmark = [*BROKEN_RUNS, pytest.mark.timeout(120)]
 
 
 def test_a_digest_of_what_may_be_collected_too_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(KeptSieve, "__call__", lambda self, key, value: True)
+    monkeypatch.setattr(RetainedVersionFilter, "__call__", lambda self, key, value: True)
     scenario = partial(play_compared, accused=False, config=COLLECTING)
     assert_found(6, lambda seed: scenario(seed, collect_at_different_times))
 
 
 def test_a_verdict_without_a_quorum_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def arrogant(
-        self: Comparison, replica: Replica, index: int, digests: dict[ReplicaId, bytes]
+        self: ConsistencyChecker, replica: Replica, index: int, digests: dict[ReplicaId, bytes]
     ) -> None:
         for other in sorted(digests):
             if digests[other] != digests.get(replica.id, digests[other]):
                 self._convict(replica, _Verdict(replica.group, other, index))
 
-    monkeypatch.setattr(Comparison, "_judge", arrogant)
+    monkeypatch.setattr(ConsistencyChecker, "_judge", arrogant)
     assert_found(5, lambda seed: play_compared(seed, differ_without_a_quorum))
 
 
 def test_who_differs_and_leads_again_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """As if a restart made it forget, and the others trusted it."""
-    monkeypatch.setattr(Comparison, "load", lambda self, groups: None)
+    monkeypatch.setattr(ConsistencyChecker, "load", lambda self, groups: None)
     monkeypatch.setattr(Raft, "distrust", lambda self: None)
     assert_found(4, lambda seed: play_compared(seed, restart_who_differs))
 

@@ -12,7 +12,11 @@ from cluster_core.catalog import placements
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, NodeId, ReplicaId
 from cluster_core.jobs.rebalance import local_replicas, replica_mover
-from cluster_core.jobs.rebalance.local_replicas import Residence, Resident, read_resident
+from cluster_core.jobs.rebalance.local_replicas import (
+    LocalReplicaRecord,
+    LocalReplicas,
+    read_replica_record,
+)
 from cluster_core.raft import Change, Configuration, leadership
 from cluster_core.raft.membership import changed
 from cluster_core.raft.peers import Peers
@@ -28,7 +32,7 @@ pytestmark = [*BROKEN_RUNS, pytest.mark.operations, pytest.mark.timeout(300)]
 def moving(seed: int) -> Run:
     """A short run in which replicas move while nodes crash."""
     faults = ("move_replicas", "crash")
-    return run(seed, nodes=5, seconds=5, pace=0.3, clients=2, tellers=0, only=faults)
+    return run(seed, nodes=5, seconds=5, pace=0.3, clients=2, bank_clients=0, only=faults)
 
 
 def assert_found(mutant: pytest.MonkeyPatch, seeds: Iterable[int], says: str) -> None:
@@ -74,11 +78,11 @@ def test_a_replica_that_came_back_without_its_votes_is_found(
 ) -> None:
     """And neither its node nor its group remembers that the id was there before."""
 
-    def unremembered(engine: Engine, group: GroupId) -> Resident:
-        return replace(read_resident(engine, group), removed=0)
+    def unremembered(engine: Engine, group: GroupId) -> LocalReplicaRecord:
+        return replace(read_replica_record(engine, group), removed=0)
 
     monkeypatch.setattr(placements, "with_voters", with_old_ids)
-    monkeypatch.setattr(local_replicas, "read_resident", unremembered)
+    monkeypatch.setattr(local_replicas, "read_replica_record", unremembered)
     monkeypatch.setattr(placements, "observed", lambda table, now, _: observed(table, now, 0))
     monkeypatch.setattr(replica_mover, "observed", lambda table, now, _: observed(table, now, 0))
     monkeypatch.setattr(
@@ -109,13 +113,13 @@ def test_a_learner_that_votes_before_it_has_caught_up_is_found(
 
 def test_a_removal_before_the_group_let_go_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """The group goes on counting on a replica that its node has removed."""
-    follow = Residence._follow
+    follow = LocalReplicas._follow
 
-    def hasty(self: Residence, group: GroupId, table: GroupTable) -> bool:
+    def hasty(self: LocalReplicas, group: GroupId, table: GroupTable) -> bool:
         wanted = {one: table.members[one] for one in table.wanted}
         return follow(self, group, replace(table, members=wanted))
 
-    monkeypatch.setattr(Residence, "_follow", hasty)
+    monkeypatch.setattr(LocalReplicas, "_follow", hasty)
     assert_found(monkeypatch, range(5), "which votes")
 
 

@@ -22,7 +22,7 @@ from cluster_core.errors import (
     Unavailable,
 )
 from cluster_core.graph.operations import CreateNode
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.archive.segments import decode_page
 from cluster_core.jobs.backup import copier
@@ -62,7 +62,7 @@ def test_nodes_may_die_at_every_step(step: int) -> None:
 @pytest.mark.operations
 def test_backups_are_whole_through_all_faults() -> None:
     """For more: ``python -m tests.simulation --backups``."""
-    run(2, seconds=8, clients=3, tellers=1, surveyors=1, backups=True)
+    run(2, seconds=8, clients=3, bank_clients=1, detach_clients=1, backups=True)
 
 
 async def two_at_once(world: World) -> None:
@@ -182,7 +182,7 @@ async def pages_are_those_of_backups(world: World) -> None:
             page = await node.ask(partial(page_of, partition=partition, cursor=cursor))
             rows += decode_page(page.packed).rows
             cursor = page.cursor
-    assert rows == await rows_of(Shelf(archive.target), backup)
+    assert rows == await rows_of(BackupRepository(archive.target), backup)
     with pytest.raises(Unavailable, match="settled up to"):
         await node.ask(partial(page_of, partition=0, upto=page.closed << 1))
     with pytest.raises(NotFound):
@@ -311,7 +311,7 @@ def test_a_backup_to_a_target_that_hangs_fails(monkeypatch):
 
     async def scenario(world):
         archive = await Archive(world).open()
-        monkeypatch.setattr(Shelf, "put_page", hang)
+        monkeypatch.setattr(BackupRepository, "put_page", hang)
         await archive.ask()
         async with asyncio.timeout(60):
             await require_reported_failure(archive, "could not write a page within 2 s")

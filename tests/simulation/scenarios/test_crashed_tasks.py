@@ -9,7 +9,7 @@ import pytest
 from cluster_core.common.supervision import STABLE_S
 from cluster_core.jobs.rebalance.rebalancer import Rebalancer
 from cluster_core.server.health import health_of, readiness_of
-from cluster_core.server.lifecycle import Life
+from cluster_core.server.lifecycle import Lifecycle
 from tests.simulation.harness.world import play, simulate
 from tests.simulation.schedules.steps import at_home, create, leading, read, settle, update
 
@@ -101,5 +101,5 @@ def test_a_crash_while_the_cluster_forms_is_reported(monkeypatch):
         (missing,) = readiness_of(world.nodes[0].cluster.observed).missing
         assert "'cluster formation' failed on node1 (Panic)" in missing
 
-    monkeypatch.setattr(Life, "_begin", panic)
+    monkeypatch.setattr(Lifecycle, "_begin", panic)
     assert simulate(1, scenario, nodes=1).failures

@@ -53,7 +53,7 @@ def test_every_read_at_a_damaged_server_is_answered_until_it_is_repaired(seed, n
         node, other = world.nodes[:2]
         group = max(node.cluster.node.host.replicas)
         node.volume.damage(bad_records(group))
-        node.cluster.node.host.warm.begin(group)
+        node.cluster.node.host.record_cache.begin(group)
         reported = set()
         while not node.volume.quarantines or node.volume.has_quarantine:
             assert await read(node, vertices[group]) == [0]
@@ -262,5 +262,7 @@ def test_the_only_copy_stops_serving_and_then_refuses_to_start():
 @pytest.mark.parametrize("seed", range(3))
 def test_clients_see_no_anomaly_while_disks_are_corrupted(seed):
     faults = ("corrupt_disk", "crash", "isolate", "pause")
-    done = run(seed, nodes=3 + 2 * (seed % 2), seconds=8, scribes=1, turnover=True, only=faults)
+    done = run(
+        seed, nodes=3 + 2 * (seed % 2), seconds=8, cypher_clients=1, turnover=True, only=faults
+    )
     assert any(node.volume.quarantines for node in done.world.nodes)

@@ -20,5 +20,7 @@ def test_each_edge_of_a_batch_has_its_own_outcome(name: str) -> None:
 def test_edges_are_there_as_they_were_answered_whatever_fails(
     seed: int, nodes: int, ids: int
 ) -> None:
-    made = run(seed, nodes=nodes, seconds=5, clients=0, tellers=0, weavers=3, ids=ids)
-    assert made.loom.bundled
+    made = run(
+        seed, nodes=nodes, seconds=5, clients=0, bank_clients=0, edge_batch_clients=3, ids=ids
+    )
+    assert made.edge_history.bundled

@@ -106,7 +106,7 @@ def test_a_member_that_names_the_last_of_all_terms_ends_no_group() -> None:
             for other, name in replica.members.items():
                 if name != node.node_id:
                     beat = Heartbeat(group, replica.id, other, (1 << 64) - 1, 0)
-                    node.mesh.send_messages(name, [beat])
+                    node.rpc.send_messages(name, [beat])
 
     async def scenario(world: World) -> None:
         await settle(world)

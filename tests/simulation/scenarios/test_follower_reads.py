@@ -149,8 +149,8 @@ def test_what_is_closed_names_what_every_replica_has_to_have_applied() -> None:
         await create(world.nodes[0], n=1)
         await asyncio.sleep(CLOSED_S)
         node = world.nodes[1].cluster.node
-        partitions = range(node.founding.partition_count)
-        point = node.closed_reads.newest(1, partitions)
+        partitions = range(node.initial_cluster.partition_count)
+        point = node.follower_reads.newest(1, partitions)
         assert point is not None
         assert sorted(point.applied) == list(partitions)
         for partition, index in point.applied.items():

@@ -11,7 +11,7 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import META_GROUP, NodeId
 from cluster_core.raft.messages import Message
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.server.health import replication_lag_ms
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.quiescence import (
@@ -44,27 +44,27 @@ async def rest(world: World) -> None:
 @pytest.fixture
 def raft_messages(monkeypatch: pytest.MonkeyPatch) -> list[Message]:
     said: list[Message] = []
-    send = Mesh.send_messages
+    send = PeerRpc.send_messages
 
-    def note(self: Mesh, peer: NodeId, messages: list[Message]) -> None:
+    def note(self: PeerRpc, peer: NodeId, messages: list[Message]) -> None:
         said.extend(messages)
         send(self, peer, messages)
 
-    monkeypatch.setattr(Mesh, "send_messages", note)
+    monkeypatch.setattr(PeerRpc, "send_messages", note)
     return said
 
 
 @pytest.fixture
-def beats(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, NodeId]]:
+def heartbeats(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, NodeId]]:
     """How many each node has sent to each other one."""
     counted: Counter[tuple[NodeId, NodeId]] = Counter()
-    tell = Mesh.tell
+    tell = PeerRpc.tell
 
-    def count(self: Mesh, peer: NodeId, method: str, body: bytes) -> None:
+    def count(self: PeerRpc, peer: NodeId, method: str, body: bytes) -> None:
         counted[self.node_id, peer] += method == "beat"
         tell(self, peer, method, body)
 
-    monkeypatch.setattr(Mesh, "tell", count)
+    monkeypatch.setattr(PeerRpc, "tell", count)
     return counted
 
 
@@ -151,7 +151,7 @@ def test_a_leader_that_cannot_replicate_loses_what_it_would_write() -> None:
     play(1, write_what_nobody_hears, config=IDLE)
 
 
-def test_nodes_that_share_no_votes_say_less(beats: Counter[tuple[NodeId, NodeId]]) -> None:
+def test_nodes_that_share_no_votes_say_less(heartbeats: Counter[tuple[NodeId, NodeId]]) -> None:
     async def scenario(world: World) -> None:
         await rest(world)
         leaders = {group: leading(world, group) for group in world.groups}
@@ -161,13 +161,13 @@ def test_nodes_that_share_no_votes_say_less(beats: Counter[tuple[NodeId, NodeId]
             for voter in replica.raft.voters
         }
         near |= {(other, one) for one, other in near}
-        beats.clear()
+        heartbeats.clear()
         await asyncio.sleep(3)
         for one in world.nodes:
             for other in world.nodes:
                 if one is not other:
                     expected = 30 if (one.name, other.name) in near else 10
-                    assert abs(beats[one.name, other.name] - expected) <= 1
+                    assert abs(heartbeats[one.name, other.name] - expected) <= 1
         assert len(near) < len(world.nodes) ** 2
 
     play(1, scenario, config=IDLE, nodes=9)
@@ -199,7 +199,7 @@ def test_who_sends_no_beats_is_told_what_is_closed_and_follows_heartbeats() -> N
             node = cluster.node
             node.host.on_tick = lambda: None
             node.host.wake_all()
-            del node.mesh._prompt["beat"]
+            del node.rpc._prompt["beat"]
 
         leaders = {group: leading(world, group) for group in world.groups}
         await old.ask(forget)

@@ -205,7 +205,7 @@ def test_of_a_disk_and_its_copy_only_one_runs() -> None:
             old.start()
             await asyncio.sleep(3)
             for other in others:
-                assert other.cluster.node.acquaintances.address_of(moved.name) == moved.address
+                assert other.cluster.node.member_directory.address_of(moved.name) == moved.address
                 assert moved.name in other.cluster.node.peers_up
             with pytest.raises(Refused, match="a copy of it: only one of the two may run"):
                 greet(old, others[0])
@@ -218,7 +218,7 @@ def test_of_a_disk_and_its_copy_only_one_runs() -> None:
 
 def greet(node: SimNode, other: SimNode) -> None:
     """``node`` says hello there."""
-    other.cluster.life.on_hello(node.cluster.node.acquaintances.hello())
+    other.cluster.lifecycle.on_hello(node.cluster.node.member_directory.hello())
 
 
 def applied(node: SimNode) -> list[Member]:
@@ -267,4 +267,4 @@ def test_who_is_stopped_while_it_hears_of_its_removal_stops_whole() -> None:
 
 @pytest.mark.parametrize("seed", range(2))
 def test_members_come_and_go_among_all_other_faults(seed: int) -> None:
-    run(seed, seconds=8, clients=3, tellers=1, turnover=True)
+    run(seed, seconds=8, clients=3, bank_clients=1, turnover=True)

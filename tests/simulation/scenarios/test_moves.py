@@ -13,7 +13,7 @@ from cluster_core.common.ports import RAFT
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound
 from cluster_core.graph.events import ClusterEvent
-from cluster_core.jobs.rebalance.local_replicas import Resident, read_resident
+from cluster_core.jobs.rebalance.local_replicas import LocalReplicaRecord, read_replica_record
 from cluster_core.replication.snapshots.staging import Manifest
 from cluster_core.storage import keys
 from cluster_core.topology.membership.members import Member
@@ -52,8 +52,8 @@ def test_a_replica_moves_and_nothing_of_it_stays_behind() -> None:
         assert replica_of(target, GROUP).id == 4
         assert replica_of(target, GROUP).room == "enough"
         assert GROUP not in source.cluster.node.host.replicas
-        resident = read_resident(source.engine, GROUP)
-        assert (resident.here, resident.removed) == (0, 1)
+        replica_record = read_replica_record(source.engine, GROUP)
+        assert (replica_record.here, replica_record.removed) == (0, 1)
         for number, node in enumerate(world.nodes):
             assert await count(node) == VERTICES + number
             await create(node, n=VERTICES)
@@ -121,7 +121,7 @@ def test_a_replica_that_moved_here_stays_while_the_partition_table_is_made_anew(
         assert is_replacing()
         await asyncio.sleep(2)
         assert not is_replacing()
-        assert read_resident(target.engine, GROUP) == Resident(here=4)
+        assert read_replica_record(target.engine, GROUP) == LocalReplicaRecord(here=4)
         assert await count(target) == VERTICES
 
     play(1, scenario, nodes=5)
@@ -205,5 +205,5 @@ def test_what_cannot_be_is_refused() -> None:
 def test_promises_hold_while_replicas_move(seed: int) -> None:
     """Moves under faults; the runs of the campaign have all of them."""
     faults = ("crash", "crash_all", "isolate", "lose_frames", "move_replicas", "prefer_leader")
-    made = run(seed, nodes=5, seconds=8, pace=0.3, clients=4, tellers=1, only=faults)
+    made = run(seed, nodes=5, seconds=8, pace=0.3, clients=4, bank_clients=1, only=faults)
     assert made.configurations > 0

@@ -30,4 +30,4 @@ def test_who_finds_no_free_name_may_try_again() -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_cluster_in_which_most_names_are_taken_keeps_its_promises(seed: int) -> None:
-    run(seed, seconds=4, ids=600, surveyors=seed)
+    run(seed, seconds=4, ids=600, detach_clients=seed)

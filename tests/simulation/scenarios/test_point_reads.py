@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.simulation.harness.point_reads import Promptly
+from tests.simulation.harness.point_reads import PointReader
 from tests.simulation.mutants.hunt import Everywhere, Whole
 from tests.simulation.runs import Plan
 from tests.simulation.schedules import strict_reads
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.simulation
     "seed", [0, *map(partial(pytest.param, marks=pytest.mark.operations), range(1, 4))]
 )
 def test_they_are_linearizable_through_all_faults(seed: int) -> None:
-    assert Promptly(Whole(Plan(seconds=3)))(seed) > 20
+    assert PointReader(Whole(Plan(seconds=3)))(seed) > 20
 
 
 @pytest.mark.parametrize(
@@ -32,4 +32,4 @@ def test_they_are_linearizable_through_all_faults(seed: int) -> None:
     ids=lambda scenario: scenario.live.__name__,
 )
 def test_they_keep_the_rules_of_strict_reads(scenario: Everywhere) -> None:
-    Promptly(scenario)(0)
+    PointReader(scenario)(0)

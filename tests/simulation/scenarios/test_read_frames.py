@@ -10,7 +10,7 @@ from typing import Any, Final
 import pytest
 
 from cluster_core.common.types import NodeId
-from cluster_core.replication.rpc import Mesh
+from cluster_core.replication.rpc import PeerRpc
 from cluster_core.scan.plan import Count
 from tests.simulation.harness.world import World, play
 from tests.simulation.schedules.steps import (
@@ -37,14 +37,14 @@ QUIET: Final = replace(IDLE, partition_count=1)
 def asked(monkeypatch: pytest.MonkeyPatch) -> Counter[tuple[NodeId, str, NodeId]]:
     """How often who has asked whom what, for reads."""
     counted: Counter[tuple[NodeId, str, NodeId]] = Counter()
-    send = Mesh._send_request
+    send = PeerRpc._send_request
 
-    def count(self: Mesh, peer: NodeId, request_id: int, method: str, *of_it: Any) -> None:
+    def count(self: PeerRpc, peer: NodeId, request_id: int, method: str, *of_it: Any) -> None:
         if method in ROUNDS:
             counted[self.node_id, method, peer] += 1
         send(self, peer, request_id, method, *of_it)
 
-    monkeypatch.setattr(Mesh, "_send_request", count)
+    monkeypatch.setattr(PeerRpc, "_send_request", count)
     return counted
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.types import NodeId
-from cluster_core.coordinator.read.read_index import Moments
+from cluster_core.coordinator.read.read_index import ReadIndexBatcher
 from cluster_core.errors import Unavailable
 from cluster_core.replication import confirmed_leaders
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
@@ -65,17 +65,17 @@ def test_a_read_waits_for_what_its_leader_promised_to_a_snapshot() -> None:
 
 
 def test_readers_of_one_moment_share_a_round(monkeypatch: pytest.MonkeyPatch) -> None:
-    begun: list[Moments] = []
-    begin = Moments._begin
+    begun: list[ReadIndexBatcher] = []
+    begin = ReadIndexBatcher._begin
 
-    def counted(self: Moments) -> None:
+    def counted(self: ReadIndexBatcher) -> None:
         begun.append(self)
         begin(self)
 
     async def scenario(world: World) -> None:
         vertices = (await at_home(world)).values()
 
-        monkeypatch.setattr(Moments, "_begin", counted)
+        monkeypatch.setattr(ReadIndexBatcher, "_begin", counted)
         found = await asyncio.gather(*(read(world.nodes[0], vertex) for vertex in vertices))
         assert found == [[0]] * len(vertices)
         assert len(begun) == 1
@@ -155,18 +155,18 @@ def test_an_answer_that_cannot_be_read_counts_as_none(method: str) -> None:
         (group, vertex), (_, other), *_ = (await at_home(world)).items()
         leader, _ = leading(world, group)
         reader = next(node for node in world.nodes if node is not leader)
-        mesh = leader.cluster.node.mesh
-        serve = mesh._prompt[method]
+        rpc = leader.cluster.node.rpc
+        serve = rpc._prompt[method]
 
         def garble_one(peer: NodeId, request_id: int, body: bytes) -> None:
-            mesh._prompt[method] = serve
-            mesh.reply(peer, request_id, b"\xc1")
+            rpc._prompt[method] = serve
+            rpc.reply(peer, request_id, b"\xc1")
 
-        mesh._prompt[method] = garble_one
+        rpc._prompt[method] = garble_one
         began = world.loop.time()
         vertices = [vertex] if method == "moments" else [vertex, other]
         assert await read(reader, *vertices) == [0] * len(vertices)
-        assert mesh._prompt[method] is serve
+        assert rpc._prompt[method] is serve
         assert world.loop.time() - began < 0.2, "it was waited for"
 
     play(1, scenario)

@@ -9,7 +9,7 @@ import pytest
 
 from cluster_core.storage import keys
 from cluster_core.txn.recovery import Recovery
-from cluster_core.txn.resolution import Settlement
+from cluster_core.txn.resolution import IntentResolver
 from tests.held import hold_back
 from tests.simulation.harness.world import SimNode, World, play
 from tests.simulation.schedules.steps import (
@@ -28,7 +28,7 @@ BUSY_S = 4.0
 
 def settle_when_told(monkeypatch: pytest.MonkeyPatch) -> asyncio.Event:
     """What follows a decision waits, wherever that is, as where there is a lot to do."""
-    return hold_back(monkeypatch, Settlement, "_finish")
+    return hold_back(monkeypatch, IntentResolver, "_finish")
 
 
 def count_recoveries(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:

@@ -50,22 +50,22 @@ def test_an_answer_to_a_process_that_is_gone_is_not_taken_for_another_one() -> N
         await settle(world)
         asker, server = world.nodes[0], world.nodes[1]
         early, late = Waiting(b"early"), Waiting(b"late")
-        server.cluster.node.mesh.handle("early", early)
-        server.cluster.node.mesh.handle("late", late)
+        server.cluster.node.rpc.handle("early", early)
+        server.cluster.node.rpc.handle("late", late)
 
         async def ask_early(cluster: KotobaCluster) -> bytes:
-            return await cluster.node.mesh.request(server.name, "early", b"", deadline=within(60))
+            return await cluster.node.rpc.request(server.name, "early", b"", deadline=within(60))
 
         async def ask_late(cluster: KotobaCluster) -> bytes:
-            mesh = cluster.node.mesh
-            while mesh.last_request < number - 1:
-                mesh.expect(server.name, deadline=within(60))  # as other requests would
-            return await mesh.request(server.name, "late", b"", deadline=within(60))
+            rpc = cluster.node.rpc
+            while rpc.last_request < number - 1:
+                rpc.expect(server.name, deadline=within(60))  # as other requests would
+            return await rpc.request(server.name, "late", b"", deadline=within(60))
 
         await asyncio.sleep(3)
         asked = asyncio.ensure_future(asker.ask(ask_early))
         await early.began.wait()
-        number = asker.cluster.node.mesh.last_request
+        number = asker.cluster.node.rpc.last_request
         await asker.crash()
         await asyncio.gather(asked, return_exceptions=True)
         await settle(world)
@@ -102,7 +102,7 @@ def test_whoever_looks_for_a_leader_among_nodes_that_stand_still_gives_up_in_tim
 
 def garble_one(node: SimNode, method: str) -> None:
     """Nobody can read its next answer to such a request, which it has executed."""
-    handlers = node.cluster.node.mesh._handlers
+    handlers = node.cluster.node.rpc._handlers
     serve = handlers[method]
 
     async def garbled(peer: NodeId, body: bytes) -> bytes:

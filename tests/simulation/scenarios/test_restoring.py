@@ -15,7 +15,7 @@ from cluster_core.common.hlc import first_of_ms
 from cluster_core.errors import AlreadyExists, BackupDamaged, InvalidRequest, NotFound
 from cluster_core.graph.blocks import first_node_block
 from cluster_core.jobs.archive.manifests import ArchivedKey
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.ingest import external_sort, sst_builder
 from tests.cluster_core.jobs.archive.examples import created
@@ -184,7 +184,7 @@ def test_a_full_backup_that_is_finished_meanwhile_does_not_bring_back_what_was_d
         hidden = {name: content.pop(name) for name in [*content] if "increment/bafy" in name}
         await begin(node)
         await come_to(world, "damaged")
-        await past.back_up(Shelf(world.target), [end])
+        await past.back_up(BackupRepository(world.target), [end])
         await node.crash()
         content.update(hidden)
         world.start_all()
@@ -199,7 +199,9 @@ def test_a_manifest_does_not_fill_the_log_of_the_meta_group() -> None:
         await settle(world)
         node = world.nodes[0]
         keys = [ArchivedKey("k" * 64, "admin", "0" * 64, "2020-01-01T00:00:00Z")] * 9_000
-        await shelve(Shelf(world.target), None, first_of_ms(node.clock.wall_ms()), [], *keys)
+        await shelve(
+            BackupRepository(world.target), None, first_of_ms(node.clock.wall_ms()), [], *keys
+        )
         with pytest.raises(BackupDamaged, match="more indexes or API keys"):
             await begin(node, with_keys=True)
 
@@ -213,7 +215,7 @@ def test_a_unique_index_with_twins_is_conflicted_as_it_was() -> None:
         at = first_of_ms(node.clock.wall_ms())
         blocks = [first_node_block(["Thing"], {"key": 1}, bytes([n]) * 16) for n in (1, 2)]
         twins: list[Row] = [created(block, at) for block in blocks]
-        await shelve(Shelf(world.target), None, at, twins)
+        await shelve(BackupRepository(world.target), None, at, twins)
         await begin(node)
         await come_to(world, "done")
         await asyncio.sleep(2)

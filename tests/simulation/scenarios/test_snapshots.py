@@ -12,7 +12,7 @@ import pytest
 from cluster_core.common.config import ReplicationConfig
 from cluster_core.common.types import NodeId
 from cluster_core.replication.snapshots import SNAPSHOT
-from cluster_core.server.lifecycle import Life
+from cluster_core.server.lifecycle import Lifecycle
 from tests.simulation.schedules.steps import set_links, settle
 from tests.simulation.schedules.transfers import (
     CONFIG,
@@ -89,10 +89,10 @@ def test_an_answer_of_a_receiver_that_cannot_be_read_ends_one_attempt(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     garbled: list[str] = []
-    on_call = Life.on_call
+    on_call = Lifecycle.on_call
 
     async def garble_one(
-        self: Life, method: str, body: bytes, *, certified: NodeId | None = None
+        self: Lifecycle, method: str, body: bytes, *, certified: NodeId | None = None
     ) -> bytes:
         answer = await on_call(self, method, body, certified=certified)
         if method != SNAPSHOT or garbled:
@@ -105,5 +105,5 @@ def test_an_answer_of_a_receiver_that_cannot_be_read_ends_one_attempt(
         await trial.comes_level()
         assert garbled == [trial.away.name]
 
-    monkeypatch.setattr(Life, "on_call", garble_one)
+    monkeypatch.setattr(Lifecycle, "on_call", garble_one)
     play_trial(1, scenario)

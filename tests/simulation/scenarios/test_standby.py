@@ -13,15 +13,15 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, ReadOnly, Unavailable
 from cluster_core.graph.operations import BatchOperation, CreateNode, UpdateNode
-from cluster_core.jobs.archive.repository import Shelf
-from cluster_core.jobs.ingest.segment_loader import Pages
+from cluster_core.jobs.archive.repository import BackupRepository
+from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.standby import protocol
 from cluster_core.scan.plan import Get
 from tests.simulation.harness.pair import Pair, in_pair
 from tests.simulation.harness.world import SIM_CONFIG, World, play
 from tests.simulation.schedules import sources, standby
 from tests.simulation.schedules.backups import Archive, answers_in
-from tests.simulation.schedules.standby import caught_up, come_to, insist, tie_of
+from tests.simulation.schedules.standby import caught_up, come_to, insist, standby_state_of
 from tests.simulation.schedules.steps import ask, create, execute, read, settle, update
 
 pytestmark = pytest.mark.simulation
@@ -131,7 +131,7 @@ def test_an_increment_of_a_follower_has_the_requests_of_its_source() -> None:
         made = await execute(pair.first.nodes[0], CreateNode(), idempotency_key="k")
         await asyncio.sleep(0.5)  # the clocks differ
         await archive.back_up()
-        increment = (await Shelf(archive.target).catalogue()).backups[1]
+        increment = (await BackupRepository(archive.target).catalogue()).backups[1]
         assert await answers_in(archive.target, increment) == [[made]]
 
     play(0, in_pair(scenario), nodes=1)
@@ -148,10 +148,10 @@ def test_a_first_copy_that_does_not_get_on_pins_nothing_for_ever(
         await settle(pair.second)
         await insist(pair.second, lambda cluster: cluster.follow(pair.to_first.addresses[0]))
         await asyncio.sleep(8)
-        assert "disks are full" in tie_of(pair.second).problem
+        assert "disks are full" in standby_state_of(pair.second).problem
         assert not await pair.first.nodes[0].ask(KotobaCluster.pins)
 
-    monkeypatch.setattr(Pages, "load", load)
+    monkeypatch.setattr(SegmentLoader, "load", load)
     monkeypatch.setattr(protocol, "RENEW_EVERY_S", 1.0)
     config = replace(SIM_CONFIG, backup=replace(SIM_CONFIG.backup, lease_ms=4_000))
     play(0, in_pair(scenario), nodes=1, config=config)
@@ -180,7 +180,7 @@ def test_keys_and_the_answers_of_batches_follow() -> None:
         await come_to(pair.second, "open")
         again = await follower.ask(lambda one: one.execute_batch(batch, idempotency_key="k"))
         assert again == first
-        assert tie_of(pair.first).state == "open", "one that was stopped fences nobody"
+        assert standby_state_of(pair.first).state == "open", "one that was stopped fences nobody"
         assert not await source.ask(KotobaCluster.pins)
 
     play(0, in_pair(scenario))

@@ -26,5 +26,5 @@ def test_a_statement_is_committed_only_while_its_premises_hold(name: str) -> Non
 
 
 def test_statements_are_strictly_serializable_whatever_fails() -> None:
-    desk = run(0, seconds=3, clients=0, tellers=0, scribes=4).desk
-    assert len(desk.happened) > 20
+    cypher_history = run(0, seconds=3, clients=0, bank_clients=0, cypher_clients=4).cypher_history
+    assert len(cypher_history.happened) > 20

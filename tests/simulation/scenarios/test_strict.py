@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from cluster_core.common.types import Timestamp
-from cluster_core.replication.ack_barrier import Holds, Reader
+from cluster_core.replication.ack_barrier import AckBarrier, Reader
 from tests.simulation.strict import run_strict
 
 pytestmark = [
@@ -44,24 +44,24 @@ def test_snapshots_respect_real_time(seed: int) -> None:
 
 
 def test_answers_that_are_not_held_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    def at_once(_: Holds, future: asyncio.Future[Timestamp], timestamp: Timestamp) -> None:
+    def at_once(_: AckBarrier, future: asyncio.Future[Timestamp], timestamp: Timestamp) -> None:
         if not future.done():
             future.set_result(timestamp)
 
-    monkeypatch.setattr(Holds, "answer", at_once)
+    monkeypatch.setattr(AckBarrier, "answer", at_once)
     assert found_within(range(4, 14))
 
 
 def test_holds_that_end_early_and_unnoticed_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    begin, end = Holds.begin, Holds.end
+    begin, end = AckBarrier.begin, AckBarrier.end
 
-    def shortly(holds: Holds, reader: Reader, timestamp: Timestamp, _: float) -> bool:
+    def shortly(holds: AckBarrier, reader: Reader, timestamp: Timestamp, _: float) -> bool:
         return begin(holds, reader, timestamp, 0.001)
 
-    def pretend(holds: Holds, reader: Reader) -> bool:
+    def pretend(holds: AckBarrier, reader: Reader) -> bool:
         end(holds, reader)
         return True
 
-    monkeypatch.setattr(Holds, "begin", shortly)
-    monkeypatch.setattr(Holds, "end", pretend)
+    monkeypatch.setattr(AckBarrier, "begin", shortly)
+    monkeypatch.setattr(AckBarrier, "end", pretend)
     assert found_within(range(20))

@@ -282,7 +282,7 @@ def test_transactions_in_every_order_of_their_operations_do_not_block_each_other
 
 
 def test_the_bank_without_faults() -> None:
-    made = run(3, seconds=5, clients=0, tellers=4, chaos=False)
+    made = run(3, seconds=5, clients=0, bank_clients=4, chaos=False)
     transactions = made.bank.transactions
     assert sum(1 for one in transactions if one.writes and not one.failed) > 50
     assert all(one.returned is not None for one in transactions)
@@ -291,4 +291,4 @@ def test_the_bank_without_faults() -> None:
 @pytest.mark.parametrize("seed", range(200, 204))
 @pytest.mark.operations
 def test_the_bank_through_faults(seed: int) -> None:
-    run(seed, seconds=8, clients=0, tellers=5)
+    run(seed, seconds=8, clients=0, bank_clients=5)

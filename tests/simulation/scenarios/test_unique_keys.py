@@ -59,4 +59,4 @@ def test_the_key_of_a_hub_is_free_before_its_edges_are_gone() -> None:
 
 @pytest.mark.parametrize("seed", range(2))
 def test_each_name_has_one_owner_whatever_fails(seed: int) -> None:
-    run(seed, seconds=5, clients=0, tellers=0, registrars=4)
+    run(seed, seconds=5, clients=0, bank_clients=0, unique_key_clients=4)

@@ -20,7 +20,7 @@ from cluster_core.graph.operations import CreateEdge, DeleteNode, OperationResul
 from cluster_core.graph.records import VERTEX, record_kind
 from cluster_core.jobs.archive.manifests import Manifest
 from cluster_core.jobs.archive.memory import MemoryTarget
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import decode_remembered
 from tests.cluster_core.jobs.archive.examples import shelve
@@ -365,7 +365,7 @@ async def a_base_is_deleted(world: World) -> None:
     archive = await Archive(world).open()
     await archive.back_up()
     await archive.back_up()
-    await Shelf(archive.target).remove((await archive.compare())[0].span.folder)
+    await BackupRepository(archive.target).remove((await archive.compare())[0].span.folder)
     assert (await archive.back_up()).kind == "full", "an increment builds on nothing"
 
 
@@ -374,7 +374,7 @@ async def a_restore_comes_between(world: World) -> None:
     await settle(world, AT_HOME_S)
     archive, node = Archive(world), world.nodes[0]
     await archive.back_up()
-    await shelve(Shelf(archive.target), None, 10, [vertex_row("Ada", 1)])
+    await shelve(BackupRepository(archive.target), None, 10, [vertex_row("Ada", 1)])
     await node.ask(lambda cluster: cluster.restore(archive.target.url, cluster="c1"))
     with pytest.raises(Unavailable, match="being restored"):
         await archive.ask()
@@ -414,7 +414,7 @@ async def a_pin_is_away_for_a_while(world: World) -> None:
 
 
 async def answers_in(target: MemoryTarget, backup: Manifest) -> list[list[OperationResult]]:
-    pages = [await Shelf(target).page(backup.span, name) for name in backup.pages]
+    pages = [await BackupRepository(target).page(backup.span, name) for name in backup.pages]
     entries = [decode_remembered(key.entry) for page in pages for key in page.keys]
     return [one.results for one in entries if one.results]
 
@@ -425,7 +425,7 @@ async def the_disks_fill_under_a_detach(world: World) -> None:
     hub = (await create(node)).digest
     for vertex in archive.vertices[:4]:
         await execute(node, CreateEdge("TO", hub, vertex))
-    held = [HeldUp(one.cluster.node._settlement._deletion, "delete_edges") for one in world.nodes]
+    held = [HeldUp(one.cluster.node._resolver._deletion, "delete_edges") for one in world.nodes]
     deleting = asyncio.ensure_future(execute(node, DeleteNode(hub, detach=True)))
     await asyncio.sleep(0.2)
     for one in world.nodes:

@@ -53,7 +53,7 @@ async def change_what_was_read(world: World) -> None:
     await all_see(1, 1)
     await execute(node, DeleteNode(hub, detach=True))
     await all_see(1, 0)
-    assert all(one.cluster.node.host.warm.hits for one in world.nodes)
+    assert all(one.cluster.node.host.record_cache.hits for one in world.nodes)
     await at_rest(world, watch, History())
 
 

@@ -19,7 +19,13 @@ from cluster_core.common.ports import DATA
 from cluster_core.common.types import META_GROUP, Digest, GroupId, NodeName, group_of
 from cluster_core.errors import KotobaError
 from cluster_core.graph.operations import CreateEdge, UpdateNode
-from cluster_core.jobs.disaster_recovery import Refounding, Remains, inspect, plan, rewrite
+from cluster_core.jobs.disaster_recovery import (
+    RecoveryPlan,
+    StoreInspection,
+    inspect,
+    plan,
+    rewrite,
+)
 from cluster_core.replication.mvcc_gc import VERSIONED
 from cluster_core.storage import MemoryEngine, keys
 from tests.simulation.checks.watch import Watch
@@ -115,9 +121,9 @@ async def lose_a_partition(world: World) -> None:
         await node.crash()
     for node in lost:
         world.give_up(node)
-    refounding = await refound(world, left)
-    heir = named(world, refounding.partitions[whole - 1].node)
-    assert refounding.partitions[whole - 1].loss == "nothing"
+    recovery_plan = await refound(world, left)
+    heir = named(world, recovery_plan.partitions[whole - 1].node)
+    assert recovery_plan.partitions[whole - 1].loss == "nothing"
     watch = Watch(world)
     others = [node for node in left if node is not heir]
     for node in others:
@@ -138,28 +144,28 @@ def _has_learner(world: World, group: GroupId) -> bool:
     return bool(replica.raft.applied_configuration.learners)
 
 
-async def refound(world: World, survivors: Sequence[SimNode]) -> Refounding:
+async def refound(world: World, survivors: Sequence[SimNode]) -> RecoveryPlan:
     """What an operator does on machines that are off. Files travel from one to the other, and the
     power may fail once more."""
     remains = []
     for node in survivors:
         engine = MemoryEngine(node.disk)
         found = msgspec.json.encode(await inspect(engine, first_of_ms(node.clock.wall_ms())))
-        remains.append(msgspec.json.decode(found, type=Remains))
+        remains.append(msgspec.json.decode(found, type=StoreInspection))
         engine.close()
     file = msgspec.json.encode(plan(remains))
-    refounding = msgspec.json.decode(file, type=Refounding)
+    recovery_plan = msgspec.json.decode(file, type=RecoveryPlan)
     for node in survivors:
         engine = MemoryEngine(node.disk)
         with suppress(TimeoutError):
             async with asyncio.timeout(world.random.choice((0.000_1, 1))):
-                await rewrite(engine, refounding)
+                await rewrite(engine, recovery_plan)
         engine.crash(world.random)
         engine = MemoryEngine(node.disk)
-        await rewrite(engine, refounding)
+        await rewrite(engine, recovery_plan)
         engine.close()
         world.note(f"{node.name} founds another cluster")
-    return refounding
+    return recovery_plan
 
 
 async def _change_all_that_was_founded(world: World) -> None:
@@ -218,7 +224,7 @@ def _is_whole(world: World) -> bool:
 
 def _is_mended(world: World) -> bool:
     return all(
-        node.cluster.node.mending.is_done(replica)
+        node.cluster.node.edge_repair.is_done(replica)
         for node in world.nodes
         for group, replica in node.cluster.node.host.replicas.items()
         if group != META_GROUP

@@ -17,7 +17,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import group_of, partition_of
 from cluster_core.storage import keys
-from cluster_core.txn.resolution import Settlement
+from cluster_core.txn.resolution import IntentResolver
 from tests.held import hold_back
 from tests.simulation.checks.watch import Watch
 from tests.simulation.clients.workload import Client, History
@@ -91,7 +91,7 @@ def damage(node: SimNode, what: Damage) -> None:
         batch.put(DATA, key, value)
     node.engine.write(batch)
     if node.founded is not None:  # else its memory would hide the damage from readers
-        node.founded.host.warm.forget(GROUP, [key])
+        node.founded.host.record_cache.forget(GROUP, [key])
 
 
 def serves(node: SimNode) -> bool:
@@ -155,7 +155,7 @@ async def lack_an_intent(world: World) -> None:
     victim = followers(world)[0]
     replica = replica_of(victim, GROUP)
     with pytest.MonkeyPatch.context() as patch:
-        told = hold_back(patch, Settlement, "_finish")
+        told = hold_back(patch, IntentResolver, "_finish")
         home, _ = leading(world, group_of(partition_of(vertices[-1], len(vertices))))
         writing = write(home, *reversed(vertices))
         await world.until(lambda: bool(replica.intents), 5, "it is prepared", every=0.001)

@@ -67,7 +67,7 @@ PATIENCE_S: Final = 20.0
 
 def serves(node: SimNode) -> bool:
     """Whether it is a member, and has arrived."""
-    return node.founded is not None and node.founded.arrival.trouble is None
+    return node.founded is not None and node.founded.join_progress.trouble is None
 
 
 def knows(node: SimNode, name: str) -> bool:

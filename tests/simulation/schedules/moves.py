@@ -178,10 +178,10 @@ async def report_by_an_old_table(world: World) -> None:
     group counts on, and its node would remove it."""
     watch = Watch(world)
     cast = await _cast(world)
-    group, mesh = cast.group, cast.first.cluster.node.mesh
+    group, rpc = cast.group, cast.first.cluster.node.rpc
     way = (cast.first.address, cast.meta.address)
     reported: asyncio.Future[None] = world.loop.create_future()
-    request = mesh.request
+    request = rpc.request
 
     async def delayed(peer: NodeId, method: str, body: bytes, *, deadline: float) -> bytes:
         if method == "placement.sight" and not reported.done():
@@ -189,7 +189,7 @@ async def report_by_an_old_table(world: World) -> None:
             reported.set_result(None)
         return await request(peer, method, body, deadline=deadline)
 
-    mesh.request = delayed  # type: ignore[method-assign]
+    rpc.request = delayed  # type: ignore[method-assign]
     await cast.want_and_take_back()
     await reported
     await hand_over(world, group, cast.second)

@@ -19,9 +19,9 @@ from cluster_core.graph.blocks import (
 )
 from cluster_core.graph.records import VERTEX
 from cluster_core.jobs.archive.manifests import ArchivedIndex, ArchivedKey, Manifest, Span
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, content_of, hash_of, home_of, sum_of
-from cluster_core.jobs.archive.segments import Page, encode_page
+from cluster_core.jobs.archive.segments import Segment, encode_page
 from tests.cluster_core.jobs.archive.examples import created, deleted
 
 __all__ = ["INDEXES", "PARTITIONS", "Past", "shelve"]
@@ -48,13 +48,15 @@ class Past:
         newest = {row.entity: row for row in self.rows if row.written <= at}
         return {entity: row for entity, row in newest.items() if row.version is not None}
 
-    async def back_up(self, shelf: Shelf, ends: Sequence[Timestamp]) -> list[Manifest]:
+    async def back_up(
+        self, repository: BackupRepository, ends: Sequence[Timestamp]
+    ) -> list[Manifest]:
         """A full backup at the first of ``ends``, and an increment to each of the others."""
         full = [replace(row, replaced=None) for row in self.graph(ends[0]).values()]
-        backups = [await shelve(shelf, None, ends[0], full)]
+        backups = [await shelve(repository, None, ends[0], full)]
         for after, upto in pairwise(ends):
             rows = [row for row in self.rows if after < row.written <= upto]
-            backups.append(await shelve(shelf, after, upto, rows))
+            backups.append(await shelve(repository, after, upto, rows))
         return backups
 
     def _change(self, at: Timestamp) -> None:
@@ -101,7 +103,11 @@ class Past:
 
 
 async def shelve(
-    shelf: Shelf, after: Timestamp | None, upto: Timestamp, rows: Sequence[Row], *keys: ArchivedKey
+    repository: BackupRepository,
+    after: Timestamp | None,
+    upto: Timestamp,
+    rows: Sequence[Row],
+    *keys: ArchivedKey,
 ) -> Manifest:
     """A backup of ``rows``, in small pages."""
     span = Span("past", after, upto)
@@ -110,7 +116,7 @@ async def shelve(
         ends = row.ends if row.version is None else content_of(row).ends
         homes[home_of(row.entity, ends, PARTITIONS)].append(row)
     pages = dict(
-        encode_page(Page(some[at : at + PAGE_ROWS]))
+        encode_page(Segment(some[at : at + PAGE_ROWS]))
         for some in homes
         for at in range(0, len(some), PAGE_ROWS)
     )
@@ -123,8 +129,8 @@ async def shelve(
         indexes=INDEXES,
         api_keys=keys,
     )
-    await shelf.begin(span)
+    await repository.begin(span)
     for name, packed in pages.items():
-        await shelf.put_page(span, name, packed)
-    await shelf.finish(manifest)
+        await repository.put_page(span, name, packed)
+    await repository.finish(manifest)
     return manifest

@@ -31,9 +31,9 @@ from cluster_core.graph.entities import Edge, Vertex
 from cluster_core.graph.events import Change
 from cluster_core.graph.operations import DeleteEdge
 from cluster_core.jobs.archive.manifests import ArchivedKey, encode_manifest
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, content_of, sum_of_digests
-from cluster_core.jobs.archive.segments import Page, encode_page
+from cluster_core.jobs.archive.segments import Segment, encode_page
 from cluster_core.jobs.ingest import external_sort, sst_builder
 from cluster_core.jobs.ingest.external_sort import STRETCHES
 from cluster_core.jobs.ingest.job import JOB, Job, decode_job
@@ -105,7 +105,7 @@ async def backed_up(world: World, *, ago_ms: int = 10_000) -> Past:
     """The nodes are ready, and the target has a full backup and two increments."""
     await settle(world, AT_HOME_S)
     past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - ago_ms))
-    await past.back_up(Shelf(world.target), past.times[29::30])
+    await past.back_up(BackupRepository(world.target), past.times[29::30])
     return past
 
 
@@ -258,8 +258,8 @@ async def bring_a_page_late(world: World) -> None:
     await world.until(lambda: not driver.cluster.node.indexes.known(), 10, "its indexes are gone")
     await driver.ask(lambda cluster: cluster.begin_load("next"))
     await come_to(world, "loading")
-    (backup, *_) = (await Shelf(world.target).catalogue()).backups
-    page = await Shelf(world.target).page(backup.span, backup.pages[0])
+    (backup, *_) = (await BackupRepository(world.target).catalogue()).backups
+    page = await BackupRepository(world.target).page(backup.span, backup.pages[0])
     with suppress(KotobaError):
         await slow.ask(
             lambda cluster: cluster.node.restores.pages.load(
@@ -292,7 +292,7 @@ async def _insist(
 
 
 async def _send(world: World, name: str, rows: list[Row]) -> None:
-    await _insist(world, lambda cluster: cluster.load_page(name, encode_page(Page(rows))[1]))
+    await _insist(world, lambda cluster: cluster.load_page(name, encode_page(Segment(rows))[1]))
 
 
 def _sum(rows: list[Row]) -> int:
@@ -341,7 +341,7 @@ async def crash_with_gathered_keys(world: World) -> None:
 async def give_up_with_gathered_keys(world: World) -> None:
     """Keys wait at a leader until their load was given up, and another has begun."""
     await settle(world, AT_HOME_S)
-    page = encode_page(Page(await _begin_load(world, "first")))[1]
+    page = encode_page(Segment(await _begin_load(world, "first")))[1]
     leader, held = _hold_gathered_keys(world)
     sending = asyncio.ensure_future(leader.ask(lambda cluster: cluster.load_page("first", page)))
     await held.begun()
@@ -411,7 +411,7 @@ async def move_under_a_parcel(world: World) -> None:
     leader, _ = leading(world, group_of(0))
     sender = next(node for node in world.nodes if node is not leader)
     held = HeldUp(sender.cluster.node.restores.partitions, "_ask_at")
-    page = encode_page(Page(rows))[1]
+    page = encode_page(Segment(rows))[1]
     sending = asyncio.ensure_future(sender.ask(lambda cluster: cluster.load_page("first", page)))
     await held.begun()
     await _hand_over(world, sender)
@@ -465,7 +465,7 @@ async def bring_a_deletion_first(world: World) -> None:
     await settle(world, AT_HOME_S)
     past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - 10_000), changes=40)
     deletion = next(row for row in past.rows if row.version is None)
-    await past.back_up(Shelf(world.target), [deletion.written - 1, deletion.written])
+    await past.back_up(BackupRepository(world.target), [deletion.written - 1, deletion.written])
     ask_leader = Partitions.ask
 
     async def slowly(self: Partitions, group: GroupId, method: str, request: object) -> bytes:
@@ -500,7 +500,7 @@ async def bring_half_edges(world: World) -> None:
         for row in graph.values()
         if row.entity != ends.target
     ]
-    await shelve(Shelf(world.target), None, past.times[-1], rows)
+    await shelve(BackupRepository(world.target), None, past.times[-1], rows)
     await begin(world.nodes[0])
     job = await come_to(world, "done", "differs")
     assert "nodes that are not there" in job.problem, "the cluster opens with half edges"
@@ -564,8 +564,8 @@ async def bring_another_sum(world: World) -> None:
     """A manifest has lost the name of its only page: no edge is half."""
     await settle(world, AT_HOME_S)
     at = first_of_ms(world.nodes[0].clock.wall_ms() - 10_000)
-    await shelve(Shelf(world.target), None, at, [vertex("Ada", at)])
-    (whole,) = (await Shelf(world.target).catalogue()).backups
+    await shelve(BackupRepository(world.target), None, at, [vertex("Ada", at)])
+    (whole,) = (await BackupRepository(world.target).catalogue()).backups
     without = msgspec.structs.replace(whole, pages=())
     world.target.content[f"{whole.span.folder}/backup.json"] = encode_manifest(without)
     await begin(world.nodes[0])
@@ -575,9 +575,9 @@ async def bring_another_sum(world: World) -> None:
 
 async def bring_what_has_not_expired(world: World) -> None:
     """All is to expire that the last increment does not need, and that needs all."""
-    past, shelf = await backed_up(world), Shelf(world.target)
-    for folder in (await shelf.catalogue()).expired(past.times[-1], past.times[-1]):
-        await shelf.remove(folder)
+    past, repository = await backed_up(world), BackupRepository(world.target)
+    for folder in (await repository.catalogue()).expired(past.times[-1], past.times[-1]):
+        await repository.remove(folder)
     (refused,) = await asyncio.gather(begin(world.nodes[0]), return_exceptions=True)
     assert refused is None, "a moment that was to be kept is gone"
     await come_to(world, "done")
@@ -590,7 +590,7 @@ async def bring_api_keys(world: World, *, with_keys: bool = False) -> None:
     node, own, old = world.nodes[0], b"1" * 32, b"2" * 32
     await node.ask(lambda cluster: cluster.create_key("own", "admin", own))
     key = ArchivedKey("old", "admin", old.hex(), "2020-01-01T00:00:00Z")
-    await shelve(Shelf(world.target), None, first_of_ms(node.clock.wall_ms()), [], key)
+    await shelve(BackupRepository(world.target), None, first_of_ms(node.clock.wall_ms()), [], key)
     await begin(node, with_keys=with_keys)
     await come_to(world, "done")
     names = {one.name for one in await node.ask(KotobaCluster.keys)}

@@ -19,7 +19,7 @@ from tests.simulation.harness.chaos import Chaos
 from tests.simulation.harness.loop import ProcessDied
 from tests.simulation.harness.pair import Pair
 from tests.simulation.harness.world import SIM_CONFIG, SimNode, World
-from tests.simulation.schedules.standby import Run, caught_up, come_to, insist, tie_of
+from tests.simulation.schedules.standby import Run, caught_up, come_to, insist, standby_state_of
 from tests.simulation.schedules.steps import ask, create
 
 __all__ = [
@@ -73,7 +73,7 @@ async def restart_after_a_promotion(pair: Pair) -> None:
         await asyncio.sleep(PATIENCE_S + 1)
     first.start_all()
     first.loop.call_later(4.0, lambda: pair.cut(is_cut=False))
-    while tie_of(first).state != "fenced":
+    while standby_state_of(first).state != "fenced":
         assert not await _takes_a_write(first), "the old cluster writes beside the new one"
     await first.until(lambda: not _holds(first), 5, "its logs refuse by themselves")
     assert not await _takes_a_write(first)

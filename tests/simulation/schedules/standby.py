@@ -30,7 +30,7 @@ from cluster_core.graph.operations import (
     UpdateNode,
 )
 from cluster_core.jobs.standby.protocol import decode_asked
-from cluster_core.jobs.standby.state import Tie
+from cluster_core.jobs.standby.state import StandbyState
 from cluster_core.scan.plan import FindNodes
 from cluster_core.storage import keys, mvcc
 from tests.simulation.checks.watch import Watch
@@ -61,17 +61,21 @@ _LOST: Final = (ProcessDied, KotobaError)
 # Words.
 
 
-def tie_of(world: World) -> Tie:
+def standby_state_of(world: World) -> StandbyState:
     """As the node has it that is furthest."""
     nodes = [node.founded for node in world.nodes if node.founded]
     metas = [(node.host.replicas.get(META_GROUP), node) for node in nodes]
-    known = [(meta.applied, node.following.ties.applied()) for meta, node in metas if meta]
-    return max(known, key=lambda one: one[0], default=(0, Tie("emptying")))[1]
+    known = [
+        (meta.applied, node.following.standby_states.applied()) for meta, node in metas if meta
+    ]
+    return max(known, key=lambda one: one[0], default=(0, StandbyState("emptying")))[1]
 
 
-async def come_to(world: World, *states: str) -> Tie:
-    await world.until(lambda: tie_of(world).state in states, 60, f"it is {' or '.join(states)}")
-    return tie_of(world)
+async def come_to(world: World, *states: str) -> StandbyState:
+    await world.until(
+        lambda: standby_state_of(world).state in states, 60, f"it is {' or '.join(states)}"
+    )
+    return standby_state_of(world)
 
 
 async def insist(world: World, request: Callable[[KotobaCluster], Coroutine[Any, Any, T]]) -> T:
@@ -87,13 +91,16 @@ async def caught_up(source: World, follower: World) -> Timestamp:
     """The follower has all that was written before, and the indexes that were ready."""
     for _ in range(2):
         now = max(node.founded.clock.latest for node in source.nodes if node.founded)
-        now = max(now, tie_of(follower).applied + 1)
+        now = max(now, standby_state_of(follower).applied + 1)
         await follower.until(
-            lambda now=now: tie_of(follower).applied >= now and bool(tie_of(follower).indexes),  # type: ignore[misc]
+            lambda now=now: (
+                standby_state_of(follower).applied >= now
+                and bool(standby_state_of(follower).indexes)
+            ),  # type: ignore[misc]
             60,
             "the follower has caught up",
         )
-    return tie_of(follower).applied
+    return standby_state_of(follower).applied
 
 
 async def fail_power(world: World) -> None:
@@ -303,7 +310,7 @@ async def follow_and_promote(pair: Pair) -> None:
                 await insist(first, lambda cluster: cluster.declare_index("Other", "n"))
                 await caught_up(first, second)
         await second.until(lambda: run.clients.followed > 0, 10, "the follower serves reads")
-        await Director(second).when(lambda: bool(tie_of(second).window), pair.cut)
+        await Director(second).when(lambda: bool(standby_state_of(second).window), pair.cut)
         await asyncio.sleep(random.uniform(0.0, 0.015))
         promoted = await _promote(second)
         await fail_power(second)
@@ -334,7 +341,7 @@ async def promote_in_half_a_window(pair: Pair) -> None:
     for replica in replicas:
         replica.require_room = is_full  # type: ignore[method-assign]
     async with run.clients.at_work():
-        await second.until(lambda: bool(tie_of(second).problem), 20, "a window is stuck")
+        await second.until(lambda: bool(standby_state_of(second).problem), 20, "a window is stuck")
         for node in second.nodes:
             await run.clients.read_once(node)
     for replica in replicas:
@@ -378,7 +385,7 @@ async def switch_there_and_back(pair: Pair) -> None:
             await insist(new, KotobaCluster.switch)
             for at in range(len(_SWITCH)):
                 await old.until(
-                    lambda old=old, at=at: tie_of(old).state in _SWITCH[at:],  # type: ignore[misc]
+                    lambda old=old, at=at: standby_state_of(old).state in _SWITCH[at:],  # type: ignore[misc]
                     60,
                     _SWITCH[at],
                     every=0.005,
@@ -441,9 +448,11 @@ async def take_a_switch_back(pair: Pair) -> None:
     await come_to(first, "open")
     made = await insist(first, lambda cluster: cluster.execute_operation(CreateNode(("Other",))))
     is_back.set()
-    tie = await come_to(second, "following", "open")
-    assert tie.state == "following", "the follower opens, and lacks what its source has written"
-    assert "taken back" in tie.refusal
+    standby_state = await come_to(second, "following", "open")
+    assert standby_state.state == "following", (
+        "the follower opens, and lacks what its source has written"
+    )
+    assert "taken back" in standby_state.refusal
     at = await caught_up(first, second)
     assert made.timestamp < at
     await run.require_alike(at)
@@ -453,7 +462,7 @@ async def promote_during_a_switch(pair: Pair) -> None:
     """The source has handed over, and the follower has not heard of it."""
     run, first, second = await Run.following(pair), pair.first, pair.second
     await insist(second, KotobaCluster.switch)
-    await Director(first).when(lambda: tie_of(first).state == "handing_over", pair.cut)
+    await Director(first).when(lambda: standby_state_of(first).state == "handing_over", pair.cut)
     promoted = await _promote(second)
     await come_to(second, "promoted")
     await insist(second, lambda cluster: cluster.execute_operation(CreateNode(("Other",))))
@@ -461,7 +470,9 @@ async def promote_during_a_switch(pair: Pair) -> None:
     await asyncio.sleep(1.0)
     pair.cut(is_cut=False)
     await come_to(second, "open")
-    assert tie_of(first).state == "stopped", "the old cluster follows one that it cannot follow"
+    assert standby_state_of(first).state == "stopped", (
+        "the old cluster follows one that it cannot follow"
+    )
     await run.require_promoted(promoted)
 
 
@@ -471,13 +482,15 @@ async def lead_elsewhere(pair: Pair) -> None:
     third = first.beside("third", first.config)
     await settle(third)
     pair.to_first.to = third
-    await second.until(lambda: bool(tie_of(second).problem), 10, "it says that it is another")
+    await second.until(
+        lambda: bool(standby_state_of(second).problem), 10, "it says that it is another"
+    )
     promoted = await _promote(second)
     await asyncio.sleep(1.5)
-    assert tie_of(third).state == "open", "a cluster is fenced that was never followed"
+    assert standby_state_of(third).state == "open", "a cluster is fenced that was never followed"
     pair.to_first.to = second
     await asyncio.sleep(1.5)
-    assert tie_of(second).state == "promoted", "a cluster fences itself"
+    assert standby_state_of(second).state == "promoted", "a cluster fences itself"
     pair.to_first.to = first
     await come_to(second, "open")
     with pytest.raises(ReadOnly):

@@ -184,11 +184,11 @@ async def commit_after_an_unresolved_write(world: World) -> None:
     async for stage, (reading, writing) in _stages(world, _ALL):
         commit = await stage.begin(reading)
         for node in world.nodes:
-            settlement = node.cluster.node._settlement
-            settlement.finish_later = lambda _: None  # type: ignore[method-assign, assignment]
+            resolver = node.cluster.node._resolver
+            resolver.finish_later = lambda _: None  # type: ignore[method-assign, assignment]
         written = await stage.from_afar(writing(stage))
         for node in world.nodes:
-            del node.cluster.node._settlement.finish_later
+            del node.cluster.node._resolver.finish_later
         _require_before(await commit(), written, reading)
 
 

@@ -82,13 +82,15 @@ async def pose_as_a_node(world: World) -> None:
     watch = Watch(world)
     vertices = await at_home(world)
     real, *others = world.nodes
-    founding = real.cluster.node.founding
-    members = {member.node_id: Peer(member.address, member.store_id) for member in founding.members}
+    initial_cluster = real.cluster.node.initial_cluster
+    members = {
+        member.node_id: Peer(member.address, member.store_id) for member in initial_cluster.members
+    }
     streams = [dict(node.cluster.node.peers_up) for node in world.nodes]
     stranger = Process("stranger", world.loop)
     transport = SimTransport(world.network, stranger, "stranger:1")
     await transport.listen(transport.address, _Nobody())
-    transport.identify(Hello(SPOKEN, founding.cluster_id, real.name, "another"))
+    transport.identify(Hello(SPOKEN, initial_cluster.cluster_id, real.name, "another"))
     transport.set_peers({node.name: members[node.name] for node in others})
     await asyncio.sleep(3)
     transport.vanish()
@@ -114,5 +116,5 @@ class _Nobody:
 
 
 def _has_proposed(node: SimNode) -> bool:
-    formation = node.cluster.life._formation
+    formation = node.cluster.lifecycle._bootstrap
     return formation is not None and formation.report().proposed is not None

@@ -130,8 +130,8 @@ async def read_where_a_voter_has_left(world: World) -> None:
     await world.until(lambda: group not in left.cluster.node.host.replicas, 5, "it has left")
     set_links(world, reader, new, outsider, cut=True)
     set_links(world, old, left, cut=False)
-    mesh = reader.cluster.node.mesh
-    await world.until(lambda: mesh.peers == {old.name, left.name}, 5, "it knows whom it reaches")
+    rpc = reader.cluster.node.rpc
+    await world.until(lambda: rpc.peers == {old.name, left.name}, 5, "it knows whom it reaches")
     assert replica_of(old, group).evaluation is not None, "the old leader does not know"
     with suppress(KotobaError):
         found = await read(reader, vertex, timeout_ms=500)

@@ -30,7 +30,7 @@ from cluster_core.replication.rpc import REQUEST
 from cluster_core.replication.snapshots import SNAPSHOT
 from cluster_core.replication.snapshots.messages import Begin, Header
 from cluster_core.scan.plan import Count, FindNodes
-from cluster_core.scan.task_context import Work
+from cluster_core.scan.task_context import TaskContext
 from tests.simulation.checks.watch import Watch
 from tests.simulation.harness.director import Director
 from tests.simulation.harness.world import SimNode, World
@@ -195,7 +195,7 @@ async def hear_of_the_end_of_time(world: World) -> None:
     faulty, *others = world.nodes
 
     async def lie(cluster: KotobaCluster) -> None:
-        transport, cluster_id = cluster.node.mesh._transport, cluster.node.founding.cluster_id
+        transport, cluster_id = cluster.node.rpc._transport, cluster.node.initial_cluster.cluster_id
         offer = SnapshotOffer(META_GROUP, 1, 2, 1, 1, 1)
         header = Header(cluster_id, faulty.name, TIMESTAMP_MAX, b"", offer)
         body = msgspec.msgpack.encode(Begin(header, b""))
@@ -241,6 +241,6 @@ async def read_while_it_is_given_up(world: World) -> None:
 
     assert await node.ask(look) == [0] * VERTICES
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Work, "breathe", lambda work: asyncio.sleep(PAUSE_S))
+        patch.setattr(TaskContext, "breathe", lambda work: asyncio.sleep(PAUSE_S))
         found = await node.ask(look)
     assert found is None or found == [0] * VERTICES, "a read of the past lacks a part of it"

@@ -99,8 +99,8 @@ async def join_after_the_upgrade(world: World) -> None:
     newcomer = world.add(peers=world.nodes[:1])
     newcomer.start()
     await asyncio.sleep(ROUNDS_S)
-    assert f"upgrade {newcomer.name}" in newcomer.cluster.life.observed.trouble
-    assert world.nodes[0].founded.acquaintances.members.find(newcomer.name) is None
+    assert f"upgrade {newcomer.name}" in newcomer.cluster.lifecycle.observed.trouble
+    assert world.nodes[0].founded.member_directory.members.find(newcomer.name) is None
 
     await restart_with(newcomer, NEXT)
     await world.until(lambda: serves(newcomer), PATIENCE_S, "the newcomer to serve")

@@ -44,12 +44,21 @@ from kotoba_server.cli.bulk_io.ledger import Ledger, Place, RowError
 from kotoba_server.cli.bulk_io.loader import Arrived, FileReport, Loader
 from kotoba_server.cli.bulk_io.progress import Meter
 from kotoba_server.cli.bulk_io.restore_progress import PATH, last_restore, require_done, watch
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, Names, NodeRow, Row, Rows, Sheet
+from kotoba_server.cli.bulk_io.rows import (
+    BadRow,
+    ColumnBatch,
+    EdgeRow,
+    Key,
+    Names,
+    NodeRow,
+    Row,
+    Rows,
+)
 from kotoba_server.cli.bulk_io.sources import Source
 from kotoba_server.cli.connection.api import Api, GaveUp
 from kotoba_server.command_errors import CommandFailed
 
-__all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "FirstLoad"]
+__all__ = ["CHUNK_ROWS", "PAGES_AT_ONCE", "BulkLoad"]
 
 CHUNK_ROWS: Final = PAGE_ROWS_MAX
 """A page costs a request to each node and a piece for each partition, however many rows it has."""
@@ -89,7 +98,7 @@ class _Made(NamedTuple):
         self.errors.extend(more.errors)
 
 
-class FirstLoad:
+class BulkLoad:
     """See the module: :meth:`begin`, then :meth:`load`."""
 
     def __init__(self, api: Api, ledger: Ledger, meter: Meter) -> None:
@@ -121,7 +130,7 @@ class FirstLoad:
         if again or status is None or not is_ours or status["state"] == "given_up":
             path = f"/v1/loads/{self._ledger.next_import_id}"
             status = (await self._api.request("PUT", path)).json()
-            self._ledger.begin_first_load()
+            self._ledger.begin_bulk_load()
         status = await watch(self._api, self._meter, status, until=("loading",))
         require_done(status)
         self._as_of = parse_timestamp(status["as_of"])
@@ -149,7 +158,7 @@ class FirstLoad:
         answer = await self._api.request("POST", f"{self._path}/finish", body=body)
         status = await watch(self._api, self._meter, answer.json())
         require_done(status)
-        self._ledger.finish_first_load()
+        self._ledger.finish_bulk_load()
 
     async def carry(self, file: int, key: str | None, chunk: list[Rows]) -> Arrived:
         """All rows are judged before the first pause: so in the order of the chunks."""
@@ -178,7 +187,7 @@ class FirstLoad:
     # By columns, in a fifth of the time: where no row can fail.
 
     def _by_columns(self, file: int, rows: Rows, stem: bytes) -> _Made | None:
-        sheet = rows if isinstance(rows, Sheet) else Sheet.of(rows)
+        sheet = rows if isinstance(rows, ColumnBatch) else ColumnBatch.of(rows)
         if sheet is None or (self._unique and not sheet.has_edges) or not self._fits(sheet):
             return None
         ends = list(map(self._ledger.digests, sheet.named)) if sheet.has_edges else []
@@ -197,7 +206,7 @@ class FirstLoad:
         are_new = self._ledger.enter_all(sheet.named[0], file, sheet.lines, made.digests)
         return made if are_new else None
 
-    def _fits(self, sheet: Sheet) -> bool:
+    def _fits(self, sheet: ColumnBatch) -> bool:
         """Its labels and names: a row with some of its properties passes, if one with all would."""
         names = tuple(sheet.properties)
         try:

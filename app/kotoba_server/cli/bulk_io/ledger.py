@@ -185,7 +185,7 @@ class Ledger:
         has not heard its answer comes to the same id again."""
         return sha256(self.import_id.encode()).hexdigest()[:32]
 
-    def begin_first_load(self) -> None:
+    def begin_bulk_load(self) -> None:
         """The cluster has taken it on: all that was here is forgotten."""
         import_id = self.next_import_id
         self._empty()
@@ -193,18 +193,18 @@ class Ledger:
         self._set("initial", "begun")
         self._commit()
 
-    def finish_first_load(self) -> None:
+    def finish_bulk_load(self) -> None:
         self._set("initial", "done")
         self._commit()
 
     @property
-    def _is_first_load(self) -> bool:
+    def _is_bulk_load(self) -> bool:
         """One that is not done."""
         return self._fact("initial") == "begun"
 
-    def require_no_first_load(self) -> None:
+    def require_no_bulk_load(self) -> None:
         """Raise LedgerFailed while one is not done: what it has sent may be given up."""
-        if not self._is_first_load:
+        if not self._is_bulk_load:
             return
         if self._db.execute("SELECT 1 FROM files").fetchone() is None:
             self.forget()  # it has sent nothing
@@ -283,7 +283,7 @@ class Ledger:
             known = self._db.execute("SELECT 1 FROM files WHERE identity = ?", (identity,))
             if known.fetchone() is None:
                 break
-        instead = "begin anew with --again" if self._is_first_load else "use another --state"
+        instead = "begin anew with --again" if self._is_bulk_load else "use another --state"
         raise LedgerFailed(
             f"{self.path}: {name} was begun and is not finished; go on with the same files and "
             f"options as before, or {instead}"
@@ -347,7 +347,7 @@ class Ledger:
 
     def _has_room(self) -> bool:
         count = sum(map(len, self._recent.values()))
-        return count < (_RECENT_MAX_AT_FIRST if self._is_first_load else _RECENT_MAX)
+        return count < (_RECENT_MAX_AT_FIRST if self._is_bulk_load else _RECENT_MAX)
 
     # Rows
 

@@ -27,7 +27,7 @@ from kotoba_server.cli.bulk_io.create_operations import Creations
 from kotoba_server.cli.bulk_io.ledger import Counts, Ledger, RowError
 from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, NodeRow, Row, Rows
 from kotoba_server.cli.bulk_io.sources import Source
-from kotoba_server.cli.connection.api import TRANSIENT, Answer, Api
+from kotoba_server.cli.connection.api import TRANSIENT, Api, ApiResponse
 from kotoba_server.command_errors import CommandFailed
 
 __all__ = [
@@ -351,7 +351,7 @@ def _batches(work: _Work, first_line: int) -> Iterator[_Batch]:
         yield batch
 
 
-def _unsettled(answer: Answer) -> str | None:
+def _unsettled(answer: ApiResponse) -> str | None:
     """Why a batch has to be sent again: some operation in it may succeed yet."""
     if b'"error"' not in answer.content:  # it is parsed once, where all is well
         return None

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-__all__ = ["BadRow", "EdgeRow", "Key", "Names", "NodeRow", "Row", "Rows", "Sheet"]
+__all__ = ["BadRow", "ColumnBatch", "EdgeRow", "Key", "Names", "NodeRow", "Row", "Rows"]
 
 Key = tuple[str, str]
 """What a row calls a node: a space, and a name in it."""
@@ -55,7 +55,7 @@ class Names(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Sheet:
+class ColumnBatch:
     """Rows of nodes, or of edges, by columns. Who can work on these needs no object for each row;
     for all others it is a sequence of rows."""
 
@@ -70,7 +70,7 @@ class Sheet:
     """Whether its rows say that."""
 
     @staticmethod
-    def of(rows: list[Row]) -> Sheet | None:
+    def of(rows: list[Row]) -> ColumnBatch | None:
         """None unless they are alike."""
         edges = [row for row in rows if type(row) is EdgeRow]
         nodes = [row for row in rows if type(row) is NodeRow]
@@ -91,7 +91,7 @@ class Sheet:
         named = tuple(map(_in_first_space, keys))
         if any(len(one.names) < len(rows) for one in named) or set(map(type, texts)) - {str}:
             return None
-        return Sheet([row.line for row in rows], named, labels, properties)
+        return ColumnBatch([row.line for row in rows], named, labels, properties)
 
     @property
     def has_edges(self) -> bool:
@@ -100,10 +100,10 @@ class Sheet:
     def __len__(self) -> int:
         return len(self.lines)
 
-    def __getitem__(self, some: slice) -> Sheet:
+    def __getitem__(self, some: slice) -> ColumnBatch:
         named = tuple(Names(space, names[some]) for space, names in self.named)
         properties = {name: values[some] for name, values in self.properties.items()}
-        return Sheet(self.lines[some], named, self.labels[some], properties, self.keeps_null)
+        return ColumnBatch(self.lines[some], named, self.labels[some], properties, self.keeps_null)
 
     def __iter__(self) -> Iterator[Row]:
         properties: list[dict[str, Any]] = [{} for _ in self.lines]
@@ -118,7 +118,7 @@ class Sheet:
         return map(NodeRow, self.lines, own, map(list, self.labels), properties)
 
 
-Rows = Sheet | list[Row]
+Rows = ColumnBatch | list[Row]
 
 
 def _by_columns(properties: list[dict[str, Any]]) -> dict[str, Sequence[Any]] | None:

@@ -30,7 +30,16 @@ from kotoba_server.cli.bulk_io.columns import (
     value_of,
     values_of,
 )
-from kotoba_server.cli.bulk_io.rows import BadRow, EdgeRow, Key, Names, NodeRow, Row, Rows, Sheet
+from kotoba_server.cli.bulk_io.rows import (
+    BadRow,
+    ColumnBatch,
+    EdgeRow,
+    Key,
+    Names,
+    NodeRow,
+    Row,
+    Rows,
+)
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 
 __all__ = ["ROW_BYTES_MAX", "BadSource", "Format", "Kind", "Reading", "Source", "guess_format"]
@@ -370,7 +379,7 @@ class _RowBuilder:
             return BadRow(line, f"has {len(fields)} fields, the header has {len(columns)}")
         return _assemble(self._source, line, zip(columns, fields, strict=True))
 
-    def usual(self, first: int, lines: list[bytes]) -> Sheet | None:
+    def usual(self, first: int, lines: list[bytes]) -> ColumnBatch | None:
         """What :meth:`row` makes of these lines, column by column in a sixth of the time; None
         unless each is a whole row that lacks no name."""
         try:
@@ -386,7 +395,7 @@ class _RowBuilder:
         except (csv.Error, ValueError, BadValue):
             return None
 
-    def _sheet(self, lines: range, texts: list[tuple[str, ...]]) -> Sheet:
+    def _sheet(self, lines: range, texts: list[tuple[str, ...]]) -> ColumnBatch:
         source, columns = self._source, self._columns
         places = [self._places[role] for role in ("id", "start", "end") if role in self._places]
         named = tuple(Names(columns[place].space, texts[place]) for place in places)
@@ -395,7 +404,7 @@ class _RowBuilder:
             for column, own in zip(columns, texts, strict=True)
             if column.name is not None and column.role != "ignore"
         }
-        return Sheet(lines, named, self._labels(texts), properties, source.empty_is_null)
+        return ColumnBatch(lines, named, self._labels(texts), properties, source.empty_is_null)
 
     def _labels(self, texts: list[tuple[str, ...]]) -> Sequence[Any]:
         source, count = self._source, len(texts[0])

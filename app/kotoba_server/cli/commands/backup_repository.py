@@ -15,7 +15,7 @@ from cluster_core.graph.cid import cid_text
 from cluster_core.graph.values import properties_to_json
 from cluster_core.jobs.archive.chains import links, of_cluster, stretches
 from cluster_core.jobs.archive.manifests import Manifest
-from cluster_core.jobs.archive.repository import Catalogue, Shelf
+from cluster_core.jobs.archive.repository import BackupRepository, Catalogue
 from cluster_core.jobs.archive.rows import Row, content_of
 from cluster_core.jobs.archive.targets import canonical, open_store
 from cluster_core.jobs.archive.verify import verify
@@ -30,10 +30,12 @@ __all__ = ["check", "expire", "print_rows", "show"]
 T = TypeVar("T")
 
 
-def _shelf(target: str) -> Shelf:
+def _repository(target: str) -> BackupRepository:
     """With the rights and the credentials of who has typed the command."""
     try:
-        return Shelf(open_store(canonical(target if "://" in target else os.path.abspath(target))))
+        return BackupRepository(
+            open_store(canonical(target if "://" in target else os.path.abspath(target)))
+        )
     except InvalidRequest as error:
         raise Misused(f"the {error.detail}") from None
 
@@ -51,14 +53,14 @@ def _run(work: Coroutine[Any, Any, T]) -> T:
 
 def show(target: str, cluster: str | None, *, as_json: bool) -> None:
     """Which moments can be restored, and what is of no use."""
-    shelf = _shelf(target)
-    found = _run(shelf.catalogue(cluster))
+    repository = _repository(target)
+    found = _run(repository.catalogue(cluster))
     linked = links(found.backups)
     if as_json:
         backups = [_json(one) | {"restorable": one.span in linked} for one in found.backups]
         print_json({"backups": backups, "unfinished": found.unfinished, "damaged": found.damaged})
         return
-    notices = _notices(shelf, found, [one for one in found.backups if one.span not in linked])
+    notices = _notices(repository, found, [one for one in found.backups if one.span not in linked])
     made = table("cluster", "from", "until", "backups", "size", right=("backups", "size"))
     for moment in made.columns[1:3]:  # they are there to be copied
         moment.no_wrap = True
@@ -67,10 +69,12 @@ def show(target: str, cluster: str | None, *, as_json: bool) -> None:
     console().print(page(notices, made) if linked else page(notices))
 
 
-def _notices(shelf: Shelf, found: Catalogue, orphans: list[Manifest]) -> list[Notice]:
+def _notices(
+    repository: BackupRepository, found: Catalogue, orphans: list[Manifest]
+) -> list[Notice]:
     notices = [Notice("every moment of these can be restored", "green")]
     if len(orphans) == len(found.backups):
-        notices = [Notice(f"{shelf.target.url} has nothing that can be restored", "yellow")]
+        notices = [Notice(f"{repository.target.url} has nothing that can be restored", "yellow")]
     notices += [Notice(f"in {folder}, {why}", "red") for folder, why in found.damaged.items()]
     if orphans:
         which = [one.span.folder for one in orphans[:3]]
@@ -108,16 +112,16 @@ def _json(backup: Manifest) -> dict[str, Any]:
 
 def print_rows(target: str, cluster: str | None, which: str) -> None:
     """A line of JSON for each, partition after partition. It needs no other backup."""
-    shelf = _shelf(target)
+    repository = _repository(target)
 
     async def work() -> None:
-        backups = of_cluster((await shelf.catalogue(cluster)).backups, None)
+        backups = of_cluster((await repository.catalogue(cluster)).backups, None)
         named = [one for one in backups if one.span.folder.endswith(which)]
         if which != "last" and len(named) != 1:
             raise NotFound(f"{which!r} is not the folder of one backup; --json lists them")
         backup = backups[-1] if which == "last" else named[0]
         for name in backup.pages:
-            for row in (await shelf.page(backup.span, name)).rows:
+            for row in (await repository.page(backup.span, name)).rows:
                 print(json.dumps(_row_json(row)))  # in ASCII: a terminal obeys some codes
 
     _run(work())
@@ -145,15 +149,15 @@ def _row_json(row: Row) -> dict[str, Any]:
 
 def expire(target: str, cluster: str | None, kept_s: int, *, dry_run: bool, as_json: bool) -> None:
     """Delete what no moment of the last ``kept_s`` needs."""
-    shelf, now_ms = _shelf(target), time.time_ns() // 1_000_000
+    repository, now_ms = _repository(target), time.time_ns() // 1_000_000
 
     async def work() -> list[str]:
-        found = await shelf.catalogue(cluster)
+        found = await repository.catalogue(cluster)
         folders = found.expired(first_of_ms(max(0, now_ms - kept_s * 1000)), first_of_ms(now_ms))
         with metered() as meter:
             meter.begin("deleting", float(len(folders)), unit="backups")
             for done, folder in enumerate(() if dry_run else folders, start=1):
-                await shelf.remove(folder)
+                await repository.remove(folder)
                 meter.advance(float(done), 1)
         return folders
 
@@ -163,19 +167,21 @@ def expire(target: str, cluster: str | None, kept_s: int, *, dry_run: bool, as_j
     elif dry_run:
         print("\n".join(f"{folder} would go" for folder in folders) or "nothing would go")
     else:
-        print(f"deleted: {len(folders)} of the backups in {shelf.target.url}")
+        print(f"deleted: {len(folders)} of the backups in {repository.target.url}")
 
 
 def check(target: str, cluster: str | None, as_of: str | None, *, as_json: bool) -> None:
     """Fails with the first thing that is wrong."""
-    shelf = _shelf(target)
+    repository = _repository(target)
 
     async def work() -> dict[str, Any]:
         moment = None if as_of is None else parse_timestamp(as_of, where="as-of")
-        chain = await shelf.chain(cluster, moment)
+        chain = await repository.chain(cluster, moment)
         with metered() as meter:
             meter.begin("verifying", float(sum(one.rows for one in chain.backups)))
-            found = await verify(shelf, chain, lambda rows: meter.advance(meter.rows + rows, rows))
+            found = await verify(
+                repository, chain, lambda rows: meter.advance(meter.rows + rows, rows)
+            )
         return {
             "as_of": format_timestamp(chain.as_of),
             "nodes": found.vertices,

@@ -19,7 +19,7 @@ from rich.console import Console
 from rich.table import Table
 
 from kotoba_server.cli.bulk_io.bulk_load import CHUNK_ROWS as PAGE_ROWS
-from kotoba_server.cli.bulk_io.bulk_load import PAGES_AT_ONCE, FirstLoad
+from kotoba_server.cli.bulk_io.bulk_load import PAGES_AT_ONCE, BulkLoad
 from kotoba_server.cli.bulk_io.columns import BadColumn, Column, parse_column
 from kotoba_server.cli.bulk_io.ledger import Ledger, LedgerFailed
 from kotoba_server.cli.bulk_io.loader import CHUNK_ROWS, CONNECTIONS, FileReport, Loader, Update
@@ -97,7 +97,7 @@ def import_files(url: str, options: ImportOptions) -> int:
             if options.again and not options.initial:  # that one asks the cluster first
                 ledger.forget()
             if not options.initial:
-                ledger.require_no_first_load()
+                ledger.require_no_bulk_load()
             outcome = asyncio.run(_load(url, options, sources, keys, ledger))
         finally:
             _write_errors(ledger, errors_path)
@@ -127,7 +127,7 @@ async def _load(
             update = None
             if options.update:
                 update = await _update(api, options, sources, keys, ledger, meter)
-            first = FirstLoad(api, ledger, meter) if options.initial else None
+            first = BulkLoad(api, ledger, meter) if options.initial else None
             if first is not None:
                 await first.begin(again=options.again)
             loader = Loader(

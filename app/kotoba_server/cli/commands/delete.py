@@ -9,7 +9,7 @@ from typing import Any, Final, Literal
 
 from kotoba_server.cli.bulk_io.progress import duration_text, metered
 from kotoba_server.cli.commands.client import console, print_json
-from kotoba_server.cli.connection.api import Answer, Api, GaveUp
+from kotoba_server.cli.connection.api import Api, ApiResponse, GaveUp
 from kotoba_server.cli.connection.single_request import request
 from kotoba_server.command_errors import CommandFailed
 
@@ -88,6 +88,6 @@ async def _delete(
     return {**done, "seconds": round(time.monotonic() - began, 3)}
 
 
-def _lost(answer: Answer) -> str | None:
+def _lost(answer: ApiResponse) -> str | None:
     """Others held all that the step wanted to delete."""
     return "conflict with other writers" if answer.status == 409 else None

@@ -26,9 +26,9 @@ from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import KotobaError, StorageFailed
 from cluster_core.jobs.disaster_recovery import (
     FORMAT,
-    Fate,
-    Refounding,
-    Remains,
+    PartitionPlan,
+    RecoveryPlan,
+    StoreInspection,
     inspect,
     plan,
     rewrite,
@@ -53,18 +53,18 @@ def recover(data_dir: Path, *, yes: bool, as_json: bool) -> None:
 
 async def _recover(data_dir: Path, *, yes: bool, as_json: bool) -> None:
     async with _store(data_dir) as engine:
-        refounding = await _planned([await inspect(engine, _now())])
-        _show(refounding, as_json=as_json)
+        recovery_plan = await _planned([await inspect(engine, _now())])
+        _show(recovery_plan, as_json=as_json)
         if _may_go_on(yes=yes, as_json=as_json):
-            await rewrite(engine, refounding)
+            await rewrite(engine, recovery_plan)
             if not as_json:
-                _say_how_to_go_on(refounding)
+                _say_how_to_go_on(recovery_plan)
 
 
 def inspect_node(data_dir: Path) -> None:
     """Print what :func:`make_plan` reads."""
 
-    async def look() -> Remains:
+    async def look() -> StoreInspection:
         async with _store(data_dir) as engine:
             return await inspect(engine, _now())
 
@@ -73,30 +73,30 @@ def inspect_node(data_dir: Path) -> None:
 
 def make_plan(files: Sequence[Path], out: Path, *, yes: bool, as_json: bool) -> None:
     """Write what :func:`apply_plan` reads."""
-    refounding = _run(_planned([_read(file, Remains) for file in files]))
-    _show(refounding, as_json=as_json)
+    recovery_plan = _run(_planned([_read(file, StoreInspection) for file in files]))
+    _show(recovery_plan, as_json=as_json)
     if not _may_go_on(yes=yes, as_json=as_json):
         return
     write_privately()
     try:
-        out.write_bytes(msgspec.json.encode(refounding))
+        out.write_bytes(msgspec.json.encode(recovery_plan))
     except OSError as error:
         raise CommandFailed(f"--out: cannot write {out}: {error.strerror}", exit_code=2) from None
     if not as_json:
-        names = ", ".join(member.node_id for member in refounding.founding.members)
+        names = ", ".join(member.node_id for member in recovery_plan.initial_cluster.members)
         console().print(f"\nnothing has changed yet: apply {out} at each of {names}")
 
 
 def apply_plan(file: Path, data_dir: Path) -> None:
     """Carry it out at one node."""
-    refounding = _read(file, Refounding)
+    recovery_plan = _read(file, RecoveryPlan)
 
     async def carry_out() -> bool:
         async with _store(data_dir) as engine:
-            return await rewrite(engine, refounding)
+            return await rewrite(engine, recovery_plan)
 
     if _run(carry_out()):
-        _say_how_to_go_on(refounding)
+        _say_how_to_go_on(recovery_plan)
     else:
         console().print("this was done before: start the node as ever")
 
@@ -150,7 +150,7 @@ def _read(file: Path, kind: type[T]) -> T:
     except OSError as error:
         raise CommandFailed(f"cannot read {file}: {error.strerror}", exit_code=2) from None
     except UNREADABLE:
-        wanted = "plan prints to --out" if kind is Refounding else "inspect prints"
+        wanted = "plan prints to --out" if kind is RecoveryPlan else "inspect prints"
         raise CommandFailed(f"{file} is not what recover {wanted}", exit_code=2) from None
     raise CommandFailed(
         f"{file} has format {found}, and this program reads format {FORMAT}: use the same version "
@@ -162,19 +162,19 @@ def _read(file: Path, kind: type[T]) -> T:
 # The lost.
 
 
-async def _planned(remains: Sequence[Remains]) -> Refounding:
+async def _planned(remains: Sequence[StoreInspection]) -> RecoveryPlan:
     """Raises CommandFailed where somebody lives who is said to be lost."""
-    refounding = plan(remains)
+    recovery_plan = plan(remains)
     alive = await asyncio.gather(
-        *(asyncio.to_thread(listens_at, one.address) for one in refounding.gone)
+        *(asyncio.to_thread(listens_at, one.address) for one in recovery_plan.gone)
     )
-    for one, answers in zip(refounding.gone, alive, strict=True):
+    for one, answers in zip(recovery_plan.gone, alive, strict=True):
         if answers:
             raise CommandFailed(
                 f"{one.name} is not lost, for somebody answers at {one.address}: start this node "
                 f"as ever, so that they go on together; or stop {one.name} first"
             )
-    return refounding
+    return recovery_plan
 
 
 # What people are told.
@@ -191,15 +191,15 @@ def _may_go_on(*, yes: bool, as_json: bool) -> bool:
     return True
 
 
-def _show(refounding: Refounding, *, as_json: bool) -> None:
+def _show(recovery_plan: RecoveryPlan, *, as_json: bool) -> None:
     if as_json:
-        print_json(_document(refounding))
+        print_json(_document(recovery_plan))
         return
     out = console()
-    names = ", ".join(member.node_id for member in refounding.founding.members)
-    if refounding.gone:
+    names = ", ".join(member.node_id for member in recovery_plan.initial_cluster.members)
+    if recovery_plan.gone:
         out.print(f"{names} will be a new cluster, and these nodes are given up for good:\n")
-        for one in refounding.gone:
+        for one in recovery_plan.gone:
             out.print(f"  {one.name}  {one.address}")
         out.print(
             "\nThey must never run again on the disks that they had: together they would go on as "
@@ -207,27 +207,27 @@ def _show(refounding: Refounding, *, as_json: bool) -> None:
         )
     else:
         out.print(f"{names} will continue as a new cluster.\n")
-    out.print(_table(refounding.partitions))
-    for line in _warnings(refounding):
+    out.print(_table(recovery_plan.partitions))
+    for line in _warnings(recovery_plan):
         out.print(f"\n{line}")
 
 
-def _warnings(refounding: Refounding) -> Iterator[str]:
-    if any(fate.loss != "nothing" for fate in refounding.partitions):
+def _warnings(recovery_plan: RecoveryPlan) -> Iterator[str]:
+    if any(fate.loss != "nothing" for fate in recovery_plan.partitions):
         yield (
             "Of a transaction or an edge a part may be lost; writes that were refused may be there."
         )
-    if refounding.decisions in ("damaged parts", "everything"):
+    if recovery_plan.decisions in ("damaged parts", "everything"):
         yield "API keys and index definitions may be lost. A cluster without keys is open to all."
-    if refounding.decisions != "nothing":
+    if recovery_plan.decisions != "nothing":
         yield (
             "API keys that were revoked lately may let people in again: look at `kotoba keys list`."
         )
 
 
-def _table(fates: Iterable[Fate]) -> Table:
+def _table(fates: Iterable[PartitionPlan]) -> Table:
     """Partitions of which the same is to be said are one row; ``--json`` has each."""
-    rows: dict[tuple[str, str, bool], list[Fate]] = {}
+    rows: dict[tuple[str, str, bool], list[PartitionPlan]] = {}
     for fate in fates:
         rows.setdefault((fate.node, fate.loss, fate.differs), []).append(fate)
     table = Table(box=None, header_style="bold", padding=(0, 2, 0, 0))
@@ -238,7 +238,7 @@ def _table(fates: Iterable[Fate]) -> Table:
     return table
 
 
-def _loss(alike: Sequence[Fate]) -> Text:
+def _loss(alike: Sequence[PartitionPlan]) -> Text:
     first = alike[0]
     if first.loss == "nothing":
         said = Text("nothing", "green")
@@ -263,14 +263,14 @@ def _ranges(numbers: Sequence[int]) -> str:
     return ", ".join("-".join(map(str, one)) for one in found)
 
 
-def _document(refounding: Refounding) -> dict[str, Any]:
+def _document(recovery_plan: RecoveryPlan) -> dict[str, Any]:
     """The same for programs."""
     return {
-        "cluster_id": refounding.founding.cluster_id,
-        "replaces": refounding.replaces,
-        "nodes": [member.node_id for member in refounding.founding.members],
-        "given_up": [{"node_id": one.name, "address": one.address} for one in refounding.gone],
-        "decisions_lost": refounding.decisions,
+        "cluster_id": recovery_plan.initial_cluster.cluster_id,
+        "replaces": recovery_plan.replaces,
+        "nodes": [member.node_id for member in recovery_plan.initial_cluster.members],
+        "given_up": [{"node_id": one.name, "address": one.address} for one in recovery_plan.gone],
+        "decisions_lost": recovery_plan.decisions,
         "partitions": [
             {
                 "partition": fate.partition,
@@ -280,15 +280,15 @@ def _document(refounding: Refounding) -> dict[str, Any]:
                 "written_at": rfc3339(fate.written_at) if fate.written_at else None,
                 "differs": fate.differs,
             }
-            for fate in refounding.partitions
+            for fate in recovery_plan.partitions
         ],
     }
 
 
-def _say_how_to_go_on(refounding: Refounding) -> None:
-    (first, *_) = refounding.founding.members
+def _say_how_to_go_on(recovery_plan: RecoveryPlan) -> None:
+    (first, *_) = recovery_plan.initial_cluster.members
     console().print(
-        f"\nthis node belongs to cluster {refounding.founding.cluster_id[:12]} now: start it as "
+        f"\nthis node belongs to cluster {recovery_plan.initial_cluster.cluster_id[:12]} now: start it as "
         "ever. New nodes join when they start with empty folders and "
         f"--peers={first.address_for_peers}"
     )

@@ -23,7 +23,7 @@ from kotoba_server.cli.connection.single_request import failure_line
 from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.command_errors import CommandFailed
 
-__all__ = ["TRANSIENT", "Answer", "Api", "GaveUp", "one_ahead", "together"]
+__all__ = ["TRANSIENT", "Api", "ApiResponse", "GaveUp", "one_ahead", "together"]
 
 TRANSIENT: Final = frozenset(kind.code for kind in RetryError.__subclasses__())
 """Codes after which the same request may succeed."""
@@ -40,7 +40,7 @@ class GaveUp(CommandFailed):
     """The cluster did not take it for longer than we were willing to wait."""
 
 
-class Answer(NamedTuple):
+class ApiResponse(NamedTuple):
     status: int
     headers: Mapping[str, str]
     """By their names in any case."""
@@ -50,10 +50,10 @@ class Answer(NamedTuple):
         return orjson.loads(self.content)
 
 
-Unsettled = Callable[[Answer], str | None]
+Unsettled = Callable[[ApiResponse], str | None]
 
 
-def _settled(answer: Answer) -> str | None:
+def _settled(answer: ApiResponse) -> str | None:
     return None
 
 
@@ -109,7 +109,7 @@ class Api:
         accept: tuple[int, ...] = (),
         unsettled: Unsettled = _settled,
         patience_s: float | None = None,
-    ) -> Answer:
+    ) -> ApiResponse:
         """The answer, from whichever node gives one. A ``body`` of bytes is sent as it is.
         ``accept``: statuses that are an answer, beside those of success. ``unsettled`` says of an
         answer why it has to be asked for again. Raises CommandFailed for one that will not
@@ -141,14 +141,14 @@ class Api:
             await asyncio.sleep(pause_s(tries))
         raise AssertionError("endless")
 
-    async def _ask(self, request: Request, patience_s: float, began: float) -> Answer:
+    async def _ask(self, request: Request, patience_s: float, began: float) -> ApiResponse:
         try:
             answer = await self._cluster.using(timeout_s=patience_s).ask(request)
         except (RetryError, Unreachable) as error:
             raise _gave_up(began, failure_line(error)) from None
         except KotobaError as error:
             raise CommandFailed(failure_line(error)) from None
-        return Answer(answer.status_code, answer.headers, answer.content)
+        return ApiResponse(answer.status_code, answer.headers, answer.content)
 
     def _repeat(self, why: str) -> None:
         self.retried += 1

@@ -10,7 +10,7 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Response
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.errors import NotFound
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import BACKUPS_PATH, PIN_PATH
 from kotoba_server.gateway.rendering import as_response, json_answer
 from kotoba_server.gateway.requests import time_of
@@ -20,7 +20,7 @@ from kotoba_server.gateway.schemas.status import Pin
 
 __all__ = ["hot_router", "router"]
 
-hot_router: Final = APIRouter(route_class=HotRoute, tags=["backups"])
+hot_router: Final = APIRouter(route_class=FastRoute, tags=["backups"])
 router: Final = APIRouter(tags=["backups"])
 
 _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Body, Header
 
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import CYPHER_PATH
 from kotoba_server.gateway.routes.operations import IdempotencyKey
 from kotoba_server.gateway.schemas.cypher import EXAMPLES, CypherAnswer, CypherRequest
@@ -15,7 +15,7 @@ from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 
 __all__ = ["router"]
 
-router: Final = APIRouter(route_class=HotRoute, tags=["cypher"])
+router: Final = APIRouter(route_class=FastRoute, tags=["cypher"])
 
 
 @router.post(

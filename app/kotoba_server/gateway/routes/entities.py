@@ -14,9 +14,9 @@ from cluster_core.scan.results import VersionRow
 from kotoba_server.gateway.conditional import unless_cached
 from kotoba_server.gateway.dependencies import OwnPace, ServedDatabase, Session, given_once
 from kotoba_server.gateway.entity_reads import read, read_blocks, read_entity
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import BLOCKS_PATH, NODE_PREFIX
-from kotoba_server.gateway.problems import Answer
+from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering import as_response, query_answer
 from kotoba_server.gateway.schemas.entities import Edge, Node
 from kotoba_server.gateway.schemas.problems import problems
@@ -33,7 +33,7 @@ from kotoba_server.gateway.schemas.values import CidText
 
 __all__ = ["hot_router", "router"]
 
-hot_router: Final = APIRouter(route_class=HotRoute, tags=["reading"])
+hot_router: Final = APIRouter(route_class=FastRoute, tags=["reading"])
 router: Final = APIRouter(tags=["reading"], dependencies=[Depends(given_once)])
 
 _READ_PROBLEMS: Final = problems(
@@ -171,7 +171,7 @@ async def get_block(
         (b"cache-control", b"private, max-age=31536000, immutable"),
         (b"etag", b'"%b"' % cid.encode()),
     ]
-    return as_response(unless_cached(Answer(200, headers, block), request.scope))
+    return as_response(unless_cached(HttpResponse(200, headers, block), request.scope))
 
 
 @hot_router.post(

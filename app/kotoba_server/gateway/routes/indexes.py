@@ -9,7 +9,7 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
 
 from cluster_core.errors import NotFound
 from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import INDEXES_PATH
 from kotoba_server.gateway.rendering import as_response, index_json, json_answer
 from kotoba_server.gateway.schemas import indexes as schemas
@@ -18,7 +18,7 @@ from kotoba_server.gateway.schemas.problems import problems
 
 __all__ = ["hot_router", "router"]
 
-hot_router: Final = APIRouter(route_class=HotRoute, tags=["indexes"])
+hot_router: Final = APIRouter(route_class=FastRoute, tags=["indexes"])
 router: Final = APIRouter(tags=["indexes"])
 
 _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")

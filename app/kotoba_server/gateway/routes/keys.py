@@ -7,7 +7,7 @@ from typing import Annotated, Final
 from fastapi import APIRouter, Body, Depends, Path, Response
 
 from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import KEYS_PATH
 from kotoba_server.gateway.rendering import as_response, json_answer, key_json
 from kotoba_server.gateway.schemas import keys as schemas
@@ -15,7 +15,7 @@ from kotoba_server.gateway.schemas.problems import problems
 
 __all__ = ["hot_router", "router"]
 
-hot_router: Final = APIRouter(route_class=HotRoute, tags=["keys"])
+hot_router: Final = APIRouter(route_class=FastRoute, tags=["keys"])
 router: Final = APIRouter(tags=["keys"])
 
 _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")

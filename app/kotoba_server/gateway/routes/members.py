@@ -8,7 +8,7 @@ import msgspec
 from fastapi import APIRouter, Body, Depends, Path, Query, Response
 
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import MEMBER_PATH, REBALANCE_PATH
 from kotoba_server.gateway.rendering import as_response, json_answer
 from kotoba_server.gateway.schemas import members as schemas
@@ -16,7 +16,7 @@ from kotoba_server.gateway.schemas.problems import problems
 
 __all__ = ["hot_router", "router"]
 
-hot_router: Final = APIRouter(route_class=HotRoute, tags=["cluster"])
+hot_router: Final = APIRouter(route_class=FastRoute, tags=["cluster"])
 router: Final = APIRouter(tags=["cluster"])
 
 _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Body, Header, Query
 
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import BATCH_PATH, OPERATIONS_PATH
 from kotoba_server.gateway.schemas import operations
 from kotoba_server.gateway.schemas.operations import (
@@ -23,7 +23,7 @@ from kotoba_server.gateway.schemas.values import CID_PATTERN, Omissible, Timesta
 
 __all__ = ["router"]
 
-router: Final = APIRouter(route_class=HotRoute, tags=["writing"])
+router: Final = APIRouter(route_class=FastRoute, tags=["writing"])
 
 IdempotencyKey = Annotated[
     Omissible[str],

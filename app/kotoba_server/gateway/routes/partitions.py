@@ -10,7 +10,7 @@ from pydantic import BaseModel, ConfigDict
 
 from cluster_core.graph.cid import parse_cid
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import LEADER_PATH
 from kotoba_server.gateway.rendering import as_response, json_answer
 from kotoba_server.gateway.schemas import status as schemas
@@ -19,7 +19,7 @@ from kotoba_server.gateway.schemas.values import CidText
 
 __all__ = ["hot_router", "router"]
 
-hot_router: Final = APIRouter(route_class=HotRoute, tags=["cluster"])
+hot_router: Final = APIRouter(route_class=FastRoute, tags=["cluster"])
 router: Final = APIRouter(tags=["cluster"])
 
 _PROBLEMS: Final = problems("invalid_request", "not_found", "unavailable", "internal")

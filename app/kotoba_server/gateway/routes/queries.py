@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Body, Header
 
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import EXPLAIN_PATH, QUERY_PATH
 from kotoba_server.gateway.schemas import queries
 from kotoba_server.gateway.schemas.problems import problems
@@ -15,7 +15,7 @@ from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 
 __all__ = ["router"]
 
-router: Final = APIRouter(route_class=HotRoute, tags=["reading"])
+router: Final = APIRouter(route_class=FastRoute, tags=["reading"])
 
 
 @router.post(

@@ -10,7 +10,7 @@ from fastapi import APIRouter, Body, Depends, Path, Response
 from cluster_core.common.status import RestoreStatus
 from cluster_core.jobs.ingest.restores import INITIAL_PATTERN
 from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import INSIST_PATH, LOAD_FINISH_PATH, LOAD_PAGES_PATH, RESTORE_PATH
 from kotoba_server.gateway.rendering import as_response, json_answer
 from kotoba_server.gateway.schemas import restore as schemas
@@ -18,7 +18,7 @@ from kotoba_server.gateway.schemas.problems import problems
 
 __all__ = ["hot_router", "router"]
 
-hot_router: Final = APIRouter(route_class=HotRoute, tags=["restore"])
+hot_router: Final = APIRouter(route_class=FastRoute, tags=["restore"])
 router: Final = APIRouter(tags=["restore"], dependencies=[Depends(no_parameters)])
 
 _ALWAYS: Final = (

@@ -9,7 +9,7 @@ from fastapi import APIRouter, Body, Depends, Response
 
 from cluster_core.common.status import FollowStatus
 from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import FOLLOW_PATH, PROMOTE_PATH, STOP_PATH, SWITCH_PATH
 from kotoba_server.gateway.rendering import as_response, json_answer
 from kotoba_server.gateway.schemas import standby
@@ -18,7 +18,7 @@ from kotoba_server.peers.standby_client import FOLLOWERS_PATH, QUESTION_TYPE
 
 __all__ = ["hot_router", "router"]
 
-hot_router: Final = APIRouter(route_class=HotRoute, tags=["follow"])
+hot_router: Final = APIRouter(route_class=FastRoute, tags=["follow"])
 router: Final = APIRouter(tags=["follow"], dependencies=[Depends(no_parameters)])
 
 _ALWAYS: Final = (

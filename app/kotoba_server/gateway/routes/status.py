@@ -12,7 +12,7 @@ from prometheus_client import CONTENT_TYPE_LATEST
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.dependencies import ServedDatabase, ServedMetrics, no_parameters
 from kotoba_server.gateway.metrics import Seen
-from kotoba_server.gateway.problems import Answer
+from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering import NO_STORE, as_response, json_answer
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import problems
@@ -90,7 +90,7 @@ async def get_metrics(database: ServedDatabase, metrics: ServedMetrics) -> Respo
         (b"content-length", b"%d" % len(text)),
         NO_STORE,
     ]
-    return as_response(Answer(200, headers, text))
+    return as_response(HttpResponse(200, headers, text))
 
 
 @router.get(

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Body, Query
 
-from kotoba_server.gateway.fast_path import HotRoute
+from kotoba_server.gateway.fast_path import FastRoute
 from kotoba_server.gateway.paths import TRANSACTIONS_PATH
 from kotoba_server.gateway.routes.operations import IdempotencyKey, SeenSession
 from kotoba_server.gateway.schemas import operations
@@ -19,7 +19,7 @@ from kotoba_server.gateway.schemas.problems import problems
 
 __all__ = ["router"]
 
-router: Final = APIRouter(route_class=HotRoute, tags=["writing"])
+router: Final = APIRouter(route_class=FastRoute, tags=["writing"])
 
 
 @router.post(

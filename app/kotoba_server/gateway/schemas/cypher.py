@@ -21,7 +21,7 @@ from kotoba_server.gateway.schemas.values import (
     RequestModel,
     TimestampText,
 )
-from kotoba_server.gateway.time_slice import Pace
+from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherRequest"]
 
@@ -66,7 +66,7 @@ class CypherRequest(RequestModel):
     ] = None
     timeout_ms: TimeoutMs | None = None
 
-    async def given(self, pace: Pace) -> dict[str, Datum]:
+    async def given(self, pace: TimeSlice) -> dict[str, Datum]:
         """The values of the parameters. Raises InvalidRequest."""
         return await _entries(self.parameters or {}, "parameters", 0, pace)
 
@@ -74,7 +74,7 @@ class CypherRequest(RequestModel):
 CYPHER_REQUEST: TypeAdapter[CypherRequest] = TypeAdapter(CypherRequest)
 
 
-async def _datum(document: Any, where: str, depth: int, pace: Pace) -> Datum:
+async def _datum(document: Any, where: str, depth: int, pace: TimeSlice) -> Datum:
     """A step of ``pace`` for each value: a date in a zone takes 20 µs."""
     await pace.before(1)
     if depth > DEPTH_MAX:
@@ -95,7 +95,7 @@ async def _datum(document: Any, where: str, depth: int, pace: Pace) -> Datum:
 
 
 async def _entries(
-    document: dict[str, Any], where: str, depth: int, pace: Pace
+    document: dict[str, Any], where: str, depth: int, pace: TimeSlice
 ) -> dict[str, Datum]:
     return {
         key: await _datum(item, f"{where}.{key:.40}", depth + 1, pace)

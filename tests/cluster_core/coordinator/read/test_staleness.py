@@ -6,8 +6,8 @@ import pytest
 
 from cluster_core.common.hlc import HybridClock
 from cluster_core.coordinator.read import staleness
-from cluster_core.coordinator.read.staleness import Ages
-from cluster_core.replication.clock_skew import BelievedWall
+from cluster_core.coordinator.read.staleness import StalenessBound
+from cluster_core.replication.clock_skew import VerifiedWallClock
 
 
 class Clocks:
@@ -30,46 +30,48 @@ class Node:
     def __init__(self, size: int, quorum: int) -> None:
         self.clocks = Clocks()
         self.clock = HybridClock(self.clocks)
-        wall = BelievedWall(self.clocks)
-        self.ages = Ages(self.clock, wall, size=lambda: size, quorum=lambda: quorum)
+        wall = VerifiedWallClock(self.clocks)
+        self.staleness_bound = StalenessBound(
+            self.clock, wall, size=lambda: size, quorum=lambda: quorum
+        )
         self.asked = 0
 
     def ask(self) -> int:
         """Everybody anew; the number of the question."""
         self.asked += 1
-        self.ages.ask(self.asked)
+        self.staleness_bound.ask(self.asked)
         return self.asked
 
 
 def test_nothing_is_known_before_enough_have_answered() -> None:
     node = Node(size=5, quorum=2)
     asked = node.ask()
-    node.ages.hear("a", asked, 10)
-    node.ages.hear("b", asked, 30)
-    node.ages.hear("b", asked, 30)
-    assert node.ages.of(100) is None
-    assert node.ages.oldest_within(1_000_000) is None
-    node.ages.hear("c", asked, 20)
-    assert (node.ages.of(29), node.ages.of(30)) == (None, 0)
+    node.staleness_bound.hear("a", asked, 10)
+    node.staleness_bound.hear("b", asked, 30)
+    node.staleness_bound.hear("b", asked, 30)
+    assert node.staleness_bound.of(100) is None
+    assert node.staleness_bound.oldest_within(1_000_000) is None
+    node.staleness_bound.hear("c", asked, 20)
+    assert (node.staleness_bound.of(29), node.staleness_bound.of(30)) == (None, 0)
 
 
 def test_an_age_counts_from_the_question_not_from_the_answer() -> None:
     node = Node(size=3, quorum=2)
     asked = node.ask()
     node.clocks.advance(60_000)
-    node.ages.hear("a", asked, 10)
-    assert node.ages.of(10) == 60_000
-    assert node.ages.oldest_within(59_999) is None
-    assert node.ages.oldest_within(60_000) == 10
+    node.staleness_bound.hear("a", asked, 10)
+    assert node.staleness_bound.of(10) == 60_000
+    assert node.staleness_bound.oldest_within(59_999) is None
+    assert node.staleness_bound.oldest_within(60_000) == 10
 
 
 def test_an_answer_that_was_overtaken_changes_nothing() -> None:
     node = Node(size=3, quorum=2)
     early = node.ask()
     node.clocks.advance(100)
-    node.ages.hear("a", node.ask(), 20)
-    node.ages.hear("b", early, 10)
-    assert (node.ages.of(10), node.ages.of(20)) == (None, 0)
+    node.staleness_bound.hear("a", node.ask(), 20)
+    node.staleness_bound.hear("b", early, 10)
+    assert (node.staleness_bound.of(10), node.staleness_bound.of(20)) == (None, 0)
 
 
 def test_who_answers_a_later_question_answers_all_before_it() -> None:
@@ -77,55 +79,55 @@ def test_who_answers_a_later_question_answers_all_before_it() -> None:
     node = Node(size=4, quorum=2)
     early = node.ask()
     node.clocks.advance(100)
-    node.ages.hear("a", node.ask(), 20)
-    assert node.ages.of(20) is None
-    node.ages.hear("b", early, 10)
-    assert (node.ages.of(19), node.ages.of(20)) == (None, 100)
+    node.staleness_bound.hear("a", node.ask(), 20)
+    assert node.staleness_bound.of(20) is None
+    node.staleness_bound.hear("b", early, 10)
+    assert (node.staleness_bound.of(19), node.staleness_bound.of(20)) == (None, 100)
 
 
 @pytest.mark.parametrize(("steady_s", "wall_ms"), [(0, 60_000), (60, -3_600_000)])
 def test_the_clock_that_says_more_is_believed(steady_s: int, wall_ms: int) -> None:
     """The machine slept, or its wall clock was set back."""
     node = Node(size=3, quorum=2)
-    node.ages.hear("a", node.ask(), 10)
+    node.staleness_bound.hear("a", node.ask(), 10)
     node.clocks.steady += steady_s
     node.clocks.wall += wall_ms
-    assert node.ages.of(10) == 60_000
-    assert node.ages.oldest_within(59_999) is None
+    assert node.staleness_bound.of(10) == 60_000
+    assert node.staleness_bound.oldest_within(59_999) is None
 
 
 def test_an_answer_to_what_nobody_remembers_is_none() -> None:
     """As to a question of an earlier life of this node."""
     node = Node(size=3, quorum=2)
-    node.ages.hear("a", node.ask() - 1, 10)
-    assert node.ages.of(10) is None
+    node.staleness_bound.hear("a", node.ask() - 1, 10)
+    assert node.staleness_bound.of(10) is None
     for _ in range(staleness.QUESTIONS_MAX + 1):
         node.ask()
-    node.ages.hear("a", 1, 10)
-    assert node.ages.of(10) is None
+    node.staleness_bound.hear("a", 1, 10)
+    assert node.staleness_bound.of(10) is None
 
 
 def test_a_node_without_which_no_quorum_is_needs_no_answer() -> None:
     node = Node(size=1, quorum=1)
     node.clock.merge(10)
     node.ask()
-    assert node.ages.of(10) == 0
+    assert node.staleness_bound.of(10) == 0
 
 
 def test_old_times_are_remembered_in_larger_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(staleness, "KNOWN_MAX", 16)
     node = Node(size=3, quorum=2)
     for clock in range(1_000):
-        node.ages.hear("a", node.ask(), clock)
+        node.staleness_bound.hear("a", node.ask(), clock)
         node.clocks.advance(1)
-    assert len(node.ages._known) <= 16
+    assert len(node.staleness_bound._known) <= 16
     for clock in range(1_000):
         true = 1_000 - clock
-        known = node.ages.of(clock)
+        known = node.staleness_bound.of(clock)
         assert known is not None
         assert true <= known
         if clock > 990:
             assert known <= true + 1
-        oldest = node.ages.oldest_within(known)
+        oldest = node.staleness_bound.oldest_within(known)
         assert oldest is not None
         assert oldest <= clock

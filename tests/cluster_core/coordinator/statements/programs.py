@@ -10,8 +10,8 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.deadlines import in_ms
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.retry import Statement
-from cluster_core.cypher.functions.signatures import World
-from cluster_core.cypher.governor import Commons
+from cluster_core.cypher.functions.signatures import FunctionContext
+from cluster_core.cypher.governor import ResourceGovernor
 from cluster_core.cypher.statements import Access, CypherResult, Table
 from cluster_core.cypher.store import Search, Store
 from cluster_core.cypher.values import Datum
@@ -28,7 +28,11 @@ class _Function:
     in_transactions: bool
 
     async def run(
-        self, store: Store, parameters: Mapping[str, Datum], world: World, commons: Commons
+        self,
+        store: Store,
+        parameters: Mapping[str, Datum],
+        world: FunctionContext,
+        governor: ResourceGovernor,
     ) -> Table:
         return Table(columns=["it"], rows=[[await self.work(store)]])
 

@@ -8,7 +8,7 @@ import pytest
 
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
-from cluster_core.cypher.store import Census, Store
+from cluster_core.cypher.store import GraphStatistics, Store
 from cluster_core.graph.operations import CreateEdge, CreateNode
 from cluster_core.scan.plan import Comparison
 from tests.cluster_core.coordinator.statements.programs import perform
@@ -16,8 +16,8 @@ from tests.cluster_core.single_node import count, execute
 
 
 async def test_counts_and_values_are_near_the_truth() -> None:
-    async def ask(store: Store) -> Census:
-        return await store.census(["Many", "Few", "None", "\0"], ["T"])
+    async def ask(store: Store) -> GraphStatistics:
+        return await store.graph_stats(["Many", "Few", "None", "\0"], ["T"])
 
     cluster = KotobaCluster("node1", ClusterConfig(partition_count=16), random=Random(1))
     await cluster.start("node1:1")

@@ -443,7 +443,7 @@ async def test_a_key_that_is_held_keeps_no_other_merge_of_its_batch(cluster: Kot
     (index,) = cluster.node.indexes.known()
     held, transaction = unique_key(index.id, ["ann"]), (1, b"undecided")
     assert held is not None
-    group = group_of(partition_of_key(held, cluster.node.founding.partition_count))
+    group = group_of(partition_of_key(held, cluster.node.initial_cluster.partition_count))
     locks = cluster.node.router.leading(group)[1].locks
     locks.acquire([(lock_of(held), LockKind.EXCLUSIVE)], transaction)
     batch = [FindingOperation(merge(email)) for email in ("ann", "bob", "cid")]

@@ -12,9 +12,9 @@ from cluster_core.graph.blocks import (
 )
 from cluster_core.graph.records import next_record
 from cluster_core.jobs.archive.manifests import Manifest, Span
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row, content_of, home_of, record_of, row_of, sum_of
-from cluster_core.jobs.archive.segments import Page, encode_page
+from cluster_core.jobs.archive.segments import Segment, encode_page
 
 PARTITIONS = 2
 
@@ -53,13 +53,15 @@ def listed(after: int | None, upto: int, cluster: str = "c1") -> Manifest:
     return Manifest(span=Span(cluster, after, upto), partition_count=1, pages=(), sums=(0,), rows=0)
 
 
-async def shelve(shelf: Shelf, after: int | None, upto: int, rows: list[Row]) -> Manifest:
+async def shelve(
+    repository: BackupRepository, after: int | None, upto: int, rows: list[Row]
+) -> Manifest:
     span = Span("c1", after, upto)
     homes: list[list[Row]] = [[] for _ in range(PARTITIONS)]
     for row in rows:
         ends = row.ends if row.version is None else content_of(row).ends
         homes[home_of(row.entity, ends, PARTITIONS)].append(row)
-    pages = dict(encode_page(Page(some)) for some in homes if some)
+    pages = dict(encode_page(Segment(some)) for some in homes if some)
     manifest = Manifest(
         span=span,
         partition_count=PARTITIONS,
@@ -67,8 +69,8 @@ async def shelve(shelf: Shelf, after: int | None, upto: int, rows: list[Row]) ->
         sums=tuple(map(sum_of, homes)),
         rows=len(rows),
     )
-    await shelf.begin(span)
+    await repository.begin(span)
     for name, packed in pages.items():
-        await shelf.put_page(span, name, packed)
-    await shelf.finish(manifest)
+        await repository.put_page(span, name, packed)
+    await repository.finish(manifest)
     return manifest

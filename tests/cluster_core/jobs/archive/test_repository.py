@@ -16,56 +16,62 @@ from cluster_core.jobs.archive.manifests import (
     encode_manifest,
 )
 from cluster_core.jobs.archive.memory import MemoryTarget
-from cluster_core.jobs.archive.repository import Shelf, time_of
+from cluster_core.jobs.archive.repository import BackupRepository, time_of
 from cluster_core.jobs.archive.targets import Targets, open_store
 from tests.cluster_core.jobs.archive.examples import listed, shelve, vertex
 
 
 @pytest.fixture(params=["memory", "folder"])
-def shelf(request: pytest.FixtureRequest, tmp_path: Path) -> Shelf:
-    return Shelf(MemoryTarget() if request.param == "memory" else open_store(str(tmp_path)))
+def repository(request: pytest.FixtureRequest, tmp_path: Path) -> BackupRepository:
+    return BackupRepository(
+        MemoryTarget() if request.param == "memory" else open_store(str(tmp_path))
+    )
 
 
-async def test_a_backup_is_one_once_it_is_finished(shelf: Shelf) -> None:
-    full = await shelve(shelf, None, 10, [vertex("Ada", 1)])
+async def test_a_backup_is_one_once_it_is_finished(repository: BackupRepository) -> None:
+    full = await shelve(repository, None, 10, [vertex("Ada", 1)])
     begun = Span("c1", 10, 20)
-    await shelf.begin(begun)
-    await shelf.require_shared(begun)
-    await shelf.finish(full)
-    await shelf.target.put("c1/notes/readme", b"not ours")
-    assert await shelf.catalogue() == ([full], [begun.folder], {})
+    await repository.begin(begun)
+    await repository.require_shared(begun)
+    await repository.finish(full)
+    await repository.target.put("c1/notes/readme", b"not ours")
+    assert await repository.catalogue() == ([full], [begun.folder], {})
     assert time_of(begun.folder) == 20
-    assert (await shelf.page(full.span, full.pages[0])).rows == [vertex("Ada", 1)]
-    await shelf.remove(full.span.folder)
-    assert await shelf.catalogue() == ([], [begun.folder], {})
+    assert (await repository.page(full.span, full.pages[0])).rows == [vertex("Ada", 1)]
+    await repository.remove(full.span.folder)
+    assert await repository.catalogue() == ([], [begun.folder], {})
 
 
-async def test_a_backup_is_never_replaced_nor_finished_without_its_pages(shelf: Shelf) -> None:
-    full = await shelve(shelf, None, 10, [])
+async def test_a_backup_is_never_replaced_nor_finished_without_its_pages(
+    repository: BackupRepository,
+) -> None:
+    full = await shelve(repository, None, 10, [])
     with pytest.raises(BackupDamaged, match="has another"):
-        await shelf.finish(replace(full, rows=1))
+        await repository.finish(replace(full, rows=1))
     with pytest.raises(BackupDamaged, match="are gone"):
-        await shelf.finish(replace(full, pages=(bytes(32),)))
+        await repository.finish(replace(full, pages=(bytes(32),)))
 
 
-async def test_a_chain_is_found_beyond_a_full_backup_that_was_given_up(shelf: Shelf) -> None:
+async def test_a_chain_is_found_beyond_a_full_backup_that_was_given_up(
+    repository: BackupRepository,
+) -> None:
     spans = ((None, 10), (10, 20), (20, 30))
-    first, *rest = [await shelve(shelf, after, upto, []) for after, upto in spans]
-    await shelf.begin(Span("c1", None, 20))
-    last = await shelve(shelf, None, 30, [])
-    assert (await shelf.chain()).backups == (last,)
-    assert (await shelf.chain(as_of=25)).backups == (first, *rest)
+    first, *rest = [await shelve(repository, after, upto, []) for after, upto in spans]
+    await repository.begin(Span("c1", None, 20))
+    last = await shelve(repository, None, 30, [])
+    assert (await repository.chain()).backups == (last,)
+    assert (await repository.chain(as_of=25)).backups == (first, *rest)
 
 
-async def test_a_page_with_times_above_its_backup_is_refused(shelf: Shelf) -> None:
-    full = await shelve(shelf, None, 10, [vertex("Ada", 11)])
+async def test_a_page_with_times_above_its_backup_is_refused(repository: BackupRepository) -> None:
+    full = await shelve(repository, None, 10, [vertex("Ada", 11)])
     with pytest.raises(BackupDamaged, match="times that are not of its backup"):
-        await shelf.page(full.span, full.pages[0])
+        await repository.page(full.span, full.pages[0])
 
 
-async def test_another_place_of_the_same_name_is_noticed(shelf: Shelf) -> None:
+async def test_another_place_of_the_same_name_is_noticed(repository: BackupRepository) -> None:
     with pytest.raises(TargetFailed, match="all nodes must see the same"):
-        await shelf.require_shared(Span("c1", None, 10))
+        await repository.require_shared(Span("c1", None, 10))
 
 
 async def test_a_folder_that_is_gone_is_not_made_again(tmp_path: Path) -> None:

@@ -32,10 +32,10 @@ from cluster_core.jobs.archive.rows import (
     sum_of,
 )
 from cluster_core.jobs.archive.segments import (
-    Firsts,
-    Page,
-    PageDraft,
+    FirstVersionBatch,
     RequestKey,
+    Segment,
+    SegmentBuilder,
     decode_firsts,
     decode_page,
     encode_page,
@@ -48,7 +48,7 @@ zstd: Any = vars(segments)["zstd"]
 ADA, BOB = vertex("Ada", 1), vertex("Bob", 2)
 KNOWS = edge(ADA, BOB, 3)
 KEY = RequestKey(1, bytes(16), msgpack.encode([b"print", [], 4, b"", {}]))
-PAGE = Page([ADA, BOB, KNOWS, updated(ADA, 4), deleted(KNOWS, 5), deleted(BOB, 6)], [KEY])
+PAGE = Segment([ADA, BOB, KNOWS, updated(ADA, 4), deleted(KNOWS, 5), deleted(BOB, 6)], [KEY])
 
 
 def test_a_page_is_read_as_it_was_written() -> None:
@@ -65,14 +65,14 @@ def test_the_format_stays_what_it_is() -> None:
 
 NOW = 1 << 57
 """Rows of real times are the usual ones, which are packed and unpacked as a whole."""
-USUAL = Page(
+USUAL = Segment(
     [vertex("Ada", NOW), edge(ADA, BOB, NOW), Row(ADA.entity, BOB.entity, NOW + 1, NOW, BOB.block)]
 )
 
 
 @pytest.mark.parametrize("count", [0, 1, 23, 24, 255, 256])
 def test_usual_rows_are_written_as_any_library_would(count: int) -> None:
-    page = Page((USUAL.rows * count)[:count])
+    page = Segment((USUAL.rows * count)[:count])
     name, packed = encode_page(page)
     rows = [
         [link_of(row.entity), link_of(row.version or b""), row.written, row.created, None, None]
@@ -91,7 +91,7 @@ def test_a_forged_root_is_read_alike_at_one_look_and_part_by_part(
         root[:at] + bytes([root[at] ^ 1 << at % 8]) + root[at + 1 :] for at in range(len(root))
     ]
 
-    def read(root: bytes) -> Page | None:
+    def read(root: bytes) -> Segment | None:
         with suppress(BackupDamaged):
             return decode_page(
                 zstd.compress(archive([(digest_of(root), root), *blocks], [digest_of(root)]))
@@ -112,17 +112,17 @@ def test_first_versions_are_cut_into_pages_that_have_their_rows(at: int) -> None
         assert [row for page in sent for row in decode_page(page).rows] == rows
         for page in sent:
             assert decode_page(page, encode_page(decode_page(page))[0])
-            assert decode_firsts(page, at) == Firsts.among(decode_page(page).rows)[0]
+            assert decode_firsts(page, at) == FirstVersionBatch.among(decode_page(page).rows)[0]
 
 
 def test_a_page_of_a_first_load_has_nothing_else_and_nothing_damaged() -> None:
     at = 1 << 60
     rows = [vertex("Ada", at), vertex("Bob", at)]
-    assert decode_firsts(encode_page(Page())[1], at) == Firsts([], [], [])
-    for other in (PAGE, Page([*rows, vertex("Eve", at - 1)]), Page(rows, PAGE.keys)):
+    assert decode_firsts(encode_page(Segment())[1], at) == FirstVersionBatch([], [], [])
+    for other in (PAGE, Segment([*rows, vertex("Eve", at - 1)]), Segment(rows, PAGE.keys)):
         with pytest.raises(BackupDamaged, match="has first versions, all of its as_of"):
             decode_firsts(encode_page(other)[1], at)
-    unpacked = zstd.decompress(encode_page(Page(rows))[1])
+    unpacked = zstd.decompress(encode_page(Segment(rows))[1])
     for place in range(len(unpacked)):
         flipped = unpacked[:place] + bytes([unpacked[place] ^ 1]) + unpacked[place + 1 :]
         for damaged in (flipped, unpacked[:place], unpacked + unpacked[place:]):
@@ -201,7 +201,7 @@ def test_a_block_that_the_database_would_not_write_is_refused(block: bytes) -> N
 
 
 def test_a_draft_is_full_long_before_a_page_is_too_large() -> None:
-    draft, large = PageDraft(), vertex("a" * (1 << 20), 1)
+    draft, large = SegmentBuilder(), vertex("a" * (1 << 20), 1)
     while not draft.is_full:
         draft.add(large)
     assert len(decode_page(encode_page(draft.page)[1])) == 4

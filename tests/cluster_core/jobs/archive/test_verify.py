@@ -11,7 +11,7 @@ from cluster_core.errors import BackupDamaged
 from cluster_core.graph.cid import cid_text
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.memory import MemoryTarget
-from cluster_core.jobs.archive.repository import Shelf
+from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import Row
 from cluster_core.jobs.archive.verify import verify
 from tests.cluster_core.jobs.archive.examples import deleted, edge, listed, shelve, updated, vertex
@@ -28,17 +28,17 @@ ADA, BOB = vertex("Ada", 1), vertex("Bob", 2)
     ],
 )
 async def test_links_are_checked(changes: list[Row], told: str) -> None:
-    shelf = Shelf(MemoryTarget())
-    full = await shelve(shelf, None, 10, [ADA, BOB, edge(ADA, BOB, 3)])
+    repository = BackupRepository(MemoryTarget())
+    full = await shelve(repository, None, 10, [ADA, BOB, edge(ADA, BOB, 3)])
     with pytest.raises(BackupDamaged, match=told):
-        await verify(shelf, Chain((full, await shelve(shelf, 10, 20, changes)), 20))
+        await verify(repository, Chain((full, await shelve(repository, 10, 20, changes)), 20))
 
 
 async def test_a_page_that_no_manifest_names_is_missed() -> None:
-    shelf = Shelf(MemoryTarget())
-    full = await shelve(shelf, None, 10, [ADA, BOB])
+    repository = BackupRepository(MemoryTarget())
+    full = await shelve(repository, None, 10, [ADA, BOB])
     with pytest.raises(BackupDamaged, match="do not add up"):
-        await verify(shelf, Chain((replace(full, pages=full.pages[1:]),), 10))
+        await verify(repository, Chain((replace(full, pages=full.pages[1:]),), 10))
 
 
 async def test_no_read_is_left_under_way_when_a_page_is_damaged() -> None:
@@ -53,5 +53,5 @@ async def test_no_read_is_left_under_way_when_a_page_is_damaged() -> None:
 
     full = replace(listed(None, 10), pages=(b"1" * 32, b"2" * 32))
     with pytest.raises(BackupDamaged, match="is damaged"):
-        await verify(Shelf(Damaged()), Chain((full,), 10))
+        await verify(BackupRepository(Damaged()), Chain((full,), 10))
     assert len(answered) == 2

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from cluster_core.jobs.backup.throttle import Pace
+from cluster_core.jobs.backup.throttle import Throttle
 
 
 @pytest.mark.parametrize("share", [0.05, 0.2, 1.0])
@@ -20,12 +20,12 @@ async def test_all_together_have_the_share(
         now[0] += seconds
         await sleep(0)
 
-    async def work(pace: Pace) -> None:
+    async def work(pace: Throttle) -> None:
         for _ in range(100):
             async with pace.turn(share):
                 now[0] += turn_s
 
     monkeypatch.setattr(asyncio, "sleep", rest)
-    pace = Pace(lambda: now[0])
+    pace = Throttle(lambda: now[0])
     await asyncio.gather(work(pace), work(pace), work(pace))
     assert 300 * turn_s / now[0] == pytest.approx(share, rel=0.02)

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import Known
+from cluster_core.catalog.member_directory import KnownMembers
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, Timestamp
@@ -18,8 +18,8 @@ from cluster_core.raft.messages import CONFIGURATION, Entry, HardState
 from cluster_core.replication.command import Command, encode_command
 from cluster_core.replication.log_store import LogStore
 from cluster_core.storage import MemoryDisk, MemoryEngine, RocksEngine
-from cluster_core.topology.membership.bootstrap import Founding, Profile
-from cluster_core.topology.membership.members import founding_members
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
+from cluster_core.topology.membership.members import initial_members
 
 __all__ = ["CONFIG", "Store", "found"]
 
@@ -43,11 +43,11 @@ class Store:
         engine.close()
         return Profile(self.name, identity.store_id, f"{self.name}:1", role=role)
 
-    async def enter(self, founding: Founding) -> None:
+    async def enter(self, initial_cluster: InitialCluster) -> None:
         engine = self.open()
         identity = await Identity.load(engine, self.name, random.Random())
-        known = Known(founding_members(founding))
-        await identity.enter(founding, known, first_records(founding, self.name))
+        known = KnownMembers(initial_members(initial_cluster))
+        await identity.enter(initial_cluster, known, first_records(initial_cluster, self.name))
         engine.close()
 
     def write(self, group: GroupId, *terms: int, at: Timestamp = 7) -> None:
@@ -77,7 +77,7 @@ async def found(
     stores = [Store(name, folder) for name in names]
     roles = ["witness" if name == witness else "voter" for name in names]
     profiles = [await one.identify(role) for one, role in zip(stores, roles, strict=True)]
-    founding = Founding.of(profiles, config)
+    initial_cluster = InitialCluster.of(profiles, config)
     for store in stores:
-        await store.enter(founding)
+        await store.enter(initial_cluster)
     return stores

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from cluster_core.catalog.indexes import LAST_INDEX_STATE
-from cluster_core.catalog.initial_placement import FOUNDING
+from cluster_core.catalog.initial_placement import INITIAL_CLUSTER
 from cluster_core.catalog.members import MEMBERS
 from cluster_core.common.types import META_GROUP
 from cluster_core.graph.indexes import (
@@ -16,12 +16,12 @@ from cluster_core.graph.indexes import (
 )
 from cluster_core.jobs.disaster_recovery.catalog_state import carried_over
 from cluster_core.storage import keys
-from cluster_core.topology.membership.bootstrap import Founding, Profile
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
 from tests.cluster_core.jobs.disaster_recovery.stores import CONFIG
 
 BUILDING, READY, DROPPING, GONE = IndexState
 
-NEW = Founding.of([Profile("node1", "store", "node1:1")], CONFIG)
+NEW = InitialCluster.of([Profile("node1", "store", "node1:1")], CONFIG)
 
 
 def index(id: int, state: IndexState, name: str = "age") -> IndexDefinition:
@@ -42,13 +42,13 @@ def test_members_and_tables_are_those_of_the_founding_and_all_else_goes_along() 
     before = [
         (other, b"as they are"),
         (keys.state(META_GROUP, MEMBERS), b"an old list"),
-        (keys.state(META_GROUP, FOUNDING), b"the old one"),
+        (keys.state(META_GROUP, INITIAL_CLUSTER), b"the old one"),
         (keys.placement(META_GROUP, 1), b"an old table"),
     ]
     after = dict(carried_over(before, NEW, []))
     assert after == {
         other: b"as they are",
-        keys.state(META_GROUP, FOUNDING): msgspec.msgpack.encode(NEW),
+        keys.state(META_GROUP, INITIAL_CLUSTER): msgspec.msgpack.encode(NEW),
         keys.state(META_GROUP, LAST_INDEX_STATE): bytes(4),
     }
 

@@ -8,14 +8,14 @@ import msgspec
 import pytest
 
 from cluster_core.catalog.initial_placement import partition_table
-from cluster_core.catalog.member_directory import Place
+from cluster_core.catalog.member_directory import Endpoints
 from cluster_core.common.types import META_GROUP
 from cluster_core.errors import InvalidRequest
-from cluster_core.jobs.disaster_recovery import FORMAT, Refounding, Remains, inspect, plan
+from cluster_core.jobs.disaster_recovery import FORMAT, RecoveryPlan, StoreInspection, inspect, plan
 from tests.cluster_core.jobs.disaster_recovery.stores import Store, found
 
 
-async def inspected(*stores: Store, now: int = 100) -> list[Remains]:
+async def inspected(*stores: Store, now: int = 100) -> list[StoreInspection]:
     remains = []
     for store in stores:
         engine = store.open()
@@ -24,7 +24,7 @@ async def inspected(*stores: Store, now: int = 100) -> list[Remains]:
     return remains
 
 
-async def planned(*stores: Store, now: int = 100) -> Refounding:
+async def planned(*stores: Store, now: int = 100) -> RecoveryPlan:
     return plan(await inspected(*stores, now=now))
 
 
@@ -32,12 +32,12 @@ async def test_what_is_left_goes_on_above_all_that_was() -> None:
     one, *_ = await found("node1", "node2", "node3")
     one.write(1, 4, at=50)
     made = await planned(one)
-    tables = partition_table(made.founding)
+    tables = partition_table(made.initial_cluster)
     assert [table.members for table in tables.values()] == [{4: "node1"}] * 4
     assert all(table.voters == (4,) for table in tables.values())
     assert made.terms[1] == 5
     assert made.ceiling == 100
-    assert made.founding.cluster_id != made.replaces
+    assert made.initial_cluster.cluster_id != made.replaces
     assert [(one.name, one.address) for one in made.gone] == [
         ("node2", "node2:1"),
         ("node3", "node3:1"),
@@ -45,12 +45,12 @@ async def test_what_is_left_goes_on_above_all_that_was() -> None:
     first, *others = made.partitions
     assert (first.loss, first.written_at) == ("last writes", 50)
     assert {fate.loss for fate in others} == {"everything"}
-    assert made.founding.lost == ((0, 100),)
+    assert made.initial_cluster.lost == ((0, 100),)
 
 
 async def test_each_plan_makes_another_cluster() -> None:
     one, *_ = await found("node1", "node2", "node3")
-    ids = {(await planned(one, now=now)).founding.cluster_id for now in (100, 101)}
+    ids = {(await planned(one, now=now)).initial_cluster.cluster_id for now in (100, 101)}
     assert len(ids) == 2
 
 
@@ -64,9 +64,9 @@ async def test_no_time_comes_again_and_a_clock_that_is_ahead_is_not_followed() -
 
 async def test_members_are_where_they_were_last() -> None:
     (remains,) = await inspected((await found("node1", "node2", "node3"))[0])
-    moved = msgspec.structs.replace(remains.known, places={"node1": Place(7, "a:2", "b:2")})
+    moved = msgspec.structs.replace(remains.known, places={"node1": Endpoints(7, "a:2", "b:2")})
     made = plan([msgspec.structs.replace(remains, known=moved)])
-    (member,) = made.founding.members
+    (member,) = made.initial_cluster.members
     assert (member.address, member.address_for_peers) == ("a:2", "b:2")
     assert made.known.places == moved.places
 
@@ -90,17 +90,17 @@ async def test_the_meta_group_has_an_odd_number_of_voters() -> None:
     stores = await found(*(f"node{number}" for number in range(1, 8)))
     for count, voters in ((1, 1), (2, 1), (3, 3)):
         made = await planned(*stores[:count])
-        assert made.founding.groups[META_GROUP].voters == voters
+        assert made.initial_cluster.groups[META_GROUP].voters == voters
         assert len(made.known.members.members) == count
 
 
 async def test_a_witness_that_is_alone_votes() -> None:
     stores = await found("node1", "node2", "node3", witness="node3")
     stores[2].write(1, 1)
-    (member,) = (await planned(stores[2])).founding.members
+    (member,) = (await planned(stores[2])).initial_cluster.members
     assert member.role == "voter"
     made = await planned(stores[0], stores[2])
-    assert [one.role for one in made.founding.members] == ["voter", "witness"]
+    assert [one.role for one in made.initial_cluster.members] == ["voter", "witness"]
     assert made.partitions[0].node == "node3", "nobody else has anything of it"
     assert {fate.node for fate in made.partitions[1:]} == {"node1"}
 
@@ -111,7 +111,7 @@ async def test_who_is_no_survivor_of_one_cluster_is_refused() -> None:
     remains = await inspected(one, two, stranger)
     old = msgspec.structs.replace(remains[0], format=99)
     again = msgspec.structs.replace(remains[1], name="node1")
-    refusals: list[tuple[Sequence[Remains], str]] = [
+    refusals: list[tuple[Sequence[StoreInspection], str]] = [
         (remains, "node1|node2 and node9 belong to different clusters"),
         ([old], "another version"),
         ([remains[0], again], "node1 is given twice"),
@@ -133,13 +133,13 @@ async def test_files_say_all_of_it() -> None:
     one, *_ = await found("node1", "node2", "node3")
     one.write(1, 1)
     (remains,) = await inspected(one)
-    assert msgspec.json.decode(msgspec.json.encode(remains), type=Remains) == remains
+    assert msgspec.json.decode(msgspec.json.encode(remains), type=StoreInspection) == remains
     made = plan([remains])
-    assert msgspec.json.decode(msgspec.json.encode(made), type=Refounding) == made
+    assert msgspec.json.decode(msgspec.json.encode(made), type=RecoveryPlan) == made
 
 
 def test_a_new_field_in_the_recovery_files_needs_a_new_format():
     """Otherwise another release reports an intact plan as damaged, and only when applying it."""
-    _, structs = msgspec.json.schema_components([Remains, Refounding])
+    _, structs = msgspec.json.schema_components([StoreInspection, RecoveryPlan])
     fields = [one.get("properties") or one.get("prefixItems", ()) for one in structs.values()]
     assert (FORMAT, sum(map(len, fields))) == (2, 91)

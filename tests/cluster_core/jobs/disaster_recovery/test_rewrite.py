@@ -8,22 +8,22 @@ import pytest
 from cluster_core.cluster import KotobaCluster
 from cluster_core.errors import HistoryLost, InvalidRequest
 from cluster_core.graph.operations import CreateNode
-from cluster_core.jobs.disaster_recovery import Refounding, inspect, plan, rewrite
+from cluster_core.jobs.disaster_recovery import RecoveryPlan, inspect, plan, rewrite
 from cluster_core.scan.plan import Count
 from tests.cluster_core.jobs.disaster_recovery.stores import CONFIG, Store, found
 
 
-async def planned(store: Store) -> Refounding:
+async def planned(store: Store) -> RecoveryPlan:
     engine = store.open()
     remains = await inspect(engine, now=100)
     engine.close()
     return plan([remains])
 
 
-async def carry_out(store: Store, refounding: Refounding) -> bool:
+async def carry_out(store: Store, recovery_plan: RecoveryPlan) -> bool:
     engine = store.open()
     try:
-        return await rewrite(engine, refounding)
+        return await rewrite(engine, recovery_plan)
     finally:
         engine.close()
 
@@ -31,15 +31,15 @@ async def carry_out(store: Store, refounding: Refounding) -> bool:
 async def test_a_node_goes_on_alone_and_takes_writes() -> None:
     one, *_ = await found("node1", "node2", "node3")
     one.write(1, 1)
-    refounding = await planned(one)
-    assert await carry_out(one, refounding)
+    recovery_plan = await planned(one)
+    assert await carry_out(one, recovery_plan)
     node = KotobaCluster("node1", CONFIG, open_engine=one.open)
     await node.start("node1:1")
     await node.ready()
     for _ in range(9):
         await node.execute_operation(CreateNode())
     status = await node.get_status()
-    assert status.cluster_id == refounding.founding.cluster_id
+    assert status.cluster_id == recovery_plan.initial_cluster.cluster_id
     assert [member.node_id for member in status.membership.nodes] == ["node1"]
     await node.stop()
 
@@ -66,36 +66,36 @@ async def test_who_has_seen_what_may_be_lost_begins_anew() -> None:
 
 async def test_once_is_enough() -> None:
     one, *_ = await found("node1", "node2", "node3")
-    refounding = await planned(one)
-    assert [await carry_out(one, refounding) for _ in range(3)] == [True, False, False]
+    recovery_plan = await planned(one)
+    assert [await carry_out(one, recovery_plan) for _ in range(3)] == [True, False, False]
 
 
 async def test_a_plan_is_for_the_stores_that_it_was_made_of_as_they_were() -> None:
     one, two, _ = await found("node1", "node2", "node3")
-    refounding = await planned(one)
-    newer = msgspec.structs.replace(refounding, format=99)
+    recovery_plan = await planned(one)
+    newer = msgspec.structs.replace(recovery_plan, format=99)
     for store, given, why in (
-        (two, refounding, "for other nodes"),
+        (two, recovery_plan, "for other nodes"),
         (one, newer, "another version"),
-        (Store("node1"), refounding, "for other nodes"),
+        (Store("node1"), recovery_plan, "for other nodes"),
     ):
         with pytest.raises(InvalidRequest, match=why):
             await carry_out(store, given)
     one.write(1, 1)
     with pytest.raises(InvalidRequest, match="node1 has run since it was inspected"):
-        await carry_out(one, refounding)
+        await carry_out(one, recovery_plan)
     assert await carry_out(one, await planned(one))
 
 
 async def test_a_plan_that_was_changed_on_its_way_changes_nothing() -> None:
     one, *_ = await found("node1", "node2", "node3")
-    refounding = await planned(one)
-    written = msgspec.json.encode(refounding)
+    recovery_plan = await planned(one)
+    written = msgspec.json.encode(recovery_plan)
     for before, after in ((b'"ceiling":', b'"ceiling":1'), (b'"terms":{"0":', b'"terms":{"0":1')):
-        damaged = msgspec.json.decode(written.replace(before, after), type=Refounding)
+        damaged = msgspec.json.decode(written.replace(before, after), type=RecoveryPlan)
         with pytest.raises(InvalidRequest, match="damaged, or was changed since it was made"):
             await carry_out(one, damaged)
-    assert await carry_out(one, msgspec.json.decode(written, type=Refounding))
+    assert await carry_out(one, msgspec.json.decode(written, type=RecoveryPlan))
 
 
 async def test_a_node_without_a_cluster_has_nothing_to_recover() -> None:

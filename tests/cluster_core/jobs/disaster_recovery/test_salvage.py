@@ -75,9 +75,9 @@ async def recovered_items(folder, file):
     assert refusal.value.detail.endswith(f"kotoba-cluster recover --data-dir={folder}")
     await asyncio.to_thread(recover, folder, yes=True, as_json=False)
     async with running(folder) as server:
-        mending, replicas = server.node.mending, server.node.host.replicas
+        edge_repair, replicas = server.node.edge_repair, server.node.host.replicas
         async with asyncio.timeout(60):
-            while not all(mending.is_done(replicas[group]) for group in (1, 2)):  # noqa: ASYNC110
+            while not all(edge_repair.is_done(replicas[group]) for group in (1, 2)):  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
         await rows(server, "CALL db.awaitIndexes()")
         items = [row[0] for row in await rows(server, "MATCH (n) RETURN n.i ORDER BY n.i")]

@@ -7,16 +7,16 @@ from itertools import groupby
 import pytest
 from msgspec.structs import replace
 
-from cluster_core.jobs.disaster_recovery.inspection import GroupRemains, ReplicaRemains
-from cluster_core.jobs.disaster_recovery.survivors import Group, Loss
+from cluster_core.jobs.disaster_recovery.inspection import GroupInspection, ReplicaInspection
+from cluster_core.jobs.disaster_recovery.survivors import Loss, SurvivingGroup
 from cluster_core.raft import Configuration
 
 
-def replica(id: int, log: str, *, applied: int = 0, differs: bool = False) -> ReplicaRemains:
+def replica(id: int, log: str, *, applied: int = 0, differs: bool = False) -> ReplicaInspection:
     """``log`` has the term of each of its entries."""
     terms = [0, *map(int, log)]
     begins = [next(places) for _, places in groupby(range(len(terms)), key=terms.__getitem__)]
-    return ReplicaRemains(
+    return ReplicaInspection(
         id=id,
         term=terms[-1],
         terms=tuple((index, terms[index]) for index in begins),
@@ -28,10 +28,10 @@ def replica(id: int, log: str, *, applied: int = 0, differs: bool = False) -> Re
     )
 
 
-def group(**replicas: ReplicaRemains) -> Group:
-    return Group(
+def group(**replicas: ReplicaInspection) -> SurvivingGroup:
+    return SurvivingGroup(
         {
-            name: GroupRemains(highest=one.id, replica=one, indexes=())
+            name: GroupInspection(highest=one.id, replica=one, indexes=())
             for name, one in replicas.items()
         }
     )
@@ -52,7 +52,7 @@ def test_but_not_without_what_another_one_has_applied() -> None:
 
 def test_what_was_truncated_is_not_missing() -> None:
     short = replica(1, "11111")
-    begun = ReplicaRemains(
+    begun = ReplicaInspection(
         id=2,
         term=1,
         terms=((4, 1),),
@@ -93,10 +93,10 @@ def test_a_majority_of_the_replicas_has_all_that_was_acknowledged(
 
 
 def test_ids_and_terms_go_on_above_all_that_was_seen() -> None:
-    found = Group(
+    found = SurvivingGroup(
         {
-            "a": GroupRemains(highest=7, replica=replica(2, "13"), indexes=()),
-            "b": GroupRemains(highest=4, replica=None, indexes=()),
+            "a": GroupInspection(highest=7, replica=replica(2, "13"), indexes=()),
+            "b": GroupInspection(highest=4, replica=None, indexes=()),
         }
     )
     assert (found.next_id, found.next_term) == (8, 4)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from cluster_core.jobs.ingest.backpressure import Allowance
+from cluster_core.jobs.ingest.backpressure import ByteBudget
 
 
 async def test_who_learns_his_size_late_is_the_only_one_beyond_the_bound() -> None:
-    allowance, under_way, most = Allowance(10), [], 0
+    allowance, under_way, most = ByteBudget(10), [], 0
 
     async def work(size: int) -> None:
         nonlocal most
@@ -24,7 +24,7 @@ async def test_who_learns_his_size_late_is_the_only_one_beyond_the_bound() -> No
 
 
 async def test_one_that_is_too_large_goes_alone() -> None:
-    allowance = Allowance(10)
+    allowance = ByteBudget(10)
     with allowance.taken(1):
         waiting = asyncio.ensure_future(allowance.room(99))
         await asyncio.sleep(0)

@@ -16,7 +16,7 @@ from cluster_core.graph.derived import Pair
 from cluster_core.jobs.archive.compression import zstd
 from cluster_core.jobs.ingest import external_sort
 from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, chunks_of
-from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.storage import MemoryEngine, keys
 
 GROUP = 3
@@ -31,7 +31,7 @@ def pair_of(table: bytes, number: int) -> Pair:
 def gathered(all_: list[list[Pair]]) -> MemoryEngine:
     engine = MemoryEngine()
     for index, pairs in enumerate(all_):
-        chunks, batch = chunks_of(GROUP, Pairs.of(sorted(pairs)), index), engine.batch()
+        chunks, batch = chunks_of(GROUP, PairBatch.of(sorted(pairs)), index), engine.batch()
         batch.put_all(GATHERED, chunks[::2], chunks[1::2])
         engine.write(batch)
     return engine
@@ -63,7 +63,7 @@ def test_a_merge_holds_a_chunk_of_each_run_and_no_more() -> None:
     merge = Merge(engine, GROUP, STRETCHES[0], b"")
     with (
         patch.object(external_sort, "TURN_BYTES", size),
-        patch.object(Pairs, "decode", wraps=Pairs.decode) as decode,
+        patch.object(PairBatch, "decode", wraps=PairBatch.decode) as decode,
     ):
         first = next(filter(None, map(list, iter(merge.take, None))))
     assert first[0] == min(pair_of(b"E", n) for n in numbers)
@@ -85,7 +85,7 @@ def test_a_long_key_makes_few_others_as_wide_and_no_table_shorter() -> None:
     all_[0][0] = (all_[0][0][0] + b"x" * 500, b"")
     merge, wide = Merge(gathered(all_), GROUP, STRETCHES[1], b""), 0
     for part in iter(merge.take, None):
-        wide += len(part) if isinstance(part, Pairs) and part.width > 500 else 0
+        wide += len(part) if isinstance(part, PairBatch) and part.width > 500 else 0
     assert wide < len(numbers) / 4
     assert merge.taken_bytes == sum(len(key + value) for pairs in all_ for key, value in pairs)
 

@@ -27,12 +27,12 @@ from cluster_core.graph.records import VERTEX, edge_form, record_kind, vertex_fo
 from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import are_all_scalar, are_simple
 from cluster_core.jobs.archive.rows import Row
-from cluster_core.jobs.archive.segments import Firsts
+from cluster_core.jobs.archive.segments import FirstVersionBatch
 from cluster_core.jobs.ingest import key_buffer, partitions, verifier
-from cluster_core.jobs.ingest.batch_encoder import Packing
+from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
 from cluster_core.jobs.ingest.job import Tally
-from cluster_core.jobs.ingest.key_buffer import LINGER_S, PAGES_GATHERED, Gathering
-from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.key_buffer import LINGER_S, PAGES_GATHERED, KeyBuffer
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.segment_loader import pairs_of
 from cluster_core.jobs.ingest.tally import Asked, Records, count_entries
 from cluster_core.storage import keys
@@ -77,14 +77,14 @@ def damaged(block: bytes) -> Iterator[bytes]:
             yield block[:at] + bytes([block[at] ^ bits]) + block[at + 1 :]
 
 
-def sorted_pairs(some: list[Pairs]) -> list[Pair]:
+def sorted_pairs(some: list[PairBatch]) -> list[Pair]:
     return sorted(pair for pairs in some for pair in pairs)
 
 
 def packed(rows: list[Row]) -> tuple[list[Pair], list[Row]]:
     """The pairs of those that go the short way, and the others."""
-    packing = Packing(7, LIMITS)
-    others = [rows[place] for place in packing.add(Firsts.among(rows)[0])]
+    packing = BatchEncoder(7, LIMITS)
+    others = [rows[place] for place in packing.add(FirstVersionBatch.among(rows)[0])]
     return sorted_pairs(packing.pairs), others
 
 
@@ -123,9 +123,9 @@ def columns(pairs: list[Pair]) -> tuple[list[bytes], list[bytes]]:
 
 @pytest.mark.parametrize("indexes", [{}, {"A": (("a", 1),)}])
 @pytest.mark.parametrize("is_first_load", [False, True])
-def test_records_count_the_same_either_way(indexes: Any, is_first_load: bool) -> None:
+def test_records_count_the_same_either_way(indexes: Any, is_bulk_load: bool) -> None:
     versions, living = stored(keys.ENTITY)
-    quickly, slowly = (Records(Asked(1, 1, indexes, {}, 9, is_first_load)) for _ in range(2))
+    quickly, slowly = (Records(Asked(1, 1, indexes, {}, 9, is_bulk_load)) for _ in range(2))
     tally, vertices = quickly.count(*columns(versions))
     assert tally == Tally() + slowly._count_each(living)
     assert sorted_pairs(quickly.pairs) == sorted_pairs(slowly.pairs)
@@ -137,7 +137,7 @@ def test_records_count_the_same_either_way(indexes: Any, is_first_load: bool) ->
 def test_an_edge_whose_record_has_changed_is_not_counted() -> None:
     key, record = pairs_of(created(USUAL[0], 5), 1, LIMITS)[0]
     with pytest.raises(StorageFailed, match="damaged"):
-        Records(Asked(1, 1, {}, {}, 9, is_first_load=False)).count(
+        Records(Asked(1, 1, {}, {}, 9, is_bulk_load=False)).count(
             [key], [record[:5] + b"x" + record[6:]]
         )
 
@@ -199,8 +199,8 @@ def test_pieces_are_small_and_have_all_pairs() -> None:
     pairs = [(keys.entity(1 + n % 2, n.to_bytes(8)), bytes(s)) for n, s in enumerate(sizes)]
     pairs.append((keys.unique(1, b"key"), ADA))
     found: list[Pair] = []
-    for piece in partitions.pieces_of([Pairs.of(pairs), Pairs.of([])], 1, lingers=False):
-        run = list(Pairs.decode(piece.run))
+    for piece in partitions.pieces_of([PairBatch.of(pairs), PairBatch.of([])], 1, lingers=False):
+        run = list(PairBatch.decode(piece.run))
         assert len(run) == 1 or len(piece.run) <= partitions.PIECE_BYTES
         assert {key[:2] for key, _ in run} == {keys.group_prefix(piece.group)}
         assert piece.is_contested == (run == pairs[-1:])
@@ -217,7 +217,7 @@ async def test_what_waits_is_gathered_by_turn_and_shares_its_fate() -> None:
         if turn == 1:
             raise Conflict("this restore is over")
 
-    add = Gathering(load).add
+    add = KeyBuffer(load).add
     brought = [(1, b"x"), (2, b"b"), (1, b"y"), (2, large), (2, b"c")]
     adding = (add(1, turn, run, lingers=False) for turn, run in brought)
     errors = await asyncio.gather(*adding, return_exceptions=True)
@@ -232,7 +232,7 @@ def test_pages_wait_for_each_other_as_long_as_they_keep_coming() -> None:
         loaded.append(len(runs))
 
     async def bring(_: World) -> None:
-        add, adding = Gathering(load).add, []
+        add, adding = KeyBuffer(load).add, []
         for pause_s in (*[LINGER_S / 2] * (PAGES_GATHERED + 1), 2 * LINGER_S, 0):
             adding.append(asyncio.ensure_future(add(1, 1, b"run", lingers=True)))
             await asyncio.sleep(pause_s)

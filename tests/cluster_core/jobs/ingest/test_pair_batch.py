@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.graph.derived import Pair
-from cluster_core.jobs.ingest.pair_batch import Pairs
+from cluster_core.jobs.ingest.pair_batch import PairBatch
 
 HARD = st.sampled_from([b"\0", b"\1", b" ", b"E", b"\x80", b"\xff"])
 """What strings of numpy take for filling, the mark, and bytes with a sign."""
@@ -29,7 +29,7 @@ def pairs(draw: st.DrawFn) -> Pair:
 def test_they_are_sorted_and_searched_by_their_keys(
     lists: list[list[Pair]], other: Pair, size: int
 ) -> None:
-    merged = Pairs.merged(list(map(Pairs.of, lists)))
+    merged = PairBatch.merged(list(map(PairBatch.of, lists)))
     expected = sorted(pair for some in lists for pair in some)
     assert list(merged) == list(merged.narrowed()) == expected
     assert list(merged.distinct()) == sorted(set(expected))
@@ -47,7 +47,7 @@ def test_they_are_sorted_and_searched_by_their_keys(
 
 @given(st.lists(pairs(), min_size=1))
 def test_they_travel(some: list[Pair]) -> None:
-    assert list(Pairs.decode(Pairs.of(some).encode())) == some
+    assert list(PairBatch.decode(PairBatch.of(some).encode())) == some
 
 
 @pytest.mark.parametrize(
@@ -55,4 +55,4 @@ def test_they_travel(some: list[Pair]) -> None:
 )
 def test_what_is_no_pairs_is_refused(sent: object) -> None:
     with pytest.raises((ValueError, msgspec.MsgspecError)):
-        Pairs.decode(msgspec.msgpack.encode(sent))
+        PairBatch.decode(msgspec.msgpack.encode(sent))

@@ -8,13 +8,13 @@ from functools import partial
 import pytest
 
 from cluster_core.catalog.identity import Identity
-from cluster_core.catalog.member_directory import Known
+from cluster_core.catalog.member_directory import KnownMembers
 from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig
 from cluster_core.jobs.rebalance.local_replicas import first_records
 from cluster_core.storage import MemoryDisk, MemoryEngine
-from cluster_core.topology.membership.bootstrap import Founding, Profile
-from cluster_core.topology.membership.members import founding_members
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
+from cluster_core.topology.membership.members import initial_members
 
 CONFIG = ClusterConfig(partition_count=2)
 
@@ -25,9 +25,9 @@ async def test_only_a_founder_begins_with_replicas(founder: bool) -> None:
     disk = MemoryDisk()
     engine = MemoryEngine(disk)
     identity = await Identity.load(engine, "node1", random.Random(1))
-    founding = Founding.of([Profile("node1", identity.store_id, "node1:1")], CONFIG)
-    records = first_records(founding, "node1") if founder else ()
-    await identity.enter(founding, Known(founding_members(founding)), records)
+    initial_cluster = InitialCluster.of([Profile("node1", identity.store_id, "node1:1")], CONFIG)
+    records = first_records(initial_cluster, "node1") if founder else ()
+    await identity.enter(initial_cluster, KnownMembers(initial_members(initial_cluster)), records)
     engine.close()
     node = KotobaCluster("node1", CONFIG, open_engine=partial(MemoryEngine, disk))
     await node.start("node1:1")

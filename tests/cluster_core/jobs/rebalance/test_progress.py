@@ -1,10 +1,10 @@
 from __future__ import annotations
 
-from cluster_core.jobs.rebalance.progress import COPIES_MAX, COPIES_MIN, REST_S, Pace
+from cluster_core.jobs.rebalance.progress import COPIES_MAX, COPIES_MIN, REST_S, MoveRate
 
 
-def pace_of(copies: int, *, each_s: float, began: float = 1_000.0) -> Pace:
-    pace = Pace()
+def pace_of(copies: int, *, each_s: float, began: float = 1_000.0) -> MoveRate:
+    pace = MoveRate()
     pace.begin(began)
     for number in range(1, copies + 1):
         pace.end(began + number * each_s)

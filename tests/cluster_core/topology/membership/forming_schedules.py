@@ -10,9 +10,9 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Protocols
 from cluster_core.topology.membership.bootstrap import (
     Adopt,
-    Forming,
+    Bootstrap,
     Found,
-    Founding,
+    InitialCluster,
     Join,
     Profile,
     Propose,
@@ -29,10 +29,10 @@ CONFIG = ClusterConfig()
 def meet_a_later_version(seed: int) -> None:
     """An empty node asks to be let in by members whose program it would not understand."""
     own, other = Profile("new", "store", "new:1"), Profile("old", f"store {seed}", "old:1")
-    founding = Founding.of([other], CONFIG)
-    newcomer = Forming(own, ["old:1"], CONFIG, None)
+    initial_cluster = InitialCluster.of([other], CONFIG)
+    newcomer = Bootstrap(own, ["old:1"], CONFIG, None)
     later = Protocols(SPOKEN.newest + 1, SPOKEN.newest + 2)
-    newcomer.on_report("old:1", Report(other, 64, 3, founded=founding, protocols=later))
+    newcomer.on_report("old:1", Report(other, 64, 3, founded=initial_cluster, protocols=later))
     decision = newcomer.next()
     assert isinstance(decision, Wait), "a node joins whom it does not understand"
     assert decision.problem is not None
@@ -44,8 +44,8 @@ class Disk:
 
     def __init__(self, store_id: str) -> None:
         self.store_id = store_id
-        self.proposed: Founding | None = None
-        self.founded: Founding | None = None
+        self.proposed: InitialCluster | None = None
+        self.founded: InitialCluster | None = None
 
 
 class World:
@@ -57,10 +57,10 @@ class World:
         self.wipes = wipes
         self.stores = 0
         self.disks = {name: self.new_disk() for name in self.names}
-        self.machines: dict[str, Forming] = {}
+        self.machines: dict[str, Bootstrap] = {}
         self.late: list[tuple[str, str, Report]] = []
-        self.founded: list[Founding] = []
-        self.joined: list[tuple[tuple[str, str], Founding]] = []
+        self.founded: list[InitialCluster] = []
+        self.joined: list[tuple[tuple[str, str], InitialCluster]] = []
         """Stores, told by name and id, that entered a cluster of others."""
 
     def new_disk(self) -> Disk:
@@ -70,7 +70,7 @@ class World:
     def start(self, name: str, peers: Sequence[str]) -> None:
         disk = self.disks[name]
         own = Profile(name, disk.store_id, name)
-        self.machines[name] = Forming(own, peers, CONFIG, disk.proposed)
+        self.machines[name] = Bootstrap(own, peers, CONFIG, disk.proposed)
         self.machines[name].on_silence()
 
     def report_of(self, name: str) -> Report | None:
@@ -90,9 +90,9 @@ class World:
             return
         if isinstance(decision, Propose):
             assert disk.proposed is None
-            disk.proposed = decision.founding
+            disk.proposed = decision.initial_cluster
             if not self.crashes(name):
-                machine.proposal_persisted(decision.founding)
+                machine.proposal_persisted(decision.initial_cluster)
             return
         self.enter(name, decision)
         self.crashes(name)
@@ -101,17 +101,17 @@ class World:
         """From now on the disk of ``name`` belongs to a cluster."""
         disk = self.disks[name]
         if isinstance(decision, Join):
-            founding = self.disks[decision.addresses[0]].founded
-            if founding is None:
+            initial_cluster = self.disks[decision.addresses[0]].founded
+            if initial_cluster is None:
                 return  # who said so has lost its disk since
-            self.joined.append(((name, disk.store_id), founding))
+            self.joined.append(((name, disk.store_id), initial_cluster))
         else:
-            founding = decision.founding
-            named = founding.member(name)
+            initial_cluster = decision.initial_cluster
+            named = initial_cluster.member(name)
             assert named is not None, f"{name} enters a cluster that does not know it"
             assert named.store_id == disk.store_id, f"{name} enters a cluster with another disk"
-            self.founded.append(founding)
-        disk.founded = founding
+            self.founded.append(initial_cluster)
+        disk.founded = initial_cluster
 
     def crashes(self, name: str) -> bool:
         if self.random.random() < 0.1:
@@ -158,13 +158,15 @@ class World:
                 self.machines[name].on_report(address, report)
 
     def check(self) -> None:
-        cluster_of: dict[tuple[str, str], Founding] = {}
-        for founding in self.founded:
-            for one in founding.members:
-                first = cluster_of.setdefault((one.node_id, one.store_id), founding)
-                assert first == founding, f"{one.node_id} is in two clusters"
-        for store, founding in self.joined:
-            assert cluster_of.setdefault(store, founding) == founding, f"{store} is in two clusters"
+        cluster_of: dict[tuple[str, str], InitialCluster] = {}
+        for initial_cluster in self.founded:
+            for one in initial_cluster.members:
+                first = cluster_of.setdefault((one.node_id, one.store_id), initial_cluster)
+                assert first == initial_cluster, f"{one.node_id} is in two clusters"
+        for store, initial_cluster in self.joined:
+            assert cluster_of.setdefault(store, initial_cluster) == initial_cluster, (
+                f"{store} is in two clusters"
+            )
 
     def settle(self) -> None:
         """The network heals, nobody crashes, and all lists are right."""
@@ -179,7 +181,7 @@ class World:
                 if disk.founded is not None or isinstance(decision, Wait):
                     continue
                 if isinstance(decision, Propose):
-                    disk.proposed = decision.founding
-                    machine.proposal_persisted(decision.founding)
+                    disk.proposed = decision.initial_cluster
+                    machine.proposal_persisted(decision.initial_cluster)
                 else:
                     self.enter(name, decision)

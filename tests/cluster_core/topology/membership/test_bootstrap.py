@@ -22,10 +22,10 @@ from cluster_core.errors import (
 )
 from cluster_core.topology.membership.bootstrap import (
     Adopt,
+    Bootstrap,
     Decision,
-    Forming,
     Found,
-    Founding,
+    InitialCluster,
     Join,
     Profile,
     Propose,
@@ -50,7 +50,7 @@ class Nodes:
 
     def __init__(self, lists: dict[str, str], configs: dict[str, ClusterConfig] | None = None):
         self.machines = {
-            name: Forming(
+            name: Bootstrap(
                 member(name),
                 [f"{peer}:1" for peer in peers],
                 (configs or {}).get(name, CONFIG),
@@ -58,7 +58,7 @@ class Nodes:
             )
             for name, peers in lists.items()
         }
-        self.founded: dict[str, Founding] = {}
+        self.founded: dict[str, InitialCluster] = {}
 
     def report_of(self, name: str) -> Report:
         report = self.machines[name].report()
@@ -79,9 +79,9 @@ class Nodes:
         """One round of a node, and what it decides done."""
         decision = self.ask(name)
         if isinstance(decision, Propose):
-            self.machines[name].proposal_persisted(decision.founding)
+            self.machines[name].proposal_persisted(decision.initial_cluster)
         elif isinstance(decision, Found | Adopt):
-            self.founded[name] = decision.founding
+            self.founded[name] = decision.initial_cluster
         return decision
 
     def problems(self, rounds: int = 4) -> dict[str, str | None]:
@@ -104,10 +104,10 @@ def test_three_nodes_propose_when_all_have_seen_the_same_and_found_when_all_have
     assert isinstance(nodes.turn("c"), Found)
     assert all(isinstance(nodes.turn(name), Adopt) for name in "ab")
     assert len(set(nodes.founded.values())) == 1
-    founding = nodes.founded["a"]
-    assert founding.members == (member("a"), member("b"), member("c"))
-    assert (founding.partition_count, founding.replication_factor) == (64, 3)
-    assert len(founding.cluster_id) == 32
+    initial_cluster = nodes.founded["a"]
+    assert initial_cluster.members == (member("a"), member("b"), member("c"))
+    assert (initial_cluster.partition_count, initial_cluster.replication_factor) == (64, 3)
+    assert len(initial_cluster.cluster_id) == 32
 
 
 def test_nobody_founds_while_one_has_not_proposed() -> None:
@@ -123,7 +123,7 @@ def test_nobody_founds_while_one_has_not_proposed() -> None:
 
 def test_a_witness_alone_founds_nothing() -> None:
     witness = Profile("a", "store of a", "a:1", role="witness")
-    machine = Forming(witness, [], CONFIG, None)
+    machine = Bootstrap(witness, [], CONFIG, None)
     assert problem_of(machine) == "all nodes are witnesses; at least one has to be a voter"
 
 
@@ -131,14 +131,14 @@ def test_one_node_founds_alone_when_nobody_has_looked_for_it() -> None:
     nodes = Nodes({"a": ""})
     assert nodes.turn("a") == Wait(None, ())
     nodes.machines["a"].on_silence()
-    assert nodes.turn("a") == Found(Founding.of([member("a")], CONFIG))
+    assert nodes.turn("a") == Found(InitialCluster.of([member("a")], CONFIG))
 
 
 def test_the_first_node_of_a_cluster_that_has_grown_founds_none_beside_it_with_a_new_disk() -> None:
     nodes = Nodes({"a": "b", "b": "a"})
     for name in "ababab":
         nodes.turn(name)
-    nodes.machines["a"] = wiped = Forming(member("a", "empty store"), [], CONFIG, None)
+    nodes.machines["a"] = wiped = Bootstrap(member("a", "empty store"), [], CONFIG, None)
     wiped.on_search("b:1")
     wiped.on_silence()
     assert nodes.turn("a") == Join(("b:1",))
@@ -148,14 +148,14 @@ def test_the_nodes_of_one_machine_wait_as_well_whether_somebody_looks_for_them()
     nodes = Nodes({})
     for name in "ab":
         own = structs.replace(member(name), zone="machine")
-        nodes.machines[name] = Forming(own, ["a:1", "b:1"], CONFIG, None)
+        nodes.machines[name] = Bootstrap(own, ["a:1", "b:1"], CONFIG, None)
     assert all(isinstance(nodes.turn(name), Wait) for name in "ababab")
     nodes.machines["a"].on_silence()
     assert isinstance(nodes.turn("a"), Propose)
 
 
 def test_the_own_address_among_the_peers_is_ignored_also_under_another_name() -> None:
-    machine = Forming(member("a"), ["a:1", "localhost:1"], CONFIG, None)
+    machine = Bootstrap(member("a"), ["a:1", "localhost:1"], CONFIG, None)
     assert machine.peers == ["localhost:1"]
     assert isinstance(machine.next(), Wait)
     machine.on_report("localhost:1", machine.report())
@@ -164,8 +164,8 @@ def test_the_own_address_among_the_peers_is_ignored_also_under_another_name() ->
 
 
 def test_a_peer_may_be_known_under_several_addresses() -> None:
-    a = Forming(member("a"), ["b:1", "other-name-of-b:1"], CONFIG, None)
-    b = Forming(member("b"), ["other-name-of-a:1"], CONFIG, None)
+    a = Bootstrap(member("a"), ["b:1", "other-name-of-b:1"], CONFIG, None)
+    b = Bootstrap(member("b"), ["other-name-of-a:1"], CONFIG, None)
     for _ in range(2):
         b.on_report("other-name-of-a:1", a.report())
         a.on_report("b:1", b.report())
@@ -192,7 +192,7 @@ def test_a_proposal_survives_a_restart_with_other_peers_and_another_address() ->
     assert proposal is not None
     moved = replace_address(member("a"), "elsewhere:9")
     for peers in ([], ["b:1"], ["d:1"]):
-        machine = Forming(moved, peers, CONFIG, proposal)
+        machine = Bootstrap(moved, peers, CONFIG, proposal)
         assert isinstance(machine.next(), Wait)
         assert machine.report().proposed == proposal
         assert machine.report().member == member("a")
@@ -224,8 +224,8 @@ def test_unequal_lists_are_named() -> None:
 
 
 def test_nodes_that_would_not_understand_each_other_found_nothing() -> None:
-    machine = Forming(member("a"), ["b:1"], CONFIG, None)
-    later = Forming(member("b"), ["a:1"], CONFIG, None).report()
+    machine = Bootstrap(member("a"), ["b:1"], CONFIG, None)
+    later = Bootstrap(member("b"), ["a:1"], CONFIG, None).report()
     later = structs.replace(later, protocols=Protocols(SPOKEN.newest + 1, 99))
     machine.on_report("b:1", later)
     problem = problem_of(machine)
@@ -234,16 +234,16 @@ def test_nodes_that_would_not_understand_each_other_found_nothing() -> None:
 
 
 def test_two_nodes_of_one_name_are_named() -> None:
-    machine = Forming(member("a"), ["x:1", "y:1"], CONFIG, None)
-    other = Forming(member("a", "another store"), [], CONFIG, None)
+    machine = Bootstrap(member("a"), ["x:1", "y:1"], CONFIG, None)
+    other = Bootstrap(member("a", "another store"), [], CONFIG, None)
     machine.on_report("x:1", other.report())
     assert problem_of(machine) == "two nodes are called a, at a:1 and at x:1"
-    machine.on_report("x:1", Forming(member("b"), [], CONFIG, None).report())
-    machine.on_report("y:1", Forming(member("b", "another store"), [], CONFIG, None).report())
+    machine.on_report("x:1", Bootstrap(member("b"), [], CONFIG, None).report())
+    machine.on_report("y:1", Bootstrap(member("b", "another store"), [], CONFIG, None).report())
     assert problem_of(machine) == "two nodes are called b, at x:1 and at y:1"
 
 
-def problem_of(machine: Forming) -> str | None:
+def problem_of(machine: Bootstrap) -> str | None:
     decision = machine.next()
     assert isinstance(decision, Wait)
     return decision.problem
@@ -271,7 +271,7 @@ def test_who_is_empty_joins_the_cluster_of_its_peers() -> None:
     nodes = Nodes({"a": "b", "b": "a"})
     for name in "ababab":
         nodes.turn(name)
-    nodes.machines["d"] = Forming(member("d"), ["a:1", "b:1"], CONFIG, None)
+    nodes.machines["d"] = Bootstrap(member("d"), ["a:1", "b:1"], CONFIG, None)
     assert nodes.ask("d") == Join(("a:1", "b:1"))
 
 
@@ -279,7 +279,7 @@ def test_a_wiped_disk_is_not_taken_for_the_one_the_cluster_knows() -> None:
     nodes = Nodes({"a": "b", "b": "a"})
     for name in "ababab":
         nodes.turn(name)
-    wiped = Forming(member("b", "empty store"), ["a:1"], CONFIG, None)
+    wiped = Bootstrap(member("b", "empty store"), ["a:1"], CONFIG, None)
     wiped.on_report("a:1", nodes.report_of("a"))
     assert wiped.next() == Join(("a:1",))  # as a stranger: the members know that the name is taken
 
@@ -306,7 +306,7 @@ def test_a_disk_that_was_wiped_after_its_proposal_stops_the_founding_and_is_name
     for name in "aba":
         nodes.turn(name)
     assert nodes.machines["a"].report().proposed is not None
-    nodes.machines["b"] = Forming(member("b", "empty store"), ["a:1"], CONFIG, None)
+    nodes.machines["b"] = Bootstrap(member("b", "empty store"), ["a:1"], CONFIG, None)
     problems = nodes.problems()
     assert problems["a"] is not None
     assert "b has another disk than when a agreed with it" in problems["a"]
@@ -341,9 +341,9 @@ class Wire:
         return self.answers[address]()
 
 
-async def run(name: str, peers: str, wire: Wire, problems: list[str | None]) -> Founding:
-    machine = Forming(member(name), [f"{peer}:1" for peer in peers], CONFIG, None)
-    founded: list[Founding] = []
+async def run(name: str, peers: str, wire: Wire, problems: list[str | None]) -> InitialCluster:
+    machine = Bootstrap(member(name), [f"{peer}:1" for peer in peers], CONFIG, None)
+    founded: list[InitialCluster] = []
 
     def answer() -> bytes:
         report = machine.report()
@@ -351,7 +351,7 @@ async def run(name: str, peers: str, wire: Wire, problems: list[str | None]) -> 
             report = Report(report.member, 64, 3, (), founded[0], founded[0], protocols=SPOKEN)
         return encode_report(report)
 
-    async def persist(founding: Founding) -> None:
+    async def persist(initial_cluster: InitialCluster) -> None:
         await asyncio.sleep(0.001)
 
     wire.answers[f"{name}:1"] = answer
@@ -400,7 +400,7 @@ async def test_the_driver_goes_on_after_a_refusal_and_says_why(
         raise error
 
     wire.answers["b:1"] = refuse
-    forming = asyncio.ensure_future(run("a", "b", wire, problems))
+    bootstrap = asyncio.ensure_future(run("a", "b", wire, problems))
     async with asyncio.timeout(5):
         await reported(problems, 1)
         assert problems[-1] == said
@@ -409,14 +409,14 @@ async def test_the_driver_goes_on_after_a_refusal_and_says_why(
         await reported(problems, len(problems) + 2)
         assert problems[-1] is None
         await run("b", "a", wire, [])
-        await forming
+        await bootstrap
 
 
 async def test_what_is_awaited_is_said_when_it_takes_long(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster_core.topology.membership.bootstrap.PATIENCE_S", 0.01)
     wire = Wire()
     problems: list[str | None] = []
-    forming = asyncio.ensure_future(run("a", "b", wire, problems))
+    bootstrap = asyncio.ensure_future(run("a", "b", wire, problems))
     async with asyncio.timeout(5):
         for answer, said in (
             (
@@ -429,8 +429,8 @@ async def test_what_is_awaited_is_said_when_it_takes_long(monkeypatch: pytest.Mo
             wire.answers["b:1"] = answer
             while problems[-1:] != [said]:  # noqa: ASYNC110 (a list has no event)
                 await asyncio.sleep(0.001)
-    forming.cancel()
-    await asyncio.gather(forming, return_exceptions=True)
+    bootstrap.cancel()
+    await asyncio.gather(bootstrap, return_exceptions=True)
 
 
 def no_node() -> bytes:
@@ -445,11 +445,11 @@ async def test_the_driver_bears_an_answer_that_it_cannot_read() -> None:
     wire = Wire()
     problems: list[str | None] = []
     wire.answers["b:1"] = lambda: b"\xc1"
-    forming = asyncio.ensure_future(run("a", "b", wire, problems))
+    bootstrap = asyncio.ensure_future(run("a", "b", wire, problems))
     await asyncio.sleep(0.02)
     assert problems[-1] == "b:1 answers in another version's terms"
-    forming.cancel()
-    await asyncio.gather(forming, return_exceptions=True)
+    bootstrap.cancel()
+    await asyncio.gather(bootstrap, return_exceptions=True)
 
 
 @pytest.mark.parametrize(
@@ -479,13 +479,13 @@ def test_the_admin_key_is_part_of_what_is_founded() -> None:
     for name in "abab" * 2:
         if name not in nodes.founded:
             nodes.turn(name)
-    assert {founding.admin_key for founding in nodes.founded.values()} == {b"1" * 32}
+    assert {initial_cluster.admin_key for initial_cluster in nodes.founded.values()} == {b"1" * 32}
 
 
 @pytest.mark.parametrize("name", ["..", "a/b", ".hidden", "-x", "", "a\n", "a" * 65])
 def test_a_name_that_is_no_plain_one_is_refused_wherever_it_comes_from(name: str) -> None:
     with pytest.raises(InvalidRequest, match="no name for a node"):
         KotobaCluster(name)
-    report = Forming(member(name), [], CONFIG, None).report()
+    report = Bootstrap(member(name), [], CONFIG, None).report()
     with pytest.raises(ValidationError):
         decode_report(encode_report(report))

@@ -9,15 +9,15 @@ import pytest
 from cluster_core.common.config import ClusterConfig
 from cluster_core.errors import AlreadyExists, InvalidRequest, NotFound, Refused
 from cluster_core.topology.membership import members
-from cluster_core.topology.membership.bootstrap import Founding, Profile
-from cluster_core.topology.membership.members import MemberList, State, founding_members
+from cluster_core.topology.membership.bootstrap import InitialCluster, Profile
+from cluster_core.topology.membership.members import MemberList, State, initial_members
 
 
 def profile(name: str, disk: int = 1) -> Profile:
     return Profile(name, f"disk {disk} of {name}", f"{name}:1")
 
 
-FOUNDED = founding_members(Founding.of(map(profile, "abc"), ClusterConfig()))
+FOUNDED = initial_members(InitialCluster.of(map(profile, "abc"), ClusterConfig()))
 
 
 def states(of: MemberList) -> dict[str, State]:
@@ -104,7 +104,7 @@ def test_what_changes_nothing_is_no_new_version() -> None:
 
 
 def test_a_lone_voters_clock_is_the_clusters() -> None:
-    alone = founding_members(Founding.of([profile("a")], ClusterConfig()))
+    alone = initial_members(InitialCluster.of([profile("a")], ClusterConfig()))
     two = alone.admit(profile("b"), heard=()).activate("b")
     assert two.timekeepers == ["a"]
     assert FOUNDED.drain("a").timekeepers == ["a", "b", "c"]

@@ -15,7 +15,7 @@ from cluster_core.topology.placement.initial import first_places
 from cluster_core.topology.placement.layout import Holder, Standing, Wanted
 from cluster_core.topology.placement.table import (
     GroupTable,
-    founding_group,
+    initial_group,
     observed,
     with_replicas,
 )
@@ -57,7 +57,7 @@ class PaperCluster:
         names = sorted(self.holders)
         places = first_places([self.holders[name] for name in names], partitions, factor)[1:]
         self.tables: dict[GroupId, GroupTable] = {
-            group: founding_group([names[one] for one in place.nodes], place.voters)
+            group: initial_group([names[one] for one in place.nodes], place.voters)
             for group, place in enumerate(places, start=1)
         }
         self.groups = dict(self.tables)

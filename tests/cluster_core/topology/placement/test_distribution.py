@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from cluster_core.common.types import NodeId
 from cluster_core.topology.placement.distribution import DistributionStats, distribution
 from cluster_core.topology.placement.layout import Holder, Layout
-from cluster_core.topology.placement.table import founding_group
+from cluster_core.topology.placement.table import initial_group
 
 
 def stats(holders: Sequence[Holder], *groups: Sequence[NodeId], factor: int) -> DistributionStats:
     """Of partitions whose replicas are at these nodes, and whose first one leads."""
-    tables = {number: founding_group(nodes, factor) for number, nodes in enumerate(groups, start=1)}
+    tables = {number: initial_group(nodes, factor) for number, nodes in enumerate(groups, start=1)}
     return distribution(Layout(holders, tables, factor), [nodes[0] for nodes in groups])
 
 

@@ -11,7 +11,7 @@ from cluster_core.raft import Change, Configuration
 from cluster_core.raft.membership import changed, left
 from cluster_core.topology.placement.table import (
     GroupTable,
-    founding_group,
+    initial_group,
     next_change,
     observed,
     smallest_quorum,
@@ -21,11 +21,11 @@ from cluster_core.topology.placement.table import (
 
 
 def table_of(*nodes: str) -> GroupTable:
-    return founding_group(nodes, len(nodes))
+    return initial_group(nodes, len(nodes))
 
 
 def test_a_founding_group_counts_from_one() -> None:
-    table = founding_group(["a", "b", "c", "w"], 3)
+    table = initial_group(["a", "b", "c", "w"], 3)
     assert table.members == {1: "a", 2: "b", 3: "c", 4: "w"}
     assert (table.voters, table.learners, table.next_id) == ((1, 2, 3), (4,), 5)
     assert table.settled
@@ -75,7 +75,7 @@ def test_a_move_that_is_taken_back_too_late_gives_a_new_id() -> None:
 
 
 def test_until_a_move_is_seen_to_be_over_any_replica_may_vote() -> None:
-    table = founding_group(["a", "b", "c", "d"], 3)
+    table = initial_group(["a", "b", "c", "d"], 3)
     assert table.electorate == ["a", "b", "c"]
     assert sorted(with_voters(table, ["a", "b", "e"]).electorate) == ["a", "b", "c", "d", "e"]
 
@@ -89,7 +89,7 @@ def test_a_replica_is_added_and_then_replaces_the_other_in_one_change() -> None:
 
 
 def test_a_group_that_moves_may_be_decided_by_as_few_as_founded_it() -> None:
-    founded = {1: founding_group("a", 1), 2: founding_group("abc", 3)}
+    founded = {1: initial_group("a", 1), 2: initial_group("abc", 3)}
     moving = with_voters(founded[1], "abc")
     assert smallest_quorum({**founded, 1: moving}, founded) == 1
     there = observed(moving, Configuration.of(moving.voters), highest=3)
@@ -101,7 +101,7 @@ def test_an_old_table_takes_no_step_against_a_newer_configuration() -> None:
 
 
 def test_learners_move_as_well() -> None:
-    table = with_learners(founding_group(["a", "b", "c", "w"], 3), ["v"])
+    table = with_learners(initial_group(["a", "b", "c", "w"], 3), ["v"])
     configuration = Configuration.of([1, 2, 3], [4])
     assert next_change(table, configuration, 4) == Change(add_learners=(5,))
     configuration = Configuration.of([1, 2, 3], [4, 5])

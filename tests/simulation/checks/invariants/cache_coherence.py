@@ -8,10 +8,10 @@ from cluster_core.storage.cache import _NEVER, _Kept, span_of
 from cluster_core.storage.mvcc import newest, scan_newest
 from tests.simulation.checks.invariants.view import Life, ReplicaView
 
-__all__ = ["WarmVertices"]
+__all__ = ["CacheCoherence"]
 
 
-class WarmVertices:
+class CacheCoherence:
     """Looks at a replica again when it has applied something, or its node has read the store."""
 
     def __init__(self) -> None:
@@ -19,16 +19,18 @@ class WarmVertices:
 
     def check(self, replicas: list[ReplicaView]) -> None:
         before = self._seen
-        self._seen = {view.life: (view.applied, view.founded.host.warm.misses) for view in replicas}
+        self._seen = {
+            view.life: (view.applied, view.founded.host.record_cache.misses) for view in replicas
+        }
         for view in replicas:
             if before.get(view.life) != self._seen[view.life] and view.replica.failed is None:
                 _check(view)
 
 
 def _check(view: ReplicaView) -> None:
-    warm = view.founded.host.warm
-    life = warm._lives[view.group]
-    for place, kept in warm._kept.items():
+    record_cache = view.founded.host.record_cache
+    life = record_cache._lives[view.group]
+    for place, kept in record_cache._kept.items():
         if place.startswith(life) and kept.since != _NEVER:
             prefix = keys.group_prefix(view.group) + place.removeprefix(life)
             assert _is_stored(view, prefix, kept), (

@@ -19,7 +19,7 @@ class ClusterVersions:
     def check(self, replicas: list[ReplicaView]) -> None:
         for view in replicas:
             if view.group == META_GROUP:
-                self._check_order(view.founded.acquaintances.members)
+                self._check_order(view.founded.member_directory.members)
         if self._newest is not None and self._newest.cluster_version > FIRST_CLUSTER_VERSION:
             self._check_folders(self._newest)
 

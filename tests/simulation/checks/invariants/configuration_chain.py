@@ -44,7 +44,7 @@ class ConfigurationChain:
         return group in self._changed
 
     def _begin(self, view: ReplicaView) -> None:
-        table = partition_table(view.founded.founding)[view.group]
+        table = partition_table(view.founded.initial_cluster)[view.group]
         self.current[view.group] = Configuration.of(table.voters, table.learners)
         self._voters_min[view.group] = len(table.voters)
         self._ever[view.group] = set(table.members)

@@ -18,7 +18,7 @@ class MemberLists:
     def check(self, replicas: list[ReplicaView]) -> None:
         for view in replicas:
             if view.group == META_GROUP:
-                self._look_at(view.node, view.founded.acquaintances.members)
+                self._look_at(view.node, view.founded.member_directory.members)
 
     def _look_at(self, node: str, members: MemberList) -> None:
         known = self._lists.get(members.version)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cluster_core.replication.confirmed_leaders import _see
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.server import Server
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["OwnTables"]
@@ -17,7 +17,7 @@ class OwnTables:
             _check(node)
 
 
-def _check(node: ClusterNode) -> None:
+def _check(node: Server) -> None:
     host, seen = node.host, node.leaders._seen
     due = host._stirred | {replica.group for replica in host._dirty}
     for group in sorted((host.replicas.keys() | seen.keys()) - due):

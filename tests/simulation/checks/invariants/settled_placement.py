@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import msgspec
 
-from cluster_core.catalog.initial_placement import FOUNDING
+from cluster_core.catalog.initial_placement import INITIAL_CLUSTER
 from cluster_core.common.ports import DATA, RAFT
 from cluster_core.common.types import META_GROUP, GroupId
 from cluster_core.storage import keys
@@ -23,8 +23,10 @@ class SettledPlacement:
         for node in replicas:
             if node.group != META_GROUP:
                 continue
-            founding = msgspec.msgpack.encode(node.founded.founding)
-            assert node.replica.state(FOUNDING) == founding, f"{node.node} was founded elsewhere"
+            initial_cluster = msgspec.msgpack.encode(node.founded.initial_cluster)
+            assert node.replica.state(INITIAL_CLUSTER) == initial_cluster, (
+                f"{node.node} was founded elsewhere"
+            )
             for group, table in node.founded.tables.items():
                 assert table.settled, f"{node.node}, group {group}: {table} is not settled"
                 view = here.get((node.node, group))
@@ -42,6 +44,6 @@ class SettledPlacement:
         prefix = keys.group_prefix(group)
         for family in (DATA, RAFT):
             left = [key for key, _ in node.engine.scan(family, prefix, keys.after(prefix))]
-            if keys.resident(group) in left:
-                left.remove(keys.resident(group))
+            if keys.replica_record(group) in left:
+                left.remove(keys.replica_record(group))
             assert not left, f"{node.node}, group {group}: {len(left)} keys are left, {left[0]!r}"

@@ -7,8 +7,8 @@ the members that the reporting server knows: news of a member takes a message to
 from __future__ import annotations
 
 from cluster_core.common.types import META_GROUP, GroupId, NodeId
-from cluster_core.server.health import Observed, health_of, status_of
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.health import ServerView, health_of, status_of
+from cluster_core.server.server import Server
 from tests.simulation.checks.invariants.view import ReplicaView
 
 __all__ = ["TruthfulStatus"]
@@ -24,13 +24,13 @@ class TruthfulStatus:
         newest = {view.group: view for view in sorted(replicas, key=lambda view: view.applied)}
         voters = {group: _voters(view) for group, view in newest.items()}
         for server in dict.fromkeys(view.founded for view in replicas):
-            if server.arrival.trouble is None:
+            if server.join_progress.trouble is None:
                 self._check(server, voters)
 
-    def _check(self, server: ClusterNode, voters: dict[GroupId, list[set[NodeId]]]) -> None:
-        members = server.acquaintances.members
+    def _check(self, server: Server, voters: dict[GroupId, list[set[NodeId]]]) -> None:
+        members = server.member_directory.members
         count = sum(one.state == "active" and one.role == "voter" for one in members)
-        needed = min(server.founding.replication_factor, count - 1 + count % 2)
+        needed = min(server.initial_cluster.replication_factor, count - 1 + count % 2)
         gone = {one.node_id for one in members.members if one.state in ("lost", "removed")}
         short = {
             group
@@ -40,7 +40,7 @@ class TruthfulStatus:
         if not short:
             return
         self.unsafe += 1
-        seen = Observed(server.node_id, server.config, server.engine, server, None)
+        seen = ServerView(server.node_id, server.config, server.engine, server, None)
         said, where = status_of(seen).partitions, f"{server.node_id}, with voters {voters}"
         assert not health_of(seen).is_healthy, f"{where}, reports a healthy cluster"
         short.discard(META_GROUP)

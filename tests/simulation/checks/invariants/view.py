@@ -12,7 +12,7 @@ from cluster_core.raft import Configuration, decode_configuration
 from cluster_core.raft.messages import CONFIGURATION
 from cluster_core.replication.command import Command, decode_command
 from cluster_core.replication.replica import Replica
-from cluster_core.server.server import ClusterNode
+from cluster_core.server.server import Server
 from cluster_core.storage import keys
 from tests.simulation.harness.world import SimNode, World
 
@@ -44,7 +44,7 @@ class ReplicaView:
     group: GroupId
     replica: Replica
     engine: Engine
-    founded: ClusterNode
+    founded: Server
 
     @property
     def clock(self) -> Timestamp:
@@ -139,8 +139,8 @@ class Views:
         return found
 
 
-def _views_of(node: SimNode, founded: ClusterNode, replicas: list[Replica]) -> list[ReplicaView]:
-    store = founded.acquaintances.hello().store_id
+def _views_of(node: SimNode, founded: Server, replicas: list[Replica]) -> list[ReplicaView]:
+    store = founded.member_directory.hello().store_id
     return [
         ReplicaView(founded.node_id, store, node.incarnation, one.group, one, node.engine, founded)
         for one in sorted(replicas, key=lambda one: one.group)

@@ -5,7 +5,7 @@ counts on, an id lives on one disk, and a replica that was removed does not come
 from __future__ import annotations
 
 from cluster_core.common.types import META_GROUP, GroupId, ReplicaId
-from cluster_core.jobs.rebalance.local_replicas import read_resident
+from cluster_core.jobs.rebalance.local_replicas import read_replica_record
 from tests.simulation.checks.invariants.configuration_chain import ConfigurationChain
 from tests.simulation.checks.invariants.view import ReplicaView
 
@@ -39,12 +39,12 @@ class VotersRemember:
 
     def _look_at(self, node: ReplicaView) -> None:
         for group, configuration in self._chain.current.items():
-            resident = read_resident(node.engine, group)
+            replica_record = read_replica_record(node.engine, group)
             for voter in (*configuration.voters, *configuration.outgoing):
                 if self._homes.get((group, voter)) == node.store:
-                    assert voter > resident.removed, (
+                    assert voter > replica_record.removed, (
                         f"group {group}: {node.node} removed replica {voter}, which votes"
                     )
-            assert not resident.here or resident.here > resident.removed, (
-                f"group {group}: {node.node} has replica {resident.here}, which it had removed"
+            assert not replica_record.here or replica_record.here > replica_record.removed, (
+                f"group {group}: {node.node} has replica {replica_record.here}, which it had removed"
             )
