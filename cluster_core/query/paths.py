@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.cid import cid_text
@@ -295,7 +296,7 @@ class _Dijkstra:
         self._fewest: dict[EntityId, int] = {}
         """Of each vertex that was expanded, the fewest edges that lead there."""
         self._queue: list[_Label] = []
-        self._turns = _Turns()
+        self._time_slice = TimeSlice(TURN_STEPS)
 
     async def search(self) -> tuple[list[_Step] | None, float]:
         """The steps of a lightest path and the sum of its weights."""
@@ -307,7 +308,7 @@ class _Dijkstra:
             if not self._queue:
                 return None, 0
             label = self._pop()
-            await self._turns.spend(1)
+            await self._time_slice.spend(1)
         return self._retrace(label), _length_of(label.weight)
 
     async def _expand(self, label: _Label) -> None:
@@ -321,7 +322,7 @@ class _Dijkstra:
             first = self._following(number, run, 0)
             if first is not None:
                 heappush(self._queue, first)
-            await self._turns.spend(len(run) if first is None else first.place + 1)
+            await self._time_slice.spend(len(run) if first is None else first.place + 1)
         _check_held(self._held, self._gather)
 
     @property
@@ -392,19 +393,6 @@ def _check_held(held: int, gather: ScatterGather) -> None:
     if held > held_max:
         detail = f"no path among the first {held_max} edges and ways"
         raise TooLarge.beyond("query_held_max", held_max, detail)
-
-
-class _Turns:
-    """Lets the event loop run when enough was done since it last did."""
-
-    def __init__(self) -> None:
-        self._steps = 0
-
-    async def spend(self, steps: int) -> None:
-        self._steps += steps
-        if self._steps >= TURN_STEPS:
-            self._steps = 0
-            await asyncio.sleep(0)
 
 
 class _Arcs:

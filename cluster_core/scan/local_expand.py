@@ -10,7 +10,7 @@ from cluster_core.common.types import ID_BYTES, EntityId, GroupId, group_of
 from cluster_core.graph.records import record_properties
 from cluster_core.graph.values import Value
 from cluster_core.scan.predicates import Predicate, predicate
-from cluster_core.scan.task_context import PAUSE_AFTER, TaskContext
+from cluster_core.scan.task_context import TaskContext
 from cluster_core.scan.tasks import Adjacency, ExpandResult, ExpandTask, as_weight
 from cluster_core.storage import keys
 from cluster_core.storage.cache import EVERY_LABEL, Labels, Run, span_of
@@ -101,7 +101,7 @@ class _Piece:
                     runs = record_cache.edges(
                         group, column.table, vertex, self._labels, work.timestamp
                     )
-                work.unpaused += 1 + record_cache.pairs_read - pairs_read
+                work.time_slice.work += 1 + record_cache.pairs_read - pairs_read
                 if runs is None:
                     whole = await self._take_stored(column, group, vertex)
                 else:
@@ -110,8 +110,8 @@ class _Piece:
                 if not whole:
                     return self._result(index + 1, index)
             self._after = b""
-            if work.unpaused >= PAUSE_AFTER:
-                await work.breathe()
+            if work.time_slice.is_used_up:
+                await work.yield_if_used_up()
         return self._result(len(task.vertices), None)
 
     def _result(self, vertices: int, next_: int | None) -> ExpandResult:

@@ -73,7 +73,7 @@ async def _scan_in_place(task: ScanTask, work: TaskContext) -> ScanResult:
             continue
         await work.settle_all(partition, past_holds=task.kind == VERTEX)
         for pairs, told in _in_place(task, partition, after, work):
-            await work.breathe()
+            await work.yield_if_used_up()
             for key, record in pairs:
                 if not fits(record):
                     continue
@@ -139,7 +139,7 @@ async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
                     place = order(record_properties(record)) + keys.entity_id(key) + here
                     if place > task.after:
                         best.add(place, key, record)
-            await work.breathe()
+            await work.yield_if_used_up()
             if work.exhausted:
                 return best.result(work.scanned, task.limit, "scanned")
     return best.result(work.scanned, task.limit, None)
@@ -200,7 +200,7 @@ async def _next_fitting(
 ) -> Row | None:
     """The next row; None at the end, or when the budget is spent."""
     for row in stream:
-        await work.breathe()
+        await work.yield_if_used_up()
         if work.exhausted:
             return None
         if row is not None and fits(row[2]):
@@ -274,7 +274,7 @@ async def _count(task: CountTask, work: TaskContext) -> CountResult:
     for partition in sorted(set(task.partitions)):
         await work.settle_all(partition, past_holds=task.kind == VERTEX)
         for _ in enter(task, partition, groups, work):
-            await work.breathe()
+            await work.yield_if_used_up()
             bound = groups.bound or ("scanned" if work.exhausted else None)
             if bound is not None:
                 # Of too many groups, or too large ones, nobody wants to see any.

@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar, cast
 import msgspec
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, EntityId, Name, NodeId, partition_of
 from cluster_core.errors import InternalError
 from cluster_core.graph.entities import Edge, Entity, Vertex
@@ -130,7 +131,7 @@ class ScatterGather:
         self.index: str | None = None
         """The index that was used, where the caller says so."""
         self._deadline = deadline
-        self._unpaused = 0
+        self._time_slice = TimeSlice(PAUSE_AFTER)
         self._serving: dict[int, NodeId] = {}
 
     @property
@@ -148,10 +149,7 @@ class ScatterGather:
 
     async def spend(self, steps: int) -> None:
         """Let the event loop run when enough was done: a small query takes one turn of it."""
-        self._unpaused += steps
-        if self._unpaused >= PAUSE_AFTER:
-            self._unpaused = 0
-            await asyncio.sleep(0)
+        await self._time_slice.spend(steps)
 
     def home(self, name: Name) -> int:
         """The partition of the vertex ``name``."""

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from struct import Struct
 from typing import Final
 
 from cluster_core.common.ports import DATA
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import ID_BYTES, EntityId, Name, group_of, id_of
 from cluster_core.graph.records import (
     edge_ends,
@@ -40,8 +40,8 @@ class TaskContext:
         "host",
         "point",
         "scanned",
+        "time_slice",
         "timestamp",
-        "unpaused",
         "unsettled",
     )
 
@@ -56,7 +56,7 @@ class TaskContext:
         self.unsettled = unsettled
         """See :meth:`QueryHost.unsettled`; mostly there is none."""
         self.scanned = 0
-        self.unpaused = 0
+        self.time_slice = TimeSlice(PAUSE_AFTER)
 
     async def settle(self, partition: int, names: Sequence[Name]) -> None:
         if not self.point.skip_intents:
@@ -90,18 +90,15 @@ class TaskContext:
     async def spend(self, pairs: int, weight: int = 0) -> None:
         """Count pairs that were read, and pause when it is time."""
         self.note(pairs, weight)
-        await self.breathe()
+        await self.yield_if_used_up()
 
     def note(self, pairs: int, weight: int = 0) -> None:
-        """Count pairs that were read, of ``weight`` bytes; whoever may wait breathes soon."""
+        """Count pairs that were read, of ``weight`` bytes. The caller must yield soon."""
         self.scanned += pairs
-        self.unpaused += pairs + weight // _PAIR_BYTES
+        self.time_slice.work += pairs + weight // _PAIR_BYTES
 
-    async def breathe(self) -> None:
-        """Pause when it is time."""
-        if self.unpaused >= PAUSE_AFTER:
-            self.unpaused = 0
-            await asyncio.sleep(0)
+    async def yield_if_used_up(self) -> None:
+        await self.time_slice.yield_if_used_up()
 
     @property
     def exhausted(self) -> bool:

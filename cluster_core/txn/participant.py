@@ -19,6 +19,7 @@ from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import in_ms, within
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.supervision import spawn
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, RetryError
 from cluster_core.graph.multi_op import (
@@ -280,12 +281,10 @@ class Participant:
             by_group: dict[GroupId, list[int]] = {}
             for position in todo:
                 by_group.setdefault(items[position].group, []).append(position)
-            unpaused = 0
+            time_slice = TimeSlice(PARTS_PER_TURN)
             for group, positions in by_group.items():
-                if unpaused >= PARTS_PER_TURN:
-                    unpaused = 0
-                    await asyncio.sleep(0)
-                unpaused += sum(_work_of(items[position].parts) for position in positions)
+                await time_slice.yield_if_used_up()
+                time_slice.work += sum(_work_of(items[position].parts) for position in positions)
                 await self._prepare_group(group, positions, items, round_, deadline)
             todo = await self._locks_released(round_, deadline)
 

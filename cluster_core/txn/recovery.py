@@ -26,6 +26,7 @@ import msgspec
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.deadlines import in_ms
 from cluster_core.common.hlc import HybridClock
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import GroupId, NodeId, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.replication.evaluation import Evaluation
@@ -392,12 +393,12 @@ class Recovery:
 
 async def walk_records(replica: Replica) -> AsyncGenerator[tuple[bytes, bytes], None]:
     """The applied transaction records, with pauses; those that go meanwhile are not among them."""
-    for number, key in enumerate(list(replica.records), 1):
+    time_slice = TimeSlice(PAUSE_AFTER)
+    for key in list(replica.records):
         value = replica.records.get(key)
         if value is not None:
             yield key, value
-        if number % PAUSE_AFTER == 0:
-            await asyncio.sleep(0)
+        await time_slice.spend(1)
 
 
 async def walk(replica: Replica, table: bytes) -> AsyncGenerator[tuple[bytes, bytes], None]:

@@ -36,6 +36,7 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.supervision import spawn
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import META_GROUP, EntityId, GroupId, NodeId, Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus, Subscription
 from cluster_core.coordinator.changefeed.sources import Sources
@@ -361,7 +362,7 @@ class Feed:
     ) -> list[Portion]:
         """``groups`` says what each has applied: in a pause a replica may be replaced."""
         portions = []
-        unpaused = 0
+        time_slice = TimeSlice(SLICE_CHANGES)
         for group, index in groups.items():
             replica = self._sources.replica(group)
             if replica.applied < index:
@@ -371,10 +372,7 @@ class Feed:
                 continue
             portions.append(read_portion(self._engine, group, after, upto, limit))
             self._sources.require_history(replica, after)
-            unpaused += len(portions[-1].changes)
-            if unpaused >= SLICE_CHANGES:
-                unpaused = 0
-                await asyncio.sleep(0)
+            await time_slice.spend(len(portions[-1].changes))
         return portions
 
     async def _read_elsewhere(

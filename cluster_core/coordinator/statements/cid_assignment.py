@@ -7,7 +7,6 @@ that is a second version, written in the place of the first.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from hashlib import sha256
@@ -16,6 +15,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, partition_of
 from cluster_core.coordinator.statements.elements import identity_of, is_new
 from cluster_core.coordinator.statements.write_buffer import WriteBuffer, differences
@@ -158,16 +158,14 @@ class CidAssigner:
     async def operations(self) -> list[PlacedOperation]:
         """The net effect; none where all is as it was. Raises TooLarge."""
         placed: list[PlacedOperation] = []
-        values = size = unpaused = 0
+        values = size = 0
+        time_slice = TimeSlice(CREATIONS_PER_TURN)
         for one in self._operations():
             placed.append(replace(one, index=len(placed)))
             values += values_in(one.operation)
             size += len(encode_message(one.operation))
             self._require_small(values, size)
-            unpaused += work_of(one.operation)
-            if unpaused >= CREATIONS_PER_TURN:
-                unpaused = 0
-                await asyncio.sleep(0)
+            await time_slice.spend(work_of(one.operation))
         return placed
 
     def _require_small(self, values: int, size: int) -> None:

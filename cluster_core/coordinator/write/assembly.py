@@ -10,7 +10,6 @@ partition that the key chooses, so that every retry makes the same CIDs; else on
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final
@@ -19,6 +18,7 @@ import msgspec
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.ports import Random
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, partition_of
 from cluster_core.coordinator.write.vertex_placement import StickyPlacement
 from cluster_core.errors import KotobaError, TooLarge
@@ -85,16 +85,13 @@ async def fingerprint_in_pauses(
 ) -> bytes:
     """What tells their content; others get their turns in between."""
     each: list[bytes] = []
-    unpaused = 0
+    time_slice = TimeSlice(CHECKS_PER_TURN)
     for one in operations:
         if isinstance(one, FindingOperation):
             each.append(fingerprint_of_finding(one))
         else:
             each.append(fingerprint_among(one))
-        unpaused += work_of(one.operation)
-        if unpaused >= CHECKS_PER_TURN:
-            unpaused = 0
-            await asyncio.sleep(0)
+        await time_slice.spend(work_of(one.operation))
     return fingerprint_several(each)
 
 
@@ -182,7 +179,8 @@ class Assembler:
             detail = f"a transaction may have {bound} operations, this has {len(operations)}"
             raise TooLarge.beyond("transaction_operations_max", bound, detail)
         check_refs(operations)
-        unpaused = values = 0
+        values = 0
+        time_slice = TimeSlice(CHECKS_PER_TURN)
         for index, one in enumerate(operations):
             values += values_in(one.operation)
             if values > self._limits.transaction_values_max:
@@ -191,10 +189,7 @@ class Assembler:
                 raise TooLarge.beyond("transaction_values_max", bound, detail)
             with _Indexed(index):
                 check_operation(one.operation, self._limits, f"operations.{index}", one.refs)
-            unpaused += work_of(one.operation)
-            if unpaused >= CHECKS_PER_TURN:
-                unpaused = 0
-                await asyncio.sleep(0)
+            await time_slice.spend(work_of(one.operation))
 
     # CIDs and places.
 
@@ -212,7 +207,7 @@ class Assembler:
         known: dict[str, Digest | None] = {}
         digests: list[Digest] = []
         resolved: list[tuple[int, Operation, Creation | None]] = []
-        unpaused = 0
+        time_slice = TimeSlice(CREATIONS_PER_TURN)
         for index, one in enumerate(operations):
             if workers[index] != index:
                 digests.append(digests[workers[index]])
@@ -223,10 +218,7 @@ class Assembler:
                         made = self._create(operation, index, common, key, principal)
                         for _ in range(taken.get(index, 0)):
                             made = renamed(operation, made.nonce, self._partition_count)
-                    unpaused += work_of(operation)
-                    if unpaused >= CREATIONS_PER_TURN:
-                        unpaused = 0
-                        await asyncio.sleep(0)
+                    await time_slice.spend(work_of(operation))
                 digests.append(_entity_of(operation, made))
                 resolved.append((index, operation, made))
             if one.ref is not None:

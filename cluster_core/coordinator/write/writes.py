@@ -17,6 +17,7 @@ import msgspec
 
 from cluster_core.common.config import ClusterConfig
 from cluster_core.common.ports import Random
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, group_of, name_of, partition_of
 from cluster_core.coordinator.write.assembly import Assembler, created_once, fingerprint_in_pauses
 from cluster_core.coordinator.write.delivery import Delivery, Outcome, as_told, unknown
@@ -434,14 +435,11 @@ class Writes:
         items: list[tuple[int, Item]] = []
         lost: list[tuple[int, Operation]] = []
         finding: list[tuple[int, FindingOperation]] = []
-        unpaused = 0
+        time_slice = TimeSlice(OPERATIONS_PER_TURN)
         partitions = self._placement.for_batch(len(wave))
         for position in wave:
             one = operations[position]
-            unpaused += work_of(one.operation)
-            if unpaused >= OPERATIONS_PER_TURN:
-                unpaused = 0
-                await asyncio.sleep(0)
+            await time_slice.spend(work_of(one.operation))
             try:
                 if isinstance(one, FindingOperation):
                     check_finding(one, self._limits)

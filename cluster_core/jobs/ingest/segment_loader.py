@@ -15,6 +15,7 @@ import msgspec
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.common.deadlines import within
 from cluster_core.common.hlc import first_of_ms
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.blocks import NONCE_BYTES
@@ -73,13 +74,12 @@ _decode_tally: Final = msgspec.msgpack.Decoder(Tally).decode
 
 async def in_turns(rows: list[Row]) -> AsyncIterator[Row]:
     """With pauses by their sizes, and one at first: their page was decoded in this turn."""
-    unpaused = BYTES_PER_TURN
+    time_slice = TimeSlice(BYTES_PER_TURN)
+    time_slice.work = BYTES_PER_TURN
     for row in rows:
-        if unpaused >= BYTES_PER_TURN:
-            await asyncio.sleep(0)
-            unpaused = 0
+        await time_slice.yield_if_used_up()
         yield row
-        unpaused += len(row.block) + len(row.entity)
+        time_slice.work += len(row.block) + len(row.entity)
 
 
 def pairs_of(row: Row, partition_count: int, limits: LimitConfig) -> list[Pair]:

@@ -241,6 +241,6 @@ async def read_while_it_is_given_up(world: World) -> None:
 
     assert await node.ask(look) == [0] * VERTICES
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(TaskContext, "breathe", lambda work: asyncio.sleep(PAUSE_S))
+        patch.setattr(TaskContext, "yield_if_used_up", lambda work: asyncio.sleep(PAUSE_S))
         found = await node.ask(look)
     assert found is None or found == [0] * VERTICES, "a read of the past lacks a part of it"

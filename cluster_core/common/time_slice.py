@@ -1,0 +1,52 @@
+"""Cooperative time slicing: a long computation counts its work and yields to the event loop.
+
+Raft heartbeats share the event loop with everything else, so no loop over a large input may run
+to its end without yielding. Slices are measured in work and not by a clock, which keeps
+simulation runs deterministic.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+__all__ = ["TimeSlice"]
+
+
+class TimeSlice:
+    """Counts the work of one task, and yields to the event loop when it reaches ``work_max``.
+
+    The caller chooses the unit of work. Tasks that share a ``lock`` start their slices one after
+    another, in separate iterations of the event loop; without it, the slices of many tasks can add
+    up in one iteration.
+    """
+
+    __slots__ = ("_lock", "_work_max", "work")
+
+    def __init__(self, work_max: int, lock: asyncio.Lock | None = None) -> None:
+        self._work_max = work_max
+        self._lock = lock
+        self.work = 0
+        """Work done in the current slice. Code that cannot await adds to it directly."""
+
+    @property
+    def is_used_up(self) -> bool:
+        return self.work >= self._work_max
+
+    async def spend(self, work: int) -> None:
+        """Count ``work``, and yield if the slice is used up."""
+        self.work += work
+        if self.work >= self._work_max:
+            await self.yield_now()
+
+    async def yield_if_used_up(self) -> None:
+        if self.work >= self._work_max:
+            await self.yield_now()
+
+    async def yield_now(self) -> None:
+        """Let the event loop run, and start a new slice."""
+        self.work = 0
+        if self._lock is None:
+            await asyncio.sleep(0)
+        else:
+            async with self._lock:
+                await asyncio.sleep(0)

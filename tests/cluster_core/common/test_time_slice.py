@@ -1,0 +1,45 @@
+"""Tests of when a time slice yields to the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+
+from cluster_core.common.time_slice import TimeSlice
+
+
+async def yields(step: Awaitable[None]) -> bool:
+    ran: list[bool] = []
+    asyncio.get_running_loop().call_soon(ran.append, True)
+    await step
+    return bool(ran)
+
+
+async def test_a_slice_yields_when_used_up_and_does_not_carry_work_over() -> None:
+    time_slice = TimeSlice(10)
+    yielded = [await yields(time_slice.spend(work)) for work in (9, 1, 25, 9, 1)]
+    assert yielded == [False, True, True, False, True]
+
+
+async def test_work_can_be_counted_without_awaiting() -> None:
+    time_slice = TimeSlice(10)
+    assert not await yields(time_slice.yield_if_used_up())
+    time_slice.work += 10
+    assert time_slice.is_used_up
+    assert await yields(time_slice.yield_if_used_up())
+    assert time_slice.work == 0
+
+
+async def test_tasks_that_share_a_lock_resume_in_separate_iterations() -> None:
+    lock, resumed = asyncio.Lock(), []
+
+    async def work(number: int) -> None:
+        await TimeSlice(1, lock).spend(1)
+        resumed.append(number)
+
+    tasks = asyncio.gather(*map(work, range(3)))
+    while not tasks.done():
+        before = len(resumed)
+        await asyncio.sleep(0)
+        assert len(resumed) <= before + 1
+    assert resumed == [0, 1, 2]
