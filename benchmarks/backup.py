@@ -98,7 +98,7 @@ def main(
             say(f"loading {entities:,} entities")
             cluster.wait_ready(READY_S)
             files = write_files(folder, entities // 5, entities - entities // 5)
-            _kotoba(cluster, "import", "--initial", *files)
+            _kotoba(cluster, "import", "--bulk", *files)
             print(f"without a backup: {_told([_load(cluster, connections) for _ in range(3)])}")
             for target in targets:
                 print(target)

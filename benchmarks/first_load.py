@@ -97,7 +97,7 @@ def main(
     vertices: Annotated[int, typer.Option(min=1)] = 200_000,
     edges: Annotated[int, typer.Option(min=0)] = 1_000_000,
     nodes: Annotated[int, typer.Option(min=1)] = 3,
-    online: Annotated[bool, typer.Option(help="Also import without --initial.")] = True,
+    online: Annotated[bool, typer.Option(help="Also import without --bulk.")] = True,
     restore: Annotated[bool, typer.Option(help="Also back up, and restore elsewhere.")] = True,
 ) -> None:
     """Load the same files into new clusters, in each way."""
@@ -106,7 +106,7 @@ def main(
         folder = Path(name)
         files, backups = write_files(folder, vertices, edges), folder / "backups"
         backups.mkdir()
-        ways = {"first load": ["import", "--initial", "--again", *files]}
+        ways = {"first load": ["import", "--bulk", "--again", *files]}
         if restore:
             ways["restore"] = ["restore", str(backups)]
         if online:

@@ -86,9 +86,9 @@ def main(
         for first in (port, port + nodes)
     )
     with (
-        LocalCluster(nodes, port=port, options={"follow_sources": ",".join(west)}) as first,
+        LocalCluster(nodes, port=port, options={"primary_addresses": ",".join(west)}) as first,
         LocalCluster(
-            nodes, port=port + nodes, options={"follow_sources": ",".join(east)}
+            nodes, port=port + nodes, options={"primary_addresses": ",".join(east)}
         ) as second,
     ):
         first.wait_ready(READY_S)

@@ -131,8 +131,8 @@ def majority(cluster: LocalCluster) -> str:
 
 
 def centre(cluster: LocalCluster) -> str:
-    with _beside(cluster, follow_sources=",".join(cluster.urls)) as other:
-        measure(other, "follow", cluster.urls[0])
+    with _beside(cluster, primary_addresses=",".join(cluster.urls)) as other:
+        measure(other, "standby", cluster.urls[0])
         status = f"{other.urls[0]}/v1/follow"
         copy_s = _seconds_until(lambda: httpx.get(status).json().get("state") == "following")
         _seconds_until(lambda: httpx.get(status).json()["lag_ms"] < 1_000)
@@ -140,7 +140,7 @@ def centre(cluster: LocalCluster) -> str:
         for lost in cluster.nodes:
             cluster.kill(lost)
         writer.urls = other.urls
-        measure(other, "follow", "promote")
+        measure(other, "standby", "promote")
         return f"{writer.end()}; the first copy took {copy_s:.1f} s"
 
 
@@ -183,7 +183,7 @@ def main(
             with LocalCluster(folder=folder / "cluster", options=options) as cluster:
                 cluster.wait_ready(READY_S)
                 files = write_files(folder, vertices, edges)
-                measure(cluster, "import", "--initial", "--again", *files)
+                measure(cluster, "import", "--bulk", "--again", *files)
                 print(f"{loss:9} {LOSSES[loss](cluster)}", flush=True)
 
 

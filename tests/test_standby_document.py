@@ -49,10 +49,10 @@ def lose_a_data_centre(shell: Shell) -> None:
     shell.do("kill -STOP %2")
     shell.do("""east cypher 'CREATE (:City {name: "Nara"})'""")
     shell.do("kill -STOP %1; kill -CONT %2")
-    shell.do_until("west follow status", "following")
-    (applied,) = re.findall(r"up to\s+([0-9.]+)", shell.do("west follow promote"))
+    shell.do_until("west standby status", "following")
+    (applied,) = re.findall(r"up to\s+([0-9.]+)", shell.do("west standby promote"))
     shell.do("kill -CONT %1")
-    shell.do_until("east follow status", "fenced")
+    shell.do_until("east standby status", "fenced")
     shell.do(f"APPLIED={applied}; {save.replace('s3://backups', '$PWD')}")
     kept = shell.do("west cypher 'MATCH (c:City) RETURN c.name'; kotoba backups lost --rows last")
     assert "Nara" in kept
@@ -75,7 +75,7 @@ def test_a_source_with_tls_and_keys_is_followed_through_a_kill_and_replaced(tmp_
     port = free_run(1)
     url = f"https://{HOST}:{port}"
     own = {"partition_count": 4, "admin_key_file": key_file}
-    way = {"follow_sources": url, "follow_key_file": key_file, "follow_ca": certs / "ca.crt"}
+    way = {"primary_addresses": url, "primary_key_file": key_file, "primary_ca": certs / "ca.crt"}
     with (
         LocalCluster(1, port=port, certs=certs, options=own) as first,
         LocalCluster(1, options={"partition_count": 4, **way}) as second,

@@ -240,15 +240,15 @@ class NodeSettings(BaseSettings):
         description="Where backups may be written and read, separated by commas: folders that all "
         "nodes share, or s3://, gs:// and az:// with a bucket; and all below them. None: nowhere.",
     )
-    follow_sources: Annotated[tuple[str, ...], NoDecode] = Field(
+    primary_addresses: Annotated[tuple[str, ...], NoDecode] = Field(
         (),
         description="URLs of the nodes of the other cluster, separated by commas: the one that "
         "this one may follow, or follows after a switch. No others are ever asked.",
     )
-    follow_key_file: KeyFile = Field(
+    primary_key_file: KeyFile = Field(
         None, description="File with the API key of an admin of that cluster, where it has keys."
     )
-    follow_ca: Path | None = Field(
+    primary_ca: Path | None = Field(
         None,
         description="Authorities of that cluster's certificates, beside the system's: a PEM file.",
     )
@@ -383,8 +383,8 @@ class NodeSettings(BaseSettings):
         description="As detach_edges_max, for a deletion that is one of the operations of a "
         "transaction.",
     )
-    warm_bytes_max: int = Field(
-        _DEFAULTS.storage.warm_bytes_max,
+    cache_bytes_max: int = Field(
+        _DEFAULTS.storage.cache_bytes_max,
         ge=0,
         description="Memory for the records and lists of edges that were read last: a record "
         "takes 400 bytes more than it has, a list 660 and 16 for each edge. 0 keeps none.",
@@ -393,7 +393,7 @@ class NodeSettings(BaseSettings):
         _DEFAULTS.storage.scrub_bytes_per_s,
         ge=0,
         description="Rate at which the background scrub reads the store's files to find damage. "
-        "It pauses for full_sync_interval_ms between passes. 0 turns it off.",
+        "It pauses for consistency_check_interval_ms between passes. 0 turns it off.",
     )
     disk_reserve_bytes: int = Field(
         _DEFAULTS.storage.reserve_bytes,
@@ -409,14 +409,14 @@ class NodeSettings(BaseSettings):
         "and feeds that resume; up to a sixteenth longer. Requests with an Idempotency-Key are "
         "remembered for an hour, but no longer than this.",
     )
-    full_sync_interval_ms: int = Field(
-        _DEFAULTS.replication.full_sync_interval_ms,
+    consistency_check_interval_ms: int = Field(
+        _DEFAULTS.replication.consistency_check_interval_ms,
         ge=1_000,
         description="How often the replicas of a partition compare what they have; one that "
         "differs is reported, and made anew.",
     )
-    full_sync_share: float = Field(
-        _DEFAULTS.replication.full_sync_share,
+    consistency_check_share: float = Field(
+        _DEFAULTS.replication.consistency_check_share,
         gt=0,
         le=1,
         description="Of a core: what reading for these comparisons may take, all together.",
@@ -458,7 +458,7 @@ class NodeSettings(BaseSettings):
         "allowed_hosts",
         "trusted_proxies",
         "backup_targets",
-        "follow_sources",
+        "primary_addresses",
         mode="before",
     )
     @classmethod
@@ -482,7 +482,7 @@ class NodeSettings(BaseSettings):
         except InvalidRequest as error:
             raise ValueError(f"a {error.detail}") from None
 
-    @field_validator("follow_sources")
+    @field_validator("primary_addresses")
     @classmethod
     def _check_sources(cls, value: tuple[str, ...]) -> tuple[str, ...]:
         for url in value:
@@ -571,9 +571,9 @@ class NodeSettings(BaseSettings):
         return self
 
     @property
-    def follow_key(self) -> str | None:
+    def primary_key(self) -> str | None:
         """With which this node asks the other cluster."""
-        return _key_of(self.follow_key_file, None)
+        return _key_of(self.primary_key_file, None)
 
     @property
     def advertised(self) -> str:
@@ -644,14 +644,14 @@ class NodeSettings(BaseSettings):
                 _DEFAULTS.storage,
                 reserve_bytes=self.disk_reserve_bytes,
                 scrub_bytes_per_s=self.scrub_bytes_per_s,
-                warm_bytes_max=self.warm_bytes_max,
+                cache_bytes_max=self.cache_bytes_max,
             ),
             replication=replace(
                 _DEFAULTS.replication,
                 history_retention_ms=self.history_retention_ms,
                 node_failure_timeout_ms=self.node_failure_timeout_ms,
-                full_sync_interval_ms=self.full_sync_interval_ms,
-                full_sync_share=self.full_sync_share,
+                consistency_check_interval_ms=self.consistency_check_interval_ms,
+                consistency_check_share=self.consistency_check_share,
                 snapshot_bytes_per_s=self.snapshot_bytes_per_s,
                 dedupe_retention_ms=min(
                     _DEFAULTS.replication.dedupe_retention_ms, self.history_retention_ms

@@ -249,7 +249,7 @@ def _hits_and_misses(connections: list[Connection]) -> list[int]:
     lines = [line for one in connections for line in one.ask("/metrics").body.splitlines()]
     return [
         sum(int(float(line.split()[1])) for line in lines if line.startswith(name))
-        for name in (b"kotoba_warm_hits_total", b"kotoba_warm_misses_total")
+        for name in (b"kotoba_cache_hits_total", b"kotoba_cache_misses_total")
     ]
 
 

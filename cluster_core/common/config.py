@@ -87,9 +87,9 @@ class ReplicationConfig:
     node_failure_timeout_ms: int = 300_000
     """A node that nobody has heard for so long is replaced where there are others: longer than a
     reboot takes, for copying all that it had costs more than waiting for it."""
-    full_sync_interval_ms: int = 300_000
+    consistency_check_interval_ms: int = 300_000
     """Between two comparisons of the replicas of a partition."""
-    full_sync_share: float = 0.01
+    consistency_check_share: float = 0.01
     """Of a core: what reading for comparisons may take, about 5,000 pairs/s."""
     moves_max: int = 8
     """Partitions that the rebalancer moves at a time."""
@@ -105,14 +105,14 @@ class StorageConfig:
     """Room kept free for the database's own bookkeeping, on a small disk at most a sixteenth of it;
     when it is touched, writes of clients are refused. Four times a memtable: the flush of what is
     in memory must not fail for want of room, and nor must opening the store."""
-    warm_bytes_max: int = 64 << 20
+    cache_bytes_max: int = 64 << 20
     """Memory for records and lists of edges that were read (``storage/cache.py``): some 80,000
     lists of ten edges. 0: none are kept."""
     reopen_after_ms: int = 500
     """Between two tries to open the store again after its disk was full; grows to ten times."""
     scrub_bytes_per_s: int = 8 << 20
     """Rate at which the background scrub verifies the store's files, about 1 % of a core; 0 turns
-    it off. It pauses for ``full_sync_interval_ms`` between passes."""
+    it off. It pauses for ``consistency_check_interval_ms`` between passes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -67,12 +67,27 @@ An old top-level name applies only if no other package of that name is installed
 _LOG_ENTRY_BYTES: Final = 256
 """The typical size of a Raft log entry."""
 
+_CONSISTENCY_CHECK: Final = {
+    "full_sync_interval_ms": "consistency_check_interval_ms",
+    "full_sync_share": "consistency_check_share",
+}
+
+SETTINGS: Final[dict[str, str]] = {
+    "fail_after_ms": "failure_timeout_ms",
+    "follow_ca": "primary_ca",
+    "follow_key_file": "primary_key_file",
+    "follow_sources": "primary_addresses",
+    **_CONSISTENCY_CHECK,
+    "warm_bytes_max": "cache_bytes_max",
+}
+"""Old settings of the server and the client. A row covers the flag and the environment variable."""
+
 ATTRIBUTES: Final[dict[str, dict[str, str | Scaled]]] = {
     "app.cli": {
         "client_app": "kotoba_server.cli.client:client_app",
         "server_app": "kotoba_server.cli.server:server_app",
     },
-    "app.settings:NodeSettings": {"fail_after_ms": "failure_timeout_ms"},
+    "app.settings:NodeSettings": {**SETTINGS, "follow_key": "primary_key"},
     "cluster_core.cluster:KotobaCluster": {
         "life": "lifecycle",
         "on_call": "lifecycle.on_call",
@@ -85,6 +100,8 @@ ATTRIBUTES: Final[dict[str, dict[str, str | Scaled]]] = {
         "log_entries_max": Scaled("log_bytes_max", _LOG_ENTRY_BYTES),
         "log_keep_entries": Scaled("log_keep_bytes", _LOG_ENTRY_BYTES),
     },
+    "cluster_core.config:ReplicationConfig": {**_CONSISTENCY_CHECK},
+    "cluster_core.config:StorageConfig": {"warm_bytes_max": "cache_bytes_max"},
     "cluster_core.events": {
         "CLUSTER_EVENT_TYPES": "cluster_core.compat.retired:CLUSTER_EVENT_TYPES",
     },
@@ -99,7 +116,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str | Scaled]]] = {
 same owner or, for a module, a ``module:name`` elsewhere."""
 
 PARAMETERS: Final[dict[str, dict[str, str | Scaled]]] = {
-    "app.settings:NodeSettings.__init__": {"fail_after_ms": "failure_timeout_ms"},
+    "app.settings:NodeSettings.__init__": {**SETTINGS},
     "cluster_core.cluster:KotobaCluster.declare_index": {"name": "names"},
     "cluster_core.cluster:KotobaCluster.drop_index": {"name": "names"},
     "cluster_core.config:MembershipConfig.__init__": {"fail_after_ms": "failure_timeout_ms"},
@@ -107,20 +124,20 @@ PARAMETERS: Final[dict[str, dict[str, str | Scaled]]] = {
         "log_entries_max": Scaled("log_bytes_max", _LOG_ENTRY_BYTES),
         "log_keep_entries": Scaled("log_keep_bytes", _LOG_ENTRY_BYTES),
     },
+    "cluster_core.config:ReplicationConfig.__init__": {**_CONSISTENCY_CHECK},
+    "cluster_core.config:StorageConfig.__init__": {"warm_bytes_max": "cache_bytes_max"},
     "cluster_core.graph.operations:check_items": {"bytes_max": "items_max"},
 }
 """Old keyword arguments of a ``module:function`` or a ``module:Class.method``."""
 
-SETTINGS: Final[dict[str, str]] = {
-    "fail_after_ms": "failure_timeout_ms",
-}
-"""Old settings of the server and the client. A row covers the flag and the environment variable."""
-
-CLI_WORDS: Final[dict[str, str]] = {}
+CLI_WORDS: Final[dict[str, str]] = {"follow": "standby", "initial": "bulk", "insist": "force"}
 """Old subcommands, and old flags that are not settings, without leading dashes."""
 
 METRICS: Final[dict[str, str]] = {
     "kotoba_operations_queued": "kotoba_operations_in_flight",
     "kotoba_partition_replicas": "kotoba_replicas",
+    "kotoba_warm_bytes": "kotoba_cache_bytes",
+    "kotoba_warm_hits": "kotoba_cache_hits",
+    "kotoba_warm_misses": "kotoba_cache_misses",
 }
 """Old metric families, which are exported beside their successors. Counters omit ``_total``."""

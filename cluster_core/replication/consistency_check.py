@@ -200,7 +200,7 @@ class ConsistencyChecker:
     def _begin_comparisons(self, now: float) -> None:
         """One at a time, the longest overdue first: where reading all takes longer than the
         interval, each group has its turn all the same."""
-        interval = self._config.full_sync_interval_ms / 1000
+        interval = self._config.consistency_check_interval_ms / 1000
         replicas = self._host.replicas
         for group, replica in replicas.items():
             if replica.evaluation is None:
@@ -262,7 +262,7 @@ class ConsistencyChecker:
                     of_all.update(len(key).to_bytes(4, "big") + key)
                     of_all.update(len(value).to_bytes(4, "big") + value)
             if work >= STEP_S:
-                await asyncio.sleep(work / self._config.full_sync_share)
+                await asyncio.sleep(work / self._config.consistency_check_share)
                 replica.require_intact()
                 work = 0.0
         return of_all.digest()

@@ -135,7 +135,7 @@ class ReplicationHost:
         """Those that were added to their group and do not have its state yet."""
         self._withdrawn: dict[GroupId, Replica] = {}
         self.holds = AckBarrier(clock)
-        self.record_cache: Final = RecordCache(engine, config.storage.warm_bytes_max)
+        self.record_cache: Final = RecordCache(engine, config.storage.cache_bytes_max)
         self.storage_error: KotobaError | None = None
         self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), ())
         """Of a group that is led here: who follows, and who is out of reach (:meth:`Raft.tick`)."""

@@ -650,7 +650,9 @@ class Lifecycle:
 
 
 def _folder_volume(data_dir: Path, config: ClusterConfig) -> Volume:
-    scrub = Scrub(config.storage.scrub_bytes_per_s, config.replication.full_sync_interval_ms / 1000)
+    scrub = Scrub(
+        config.storage.scrub_bytes_per_s, config.replication.consistency_check_interval_ms / 1000
+    )
     return FolderVolume(data_dir, reserve_bytes=config.storage.reserve_bytes, scrub=scrub)
 
 

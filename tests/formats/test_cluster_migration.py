@@ -80,7 +80,7 @@ def test_the_cluster_converges_with_every_acknowledged_write(tmp_path, name):
     ]
     accounts = tuple(map(bytes.fromhex, facts["accounts"]))
     # No replica comparison: it would repair a difference before the checks see it.
-    replication = replace(SIM_CONFIG.replication, full_sync_interval_ms=10**9)
+    replication = replace(SIM_CONFIG.replication, consistency_check_interval_ms=10**9)
 
     async def scenario(world):
         for server in world.nodes:

@@ -50,7 +50,7 @@ __all__ = ["LIFE", "be_restored_and_followed", "live"]
 LIFE: Final = replace(
     SIM_CONFIG,
     limits=HUB_LIMITS,
-    replication=replace(SIM_CONFIG.replication, full_sync_interval_ms=1_000),
+    replication=replace(SIM_CONFIG.replication, consistency_check_interval_ms=1_000),
 )
 
 

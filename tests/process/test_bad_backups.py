@@ -72,7 +72,7 @@ def sites(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[tuple[
             options={
                 "partition_count": 4,
                 "backup_targets": tmp_path,
-                "follow_sources": f"http://{HOST}:{other}",
+                "primary_addresses": f"http://{HOST}:{other}",
             },
         )
         for port, other in (ports, ports[::-1])
@@ -148,9 +148,9 @@ def test_a_follower_is_not_followed_and_its_backup_outlasts_its_target(
 ) -> None:
     """Its backups wait for its source: so one is under way for as long as that stands still."""
     (source, follower), target = sites, tmp_path / "backups"
-    follower.does("follow", source.cluster.urls[0])
-    eventually(lambda: follower.does("follow", "status").startswith("following"), WITHIN_S, "it")
-    assert "follows this one" in source.refuses("follow", follower.cluster.urls[0])
+    follower.does("standby", source.cluster.urls[0])
+    eventually(lambda: follower.does("standby", "status").startswith("following"), WITHIN_S, "it")
+    assert "follows this one" in source.refuses("standby", follower.cluster.urls[0])
     source.add()
 
     source.cluster.pause("node1")

@@ -14,7 +14,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.process, pytest.mark.operations, pytest.mark.timeout(600)]
 
 COUNT = 60
-OPTIONS = {"partition_count": 4, "full_sync_interval_ms": 1_000}
+OPTIONS = {"partition_count": 4, "consistency_check_interval_ms": 1_000}
 WAIT_S = 120
 
 

@@ -25,7 +25,7 @@ def test_a_backup_of_three_nodes_is_restored_into_five(tmp_path: Path) -> None:
     with LocalCluster(3, folder=tmp_path / "old", options=options) as old:
         old.wait_ready(READY_S)
         run(old, "indexes", "add", "--unique", "Person", "n")
-        run(old, "import", "--initial", f"--nodes=Person={people}", f"--edges=KNOWS={knows}")
+        run(old, "import", "--bulk", f"--nodes=Person={people}", f"--edges=KNOWS={knows}")
         run(old, "backup", str(backups))
         write(old, op="update_node", cid=person(1), properties={"n": -1})
         moment = write(old, op="delete_node", cid=person(2), detach=True).json()["timestamp"]

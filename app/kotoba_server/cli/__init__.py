@@ -58,9 +58,11 @@ def run(app: typer.Typer, name: str, arguments: list[str]) -> int:
         code = app(arguments, prog_name=name, standalone_mode=False, token_normalize_func=_current)
     except typer.TyperException as error:
         told = _FROM_WITHIN.sub("", error.format_message()).rstrip(".")
-        return _complain(name, _with_example(told, used(app, name, arguments)), error.exit_code)
+        return _complain(
+            name, _with_example(told, used(app, name, map(_current, arguments))), error.exit_code
+        )
     except Misused as error:
-        told = _with_example(str(error), used(app, name, arguments))
+        told = _with_example(str(error), used(app, name, map(_current, arguments)))
         return _complain(name, told, error.exit_code)
     except CommandFailed as error:
         return _complain(name, str(error), error.exit_code)

@@ -62,7 +62,7 @@ def import_(
     ] = False,
     initial: Annotated[
         bool,
-        typer.Option("--initial", help="The first load of a cluster without data; see above."),
+        typer.Option("--bulk", help="The first load of a cluster without data; see above."),
     ] = False,
     update: Annotated[
         bool,
@@ -88,15 +88,13 @@ def import_(
         typer.Option(
             min=1,
             max=10_000,
-            help="Rows in one request, at most.  [2000, with --initial 5000]",
+            help="Rows in one request, at most.  [2000, with --bulk 5000]",
             metavar="N",
         ),
     ] = None,
     connections: Annotated[
         int | None,
-        typer.Option(
-            min=1, max=64, help="Requests at a time.  [4, with --initial 64]", metavar="N"
-        ),
+        typer.Option(min=1, max=64, help="Requests at a time.  [4, with --bulk 64]", metavar="N"),
     ] = None,
     errors_max: Annotated[
         int,
@@ -141,7 +139,7 @@ def import_(
     After people.csv was edited, or every night:
       kotoba import --update --node-key Person=personId --nodes Person=people.csv
 
-    With --initial it is several times as fast. The cluster must have no data, and answers
+    With --bulk it is several times as fast. The cluster must have no data, and answers
     nobody else until all is in and checked; kotoba restore --give-up empties it again.
 
     With --update each row finds its node by that key, or makes it, and what is the same is not

@@ -19,7 +19,7 @@ from kotoba_server.cli.keys import keys_app
 from kotoba_server.cli.members import members_app, partitions_app
 from kotoba_server.cli.options import AS_JSON, WATCH, Version, new_app
 from kotoba_server.cli.restore import restore
-from kotoba_server.cli.standby import follow
+from kotoba_server.cli.standby import standby
 from kotoba_server.command_errors import Misused
 
 __all__ = ["client_app"]
@@ -290,7 +290,7 @@ client_app.command("delete")(delete)
 client_app.command("import")(import_)
 client_app.command("export")(export)
 client_app.command("restore")(restore)
-client_app.command("follow")(follow)
+client_app.command("standby")(standby)
 client_app.command("backup")(backup)
 client_app.command("backups")(backups)
 client_app.command("verify")(verify)

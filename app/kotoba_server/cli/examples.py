@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 import typer
@@ -18,7 +18,7 @@ class Used(NamedTuple):
     example: str
 
 
-def used(app: typer.Typer, program: str, arguments: Sequence[str]) -> Used:
+def used(app: typer.Typer, program: str, arguments: Iterable[str]) -> Used:
     """The command that ``arguments`` name, as far as they name any."""
     command: Any = typer.main.get_command(app)
     name = program

@@ -19,6 +19,12 @@ class OptionsAnywhere(TyperGroup):
         }
         return super().parse_args(ctx, hoisted(args, own))
 
+    def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
+        """Keep the name as it was typed, so that the usage line of an old name shows that name."""
+        typed = args[0]
+        name, command, rest = super().resolve_command(ctx, args)
+        return name and typed, command, rest
+
 
 def hoisted(arguments: Sequence[str], names: Collection[str]) -> list[str]:
     """``arguments`` with the options of these ``names`` first, up to a ``--``."""

@@ -40,7 +40,7 @@ def restore(
         bool, typer.Option("--watch", help="Show the restore under way, until its end.")
     ] = False,
     insist: Annotated[
-        bool, typer.Option("--insist", help="Let it pass what it has said is in its way.")
+        bool, typer.Option("--force", help="Let it pass what it has said is in its way.")
     ] = False,
     give_up: Annotated[
         bool, typer.Option("--give-up", help="End it: the cluster is emptied, and opens.")
@@ -73,7 +73,7 @@ def restore(
         "forget_keys": forget_keys,
     }
     if len(chosen) + (target is not None) > 1:
-        raise Misused("say one of TARGET, --watch, --insist and --give-up")
+        raise Misused("say one of TARGET, --watch, --force and --give-up")
     if target is not None:
         begin(context.obj, target, options, as_json=as_json)
     elif any(options.values()):

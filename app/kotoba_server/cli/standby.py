@@ -1,4 +1,4 @@
-"""``kotoba follow``."""
+"""``kotoba standby``."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ import typer
 from kotoba_server.cli.options import AS_JSON
 from kotoba_server.command_errors import Misused
 
-__all__ = ["follow"]
+__all__ = ["standby"]
 
 
-def follow(
+def standby(
     context: typer.Context,
     what: Annotated[
         str,
@@ -30,24 +30,24 @@ def follow(
     """Let this cluster follow another, or take its place.
 
     \b
-      kotoba follow https://db1.example.com:8080   copy it, then take its changes
-      kotoba follow status                         how far it is
-      kotoba follow switch                         change places; nothing is lost
-      kotoba follow promote                        open now: the source is gone
-      kotoba follow stop                           stay read-only with what is here
+      kotoba standby https://db1.example.com:8080   copy it, then take its changes
+      kotoba standby status                         how far it is
+      kotoba standby switch                         change places; nothing is lost
+      kotoba standby promote                        open now: the source is gone
+      kotoba standby stop                           stay read-only with what is here
 
     Ask the cluster that follows. It does the work, and goes on when this command or any node is
     stopped. See docs/following.md.
     """
-    from kotoba_server.cli.commands import standby
+    from kotoba_server.cli.commands import standby as commands
 
     if empty and what != "stop":
         raise Misused("--empty goes with stop")
     if "://" in what:
-        standby.begin(context.obj, what, as_json=as_json)
+        commands.begin(context.obj, what, as_json=as_json)
     elif what == "status":
-        standby.show(context.obj, as_json=as_json)
+        commands.show(context.obj, as_json=as_json)
     elif what in ("switch", "promote", "stop"):
-        standby.change(context.obj, "empty" if empty else what, as_json=as_json)
+        commands.change(context.obj, "empty" if empty else what, as_json=as_json)
     else:
         raise Misused(f"{what} is no URL, and none of status, switch, promote and stop")

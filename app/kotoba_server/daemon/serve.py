@@ -238,7 +238,7 @@ def _compose(
         bolt_address=settings.bolt_advertised,
         transport=transport,
         other_cluster=HttpPrimaryClient(
-            settings.follow_sources, settings.follow_key, settings.follow_ca
+            settings.primary_addresses, settings.primary_key, settings.primary_ca
         ),
         surroundings=surroundings,
     )

@@ -289,14 +289,14 @@ def _of_work(measures: ServerMetrics) -> Iterator[Metric]:
         measures.subscribers_dropped,
     )
     yield _counter(
-        "kotoba_warm_hits", "Records and lists of edges read from memory.", measures.cache_hits
+        "kotoba_cache_hits", "Records and lists of edges read from memory.", measures.cache_hits
     )
     yield _counter(
-        "kotoba_warm_misses",
+        "kotoba_cache_misses",
         "Records and lists of edges read from the store.",
         measures.cache_misses,
     )
-    yield _gauge("kotoba_warm_bytes", "Memory taken of warm_bytes_max.", measures.cache_bytes)
+    yield _gauge("kotoba_cache_bytes", "Memory taken of cache_bytes_max.", measures.cache_bytes)
     yield from _of_backups(measures.backups)
     yield from _of_tasks(measures.tasks)
 

@@ -1,6 +1,6 @@
 """The way from a node to the cluster that it follows: HTTP, with a key and TLS.
 
-Only addresses of ``--follow-sources`` are ever asked, no proxy of the environment is used and no
+Only addresses of ``--primary-addresses`` are ever asked, no proxy of the environment is used and no
 redirect followed: the key goes nowhere else.
 """
 
@@ -80,7 +80,7 @@ async def _body_of(response: httpx.Response) -> bytes:
 
 def _refusal(status: int, body: bytes) -> KotobaError:
     if status in (401, 403):
-        hint = "--follow-key-file must have the key of an admin there"
+        hint = "--primary-key-file must have the key of an admin there"
         return Unavailable(f"{_detail(body) or 'it lets nobody in'} ({hint})")
     if (detail := _detail(body)) is None:
         return Unreachable(f"it answers {status}, and is no cluster that can be followed")

@@ -198,7 +198,7 @@ class Queries:
             if not self._router.may_try_again(deadline):
                 raise Unavailable(
                     "this cluster follows another, and has not come as far as the read asks for; "
-                    "kotoba follow status shows its lag"
+                    "kotoba standby status shows its lag"
                 )
             await asyncio.sleep(RETRY_DELAY_S)
         if pinned is not None:

@@ -234,7 +234,7 @@ class SegmentReader:
             if loop.time() >= deadline and replica.mode.name == "following":
                 raise Unavailable(
                     "this cluster follows another, and has not come as far as the backup's time: "
-                    "it goes on when that is so, or after kotoba follow promote"
+                    "it goes on when that is so, or after kotoba standby promote"
                 )
             if loop.time() >= deadline:
                 raise Unavailable(

@@ -153,7 +153,7 @@ class PrimaryLink:
         """Begin to follow whoever is there. Raises InvalidRequest that says why not."""
         if address not in self._other.addresses:
             raise InvalidRequest(
-                f"{address} is not among the --follow-sources of this node: start all nodes with "
+                f"{address} is not among the --primary-addresses of this node: start all nodes with "
                 "the addresses of the other cluster there"
             )
         try:
@@ -179,7 +179,9 @@ class PrimaryLink:
             else:
                 self._answered = address
                 return answer
-        none = Unavailable("nodes need --follow-sources, with the addresses of the other cluster")
+        none = Unavailable(
+            "nodes need --primary-addresses, with the addresses of the other cluster"
+        )
         raise min(errors, key=lambda error: isinstance(error, NotFound), default=none)
 
     def _asked(self, what: _What, source: str) -> StandbyRequest:

@@ -145,7 +145,7 @@ class Standby:
         except AlreadyExists:
             how = "found a new one"
             if any(pin.name.startswith(OF_FOLLOWERS) for pin in self._pins.known()):
-                how = "another follows this one, and kotoba follow switch there changes places"
+                how = "another follows this one, and kotoba standby switch there changes places"
             raise AlreadyExists(
                 f"this cluster has nodes, or their history, and only an empty one can follow: {how}"
             ) from None
@@ -232,8 +232,8 @@ def _text(timestamp: Timestamp) -> str | None:
 def _require_free(standby_state: StandbyState) -> None:
     if standby_state.state != "open":
         raise AlreadyExists(
-            f"this cluster is {standby_state.state} (kotoba follow status); before it follows another, "
-            "kotoba follow stop --empty takes away what it has"
+            f"this cluster is {standby_state.state} (kotoba standby status); before it follows another, "
+            "kotoba standby stop --empty takes away what it has"
         )
 
 
@@ -292,13 +292,13 @@ def _stopped(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) 
             return standby_state
         case "switching":
             raise InvalidRequest(
-                "a switch is under way: kotoba follow stop at the source takes it back, and "
-                "kotoba follow promote here does without the source"
+                "a switch is under way: kotoba standby stop at the source takes it back, and "
+                "kotoba standby promote here does without the source"
             )
         case "fencing" | "fenced":
             raise InvalidRequest(
                 f"the cluster {standby_state.other} was promoted in the place of this one, which never opens "
-                "again with what it has: kotoba follow stop --empty takes that away"
+                "again with what it has: kotoba standby stop --empty takes that away"
             )
         case _:
             raise InvalidRequest(f"this cluster is {standby_state.state}; ask again in a moment")

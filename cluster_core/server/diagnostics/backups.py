@@ -34,7 +34,7 @@ def restore(facts: Facts) -> Iterator[Issue]:
             code="restoring",
             severity="warning",
             summary=f"the cluster answers nobody until its {what} is done ({restore.state})",
-            action="Wait; where kotoba import --initial was interrupted, give that command again",
+            action="Wait; where kotoba import --bulk was interrupted, give that command again",
             command="kotoba restore --watch",
         )
 

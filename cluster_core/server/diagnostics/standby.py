@@ -29,7 +29,7 @@ def standby_state(facts: Facts) -> Iterator[Issue]:
             summary=f"this cluster was promoted, and has not reached the cluster {follow.cluster}: "
             "if that runs, it takes writes too, which are not here",
             action="Keep clients away from it; only if it is gone for good, give up fencing it",
-            command="kotoba follow stop",
+            command="kotoba standby stop",
         )
     elif follow.state == "fenced":
         yield _fenced(follow)
@@ -39,7 +39,7 @@ def standby_state(facts: Facts) -> Iterator[Issue]:
             severity="notice",
             summary=f"this cluster follows no more, and is read-only, {_age(follow)} behind",
             action="Promote it, or empty it and let it follow anew",
-            command="kotoba follow status",
+            command="kotoba standby status",
         )
     elif follow.problem:
         behind = "" if follow.lag_ms is None else f", {_age(follow)} behind its source"
@@ -48,7 +48,7 @@ def standby_state(facts: Facts) -> Iterator[Issue]:
             severity="warning",
             summary=f"this cluster is {follow.state.replace('_', ' ')} and does not get on{behind}",
             action="See what is in its way; if its source is gone for good, promote it",
-            command="kotoba follow status",
+            command="kotoba standby status",
         )
     elif (follow.lag_ms or 0) >= BEHIND_MS:
         yield Issue(
@@ -57,7 +57,7 @@ def standby_state(facts: Facts) -> Iterator[Issue]:
             summary=f"this cluster is {_age(follow)} behind its source: a promotion loses so much",
             action="Wait while it builds an index; else let the source write less, or look whether "
             "all its partitions have a leader",
-            command="kotoba follow status",
+            command="kotoba standby status",
         )
 
 
@@ -77,7 +77,7 @@ def _fenced(follow: FollowStatus) -> Issue:
         severity="critical",
         summary=f"this cluster takes no writes, for a switch to the cluster {follow.cluster}",
         action="Wait some seconds; if the other one is gone, take the switch back",
-        command="kotoba follow stop",
+        command="kotoba standby stop",
     )
 
 
@@ -97,5 +97,5 @@ def follower_silent(facts: Facts) -> Iterator[Issue]:
                 summary=f"the cluster {pin.name.removeprefix(OF_FOLLOWERS)}, which follows this "
                 f"one, has not confirmed the last {duration(pin.age_s)}",
                 action="Ask there whether it still copies, is held up, or was promoted",
-                command="kotoba follow status",
+                command="kotoba standby status",
             )

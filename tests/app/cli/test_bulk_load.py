@@ -1,4 +1,4 @@
-"""``kotoba import --initial`` and ``kotoba restore`` at a real node."""
+"""``kotoba import --bulk`` and ``kotoba restore`` at a real node."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_a_row_fails_by_itself_among_chunks_that_are_judged_as_a_whole(
     texts = ["x" * (2 << 20) if number == 33 else "x" for number in range(40)]
     people.write_text("\n".join([":ID,text", *map(",".join, zip(names, texts, strict=True)), ""]))
     knows.write_text(":START_ID,:END_ID\n" + "".join(f"p0,p{number}\n" for number in range(40)))
-    load = ["import", "--initial", f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]
+    load = ["import", "--bulk", f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]
     assert kotoba(url, *load, "--chunk=4") == 3
     errors = (tmp_path / "people.csv.kotoba-state.errors.ndjson").read_text().splitlines()
     assert [(error["line"], error["code"]) for error in map(json.loads, errors)] == [
@@ -80,7 +80,7 @@ def test_a_first_load_is_interrupted_given_up_and_done(
     for name in ("name", "mail"):
         index = {"label": "Person", "property": name, "unique": True}
         httpx.post(f"{url}/v1/indexes", json=index).raise_for_status()
-    load = ["import", "--initial", f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]
+    load = ["import", "--bulk", f"--nodes=Person={people}", f"--edges=KNOWS={knows}"]
     stumbling = [*load, "--chunk=2", "--connections=1", "--errors-max=1"]
     assert kotoba(url, *stumbling) == 1
     refused = httpx.post(f"{url}/v1/operations", json={"op": "create_node"})
@@ -118,7 +118,7 @@ def test_a_first_load_is_begun_anew_of_a_file_that_was_mended(
 ) -> None:
     people = tmp_path / "people.csv"
     people.write_text(":ID,age:int\np1,one\np2,two\n")
-    load = ["import", "--initial", f"--nodes=Person={people}", "--errors-max=1"]
+    load = ["import", "--bulk", f"--nodes=Person={people}", "--errors-max=1"]
     assert kotoba(url, *load) == 1
     assert "stays shut; --again begins it anew" in " ".join(capsys.readouterr().err.split())
     people.write_text(":ID,age:int\np1,1\np2,2\n")
@@ -153,6 +153,6 @@ def test_who_sends_pages_is_held_to_his_sum(url: str, capsys: pytest.CaptureFixt
     assert kotoba(url, "restore", "--watch") == 1
     assert "stays shut: the sum" in capsys.readouterr().err
     assert send("mine", page).status_code == 422
-    assert kotoba(url, "restore", "--insist") == 0
+    assert kotoba(url, "restore", "--force") == 0
     assert len(found(url, "find_nodes")) == 1
-    assert kotoba(url, "restore", "--insist") == 1
+    assert kotoba(url, "restore", "--force") == 1

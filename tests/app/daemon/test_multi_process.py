@@ -51,7 +51,9 @@ def test_all_settings_reach_them(
     file = tmp_path / "secret"
     file.write_text("s" * 20)
     secret = {"cluster_secret_file": file} if by_file else {"cluster_secret": "s" * 20}
-    _, node = nodes_of(machine(forward=True, allowed_hosts="x,y", full_sync_share=0.5, **secret))
+    _, node = nodes_of(
+        machine(forward=True, allowed_hosts="x,y", consistency_check_share=0.5, **secret)
+    )
     for name, value in variables_of(node, but="processes").items():
         monkeypatch.setenv(name, value)
     assert load_settings(NodeSettings, {}).model_dump() == node.model_dump() | {"processes": None}

@@ -65,7 +65,7 @@ class Leader:
             cast("Any", self.host),
             cast("Any", self.rpc),
             self.engine,
-            ReplicationConfig(full_sync_interval_ms=interval_ms),
+            ReplicationConfig(consistency_check_interval_ms=interval_ms),
             random.Random(1),
             lambda replica, target: None,
             lambda type_, node, group: None,

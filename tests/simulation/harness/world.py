@@ -44,8 +44,8 @@ SIM_CONFIG: Final = ClusterConfig(
     partition_count=4,
     raft=RaftConfig(log_keep_bytes=3_000, log_bytes_max=20_000),
     membership=MembershipConfig(),
-    replication=ReplicationConfig(snapshot_chunk_bytes=4_000, full_sync_interval_ms=3_000),
-    storage=StorageConfig(warm_bytes_max=16_000),
+    replication=ReplicationConfig(snapshot_chunk_bytes=4_000, consistency_check_interval_ms=3_000),
+    storage=StorageConfig(cache_bytes_max=16_000),
 )
 """Few partitions: what goes wrong with 64 goes wrong with 4, sixteen times faster."""
 

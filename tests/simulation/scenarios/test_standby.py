@@ -196,7 +196,7 @@ def test_who_cannot_follow_is_told_why_and_stays_as_it_is() -> None:
         source, follower, address = world.nodes[0], pair.second.nodes[0], pair.to_first.addresses[0]
         with pytest.raises(NotFound):
             await follower.ask(KotobaCluster.following)
-        with pytest.raises(InvalidRequest, match="--follow-sources"):
+        with pytest.raises(InvalidRequest, match="--primary-addresses"):
             await follower.ask(lambda cluster: cluster.follow("https://elsewhere"))
         for there, why in ((other, "--partition-count 2"), (pair.second, "itself")):
             pair.to_first.to = there

@@ -46,7 +46,7 @@ __all__ = [
 CONFIG: Final = replace(
     SIM_CONFIG,
     partition_count=1,
-    replication=replace(SIM_CONFIG.replication, full_sync_interval_ms=1_000),
+    replication=replace(SIM_CONFIG.replication, consistency_check_interval_ms=1_000),
 )
 
 SEVERAL: Final = replace(CONFIG, partition_count=2)

@@ -68,7 +68,7 @@ FIVE_PARTITIONS: Final = replace(SIM_CONFIG, partition_count=5)
 """Of four, one of three nodes leads none."""
 
 IDLE: Final = replace(
-    SIM_CONFIG, replication=replace(SIM_CONFIG.replication, full_sync_interval_ms=60_000)
+    SIM_CONFIG, replication=replace(SIM_CONFIG.replication, consistency_check_interval_ms=60_000)
 )
 """Nobody writes anything but the schedule."""
 

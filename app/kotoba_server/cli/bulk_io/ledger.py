@@ -174,10 +174,10 @@ class Ledger:
         return began
 
     def require_no_other_import(self) -> None:
-        """Raise LedgerFailed where one without --initial has done something."""
+        """Raise LedgerFailed where one without --bulk has done something."""
         has_files = self._db.execute("SELECT 1 FROM files").fetchone() is not None
         if has_files and self._fact("initial") is None:
-            raise LedgerFailed(f"{self.path} is of an import without --initial, which goes on")
+            raise LedgerFailed(f"{self.path} is of an import without --bulk, which goes on")
 
     @property
     def next_import_id(self) -> str:
@@ -210,7 +210,7 @@ class Ledger:
             self.forget()  # it has sent nothing
         else:
             raise LedgerFailed(
-                f"{self.path} is of a first load that is not done: go on with --initial, or, where "
+                f"{self.path} is of a first load that is not done: go on with --bulk, or, where "
                 "that was given up, add --again"
             )
 

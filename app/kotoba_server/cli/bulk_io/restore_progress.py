@@ -56,7 +56,7 @@ async def watch(api: Api, meter: Meter, status: Status, until: Collection[str] =
         if status["opens_at"] not in (None, rfc3339(parse_timestamp(status["as_of"]))):
             meter.waiting(
                 f"it opens at {status['opens_at']}, when no retry can be executed twice; kotoba "
-                "restore --insist opens it now"
+                "restore --force opens it now"
             )
         elif status["problem"] and status["state"] in ("preparing", *_UNITS):
             meter.waiting(status["problem"])
@@ -75,12 +75,12 @@ def require_done(status: Status) -> None:
     match status["state"]:
         case "damaged":
             raise CommandFailed(
-                f"{problem}. The restore goes on when the file is whole; kotoba restore --insist "
+                f"{problem}. The restore goes on when the file is whole; kotoba restore --force "
                 f"passes over it, {_GIVE_UP}"
             )
         case "differs":
             raise CommandFailed(
-                f"the cluster stays shut: {problem}. kotoba restore --insist opens it with "
+                f"the cluster stays shut: {problem}. kotoba restore --force opens it with "
                 f"{counts_of(status)}, {_GIVE_UP}"
             )
         case "given_up":

@@ -222,7 +222,7 @@ class _Keys(NamedTuple):
 
 def _keys(options: ImportOptions) -> _Keys:
     if options.update and options.initial:
-        raise Misused("say --initial for a cluster without data, or --update for one with")
+        raise Misused("say --bulk for a cluster without data, or --update for one with")
     if not options.update and (options.node_keys or options.edge_keys):
         raise Misused("--node-key and --edge-key go with --update")
     return _Keys(

@@ -108,7 +108,7 @@ def _told(status: Status) -> str:
 
 def _what(status: Status) -> str:
     if status["initial"]:
-        return "a first load, whose pages kotoba import --initial sends"
+        return "a first load, whose pages kotoba import --bulk sends"
     return f"cluster {status['cluster'][:12]} as of {_moment(status)}"
 
 

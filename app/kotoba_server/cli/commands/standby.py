@@ -1,4 +1,4 @@
-"""``kotoba follow``: begin, look, switch, promote, stop.
+"""``kotoba standby``: begin, look, switch, promote, stop.
 
 Exit codes: 0 the cluster is as was asked for; 1 it is not, or not yet, and the sentence says what
 is in the way; 2 asked for wrongly; 130 interrupted, while the cluster goes on.
@@ -65,7 +65,7 @@ def _awaited(url: str, status: Status, is_over: Callable[[Status], bool]) -> Sta
     try:
         return asyncio.run(look_on(status))
     except KeyboardInterrupt:
-        why = "interrupted; the cluster goes on, and kotoba follow status shows it"
+        why = "interrupted; the cluster goes on, and kotoba standby status shows it"
         raise CommandFailed(why, exit_code=_INTERRUPTED) from None
 
 

@@ -102,7 +102,7 @@ async def insist_on_restore(
     responses=problems("already_exists", *_ALWAYS),
 )
 async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
-    """As `kotoba import --initial` does. It is watched and given up like any restore."""
+    """As `kotoba import --bulk` does. It is watched and given up like any restore."""
     return _answer(await database.begin_load(initial))
 
 

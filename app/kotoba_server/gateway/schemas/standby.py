@@ -19,7 +19,7 @@ class FollowRequest(RequestModel):
         str,
         Field(
             examples=["https://db1.example.com:8080"],
-            description="One of its nodes, as the `--follow-sources` of the nodes here name it.",
+            description="One of its nodes, as the `--primary-addresses` of the nodes here name it.",
         ),
     ]
 
