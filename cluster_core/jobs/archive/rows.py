@@ -8,6 +8,7 @@ names the hash of the one that it replaces, so a sum is carried forward by the n
 from __future__ import annotations
 
 from collections.abc import Iterable
+from enum import Enum, auto
 from hashlib import sha256
 from struct import Struct
 from typing import Any, Final, NamedTuple, NoReturn
@@ -45,6 +46,7 @@ from cluster_core.graph.records import (
 from cluster_core.graph.values import Link, Value, are_simple, problem_of
 
 __all__ = [
+    "ChecksumKind",
     "Content",
     "Ends",
     "Row",
@@ -269,7 +271,31 @@ def _is_ours(link: object) -> bool:
     return type(link) is Link and len(link.cid) == 36 and link.cid.startswith(PREFIX)
 
 
-# Sums.
+# Checksums.
+
+
+class ChecksumKind(Enum):
+    """The two order-independent checksums. Both add one 32-byte term per live row, modulo 2^256.
+
+    Both are part of released formats, so neither can replace the other. The kind itself is not
+    stored: it follows from the kind of job.
+    """
+
+    ROW_HASHES = auto()
+    """The term is :func:`hash_of` the row. Used by backups, restores and the initial copy of a
+    standby; computed by :func:`sum_of`."""
+    ENTITY_DIGESTS = auto()
+    """The term is the entity's digest. Used by bulk loads, whose rows are all first versions with
+    one timestamp, so a hash would add nothing; computed by :func:`sum_of_digests`."""
+
+    @classmethod
+    def of_ingest(cls, *, is_bulk_load: bool) -> ChecksumKind:
+        """Return the kind that an ingest job is verified with."""
+        return cls.ENTITY_DIGESTS if is_bulk_load else cls.ROW_HASHES
+
+    def term(self, row: Row) -> bytes:
+        """Return the term that a live row adds to the checksum."""
+        return row.entity if self is ChecksumKind.ENTITY_DIGESTS else hash_of(row)
 
 
 def hash_of(row: Row) -> bytes:

@@ -25,7 +25,7 @@ from cluster_core.graph.records import (
     record_version,
 )
 from cluster_core.graph.unique import UniqueIndexes
-from cluster_core.jobs.archive.rows import Row, hash_of, sum_of_digests
+from cluster_core.jobs.archive.rows import ChecksumKind, Row, sum_of_digests
 from cluster_core.jobs.ingest.batch_encoder import (
     DIGEST_BYTES,
     LABEL_BYTES_MAX,
@@ -109,7 +109,7 @@ class Asked(NamedTuple):
     indexes: Indexes
     unique: UniqueIndexes
     as_of: Timestamp
-    is_bulk_load: bool
+    checksum: ChecksumKind
 
 
 class Records:
@@ -186,23 +186,22 @@ class Records:
 
     def _sum(self, names: Matrix, times: Matrix) -> bytes:
         """Of first versions, whose keys end with ``times``."""
-        if self._asked.is_bulk_load:
+        if self._asked.checksum is ChecksumKind.ENTITY_DIGESTS:
             return sum_bytes(sum_of_digests(strings_in(names)))
         rows = strings_in(side_by_side(names, names, ~times, ~times))
         return sum_bytes(sum_of_digests([sha256(row).digest() for row in rows]))
 
     def _count_each(self, records: list[Pair]) -> Tally:
         """The long way."""
-        group, count, indexes, unique, as_of, is_bulk_load = self._asked
-        pairs, hashes = [], []
+        group, count, indexes, unique, as_of, checksum = self._asked
+        pairs, terms = [], []
         entries: list[Pair] = []
         for stored, record in records:
             name, written = keys.entity_id(stored), keys.split_version(stored)[1]
             for key, value in entries_of(group, name, record, indexes, unique, count):
                 time = as_of if key[2:3] == keys.UNIQUE else written
                 pairs.append((keys.versioned(key, time), value))
-            row = _row(name, written, record)
-            hashes.append(row.entity if is_bulk_load else hash_of(row))
+            terms.append(checksum.term(_row(name, written, record)))
             if ends := edge_ends(record):
                 label = record_labels(record)[0]
                 entries += edge_pairs(name, label, ends[0], ends[1], written, count, lives=True)
@@ -210,7 +209,7 @@ class Records:
         edges = len(entries) // 2
         called_for = count_entries([key for key, _ in entries], [PRESENT] * len(entries)).tally
         return Tally(
-            total=sum_bytes(sum_of_digests(hashes)),
+            total=sum_bytes(sum_of_digests(terms)),
             vertices=len(records) - edges,
             edges=edges,
             balance=-called_for.balance,

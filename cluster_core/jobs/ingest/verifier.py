@@ -19,6 +19,7 @@ import msgspec
 from cluster_core.common.ports import DATA, Engine
 from cluster_core.common.types import ID_BYTES, EntityId, GroupId, NodeId, Timestamp
 from cluster_core.graph.records import VERTEX, record_kind
+from cluster_core.jobs.archive.rows import ChecksumKind
 from cluster_core.jobs.ingest.byte_matrix import Column, np
 from cluster_core.jobs.ingest.external_sort import STRETCHES
 from cluster_core.jobs.ingest.job import Job, Tally
@@ -169,7 +170,8 @@ class IngestVerifier:
             return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), []
         count = self._partitions.count
         indexes, unique = evaluation.indexes, evaluation.unique_indexes
-        records = Records(Asked(step.group, count, indexes, unique, step.as_of, step.is_bulk_load))
+        checksum = ChecksumKind.of_ingest(is_bulk_load=step.is_bulk_load)
+        records = Records(Asked(step.group, count, indexes, unique, step.as_of, checksum))
         tally, vertices = records.count(names, values)
         passed.add(vertices)
         return tally, records.pairs

@@ -26,7 +26,7 @@ from cluster_core.graph.derived import Pair
 from cluster_core.graph.records import VERTEX, edge_form, record_kind, vertex_form
 from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import are_all_scalar, are_simple
-from cluster_core.jobs.archive.rows import Row
+from cluster_core.jobs.archive.rows import ChecksumKind, Row, sum_of, sum_of_digests
 from cluster_core.jobs.archive.segments import FirstVersionBatch
 from cluster_core.jobs.ingest import key_buffer, partitions, verifier
 from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
@@ -122,10 +122,10 @@ def columns(pairs: list[Pair]) -> tuple[list[bytes], list[bytes]]:
 
 
 @pytest.mark.parametrize("indexes", [{}, {"A": (("a", 1),)}])
-@pytest.mark.parametrize("is_first_load", [False, True])
-def test_records_count_the_same_either_way(indexes: Any, is_bulk_load: bool) -> None:
+@pytest.mark.parametrize("checksum", ChecksumKind)
+def test_records_count_the_same_either_way(indexes: Any, checksum: ChecksumKind) -> None:
     versions, living = stored(keys.ENTITY)
-    quickly, slowly = (Records(Asked(1, 1, indexes, {}, 9, is_bulk_load)) for _ in range(2))
+    quickly, slowly = (Records(Asked(1, 1, indexes, {}, 9, checksum)) for _ in range(2))
     tally, vertices = quickly.count(*columns(versions))
     assert tally == Tally() + slowly._count_each(living)
     assert sorted_pairs(quickly.pairs) == sorted_pairs(slowly.pairs)
@@ -134,10 +134,20 @@ def test_records_count_the_same_either_way(indexes: Any, is_bulk_load: bool) -> 
     assert (tally.vertices, tally.edges) == (3, 5)
 
 
+def test_each_kind_of_checksum_is_verified_as_its_sender_computes_it() -> None:
+    rows = [created(block, 5) for block in USUAL]
+    records = sorted(pairs_of(row, 1, LIMITS)[0] for row in rows)
+    sent = {False: sum_of(rows), True: sum_of_digests(row.entity for row in rows)}
+    for is_bulk_load, total in sent.items():
+        checksum = ChecksumKind.of_ingest(is_bulk_load=is_bulk_load)
+        tally, _ = Records(Asked(1, 1, {}, {}, 9, checksum)).count(*columns(records))
+        assert int.from_bytes(tally.total) == total
+
+
 def test_an_edge_whose_record_has_changed_is_not_counted() -> None:
     key, record = pairs_of(created(USUAL[0], 5), 1, LIMITS)[0]
     with pytest.raises(StorageFailed, match="damaged"):
-        Records(Asked(1, 1, {}, {}, 9, is_bulk_load=False)).count(
+        Records(Asked(1, 1, {}, {}, 9, ChecksumKind.ROW_HASHES)).count(
             [key], [record[:5] + b"x" + record[6:]]
         )
 
