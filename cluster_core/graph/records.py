@@ -43,10 +43,15 @@ from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.values import Value
 
 __all__ = [
+    "DIGEST_BYTES",
     "EDGE",
     "EDGE_FIXED",
+    "EDGE_RECORD_HEAD",
+    "KIND_MASK",
+    "LABELS_LENGTH",
     "VERTEX",
     "VERTEX_BLOCK",
+    "VERTEX_RECORD_HEAD",
     "decode_record",
     "edge_ends",
     "edge_form",
@@ -80,8 +85,16 @@ _BLOCK: Final = _WHOLE_HEAD.size
 _U16: Final = Struct(">H")
 _U64: Final = Struct(">Q")
 
+DIGEST_BYTES: Final = 32
+KIND_MASK: Final = 0b11
+"""The bits of a record's first byte that hold ``VERTEX`` or ``EDGE``."""
+LABELS_LENGTH: Final = _U16
+VERTEX_RECORD_HEAD: Final = (1, DIGEST_BYTES - ID_BYTES, NONCE_BYTES, LABELS_LENGTH.size)
+EDGE_RECORD_HEAD: Final = (1, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, LABELS_LENGTH.size)
+"""Sizes of the fields before the labels in a first version. ``jobs/ingest/`` uses them too."""
+
 _DIGEST_REST: Final = slice(1, 33 - ID_BYTES)
-_REST: Final = (0, _DIGEST_REST.stop + NONCE_BYTES, 1 + NONCE_BYTES + 64)
+_REST: Final = (0, sum(VERTEX_RECORD_HEAD[:-1]), sum(EDGE_RECORD_HEAD[:-1]))
 """Where the length of the labels stands, by kind."""
 _SOURCE: Final = slice(1 + NONCE_BYTES, 33 + NONCE_BYTES)
 _TARGET: Final = slice(33 + NONCE_BYTES, 65 + NONCE_BYTES)
@@ -176,7 +189,7 @@ def _cut_node(digest: Digest, block: bytes) -> bytes:
             _FORMS[VERTEX],
             digest[ID_BYTES:],
             block[nonce:name],
-            _U16.pack(end - labels),
+            LABELS_LENGTH.pack(end - labels),
             block[labels:end],
             block[properties:],
         )
@@ -206,7 +219,7 @@ def _cut_edge(block: bytes) -> bytes:
             block[nonce : nonce + NONCE_BYTES],
             block[source : source + 32],
             block[target : target + 32],
-            _U16.pack(end - label),
+            LABELS_LENGTH.pack(end - label),
             block[label:end],
             block[properties:],
         )
@@ -241,7 +254,7 @@ def _end_of_text(block: bytes, at: int) -> int:
 
 def record_kind(record: bytes) -> int:
     """``VERTEX`` or ``EDGE``."""
-    return record[0] & 3
+    return record[0] & KIND_MASK
 
 
 def is_named(name: Name, record: bytes) -> bool:

@@ -55,6 +55,12 @@ _unpack_u64: Final = Struct(">Q").unpack_from
 
 TIMESTAMP_MAX: Final = (1 << 64) - 1
 
+GROUP_BYTES: Final = 2
+TABLE_PREFIX_BYTES: Final = GROUP_BYTES + 1
+TIMESTAMP_BYTES: Final = 8
+LABEL_END: Final = b"\0"
+"""Field sizes and the label terminator, for the vectorized code in ``jobs/ingest/``."""
+
 ENTITY: Final = b"E"
 OUT: Final = b"O"
 IN: Final = b"I"

@@ -12,7 +12,6 @@ from collections.abc import Iterable
 from functools import lru_cache
 from itertools import chain
 from operator import add
-from struct import Struct
 from typing import Any, Final, NamedTuple, TypeVar
 
 from libipld import decode_dag_cbor, encode_dag_cbor
@@ -21,7 +20,14 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, group_of
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.indexes import PRESENT
-from cluster_core.graph.records import EDGE, EDGE_FIXED, VERTEX, VERTEX_BLOCK
+from cluster_core.graph.records import (
+    DIGEST_BYTES,
+    EDGE,
+    EDGE_FIXED,
+    LABELS_LENGTH,
+    VERTEX,
+    VERTEX_BLOCK,
+)
 from cluster_core.graph.values import are_simple
 from cluster_core.jobs.archive.rows import are_properties, is_label
 from cluster_core.jobs.archive.segments import FirstVersionBatch
@@ -42,11 +48,10 @@ from cluster_core.jobs.ingest.byte_matrix import (
     written,
 )
 from cluster_core.jobs.ingest.pair_batch import PairBatch
-from cluster_core.storage.keys import ENTITY, IN, OUT
+from cluster_core.storage.keys import ENTITY, GROUP_BYTES, IN, LABEL_END, OUT, TIMESTAMP_BYTES
 
-__all__ = ["DIGEST_BYTES", "LABEL_BYTES_MAX", "BatchEncoder", "Edges", "label_in", "labels_in"]
+__all__ = ["LABEL_BYTES_MAX", "BatchEncoder", "Edges", "label_in", "labels_in"]
 
-DIGEST_BYTES: Final = 32
 LABEL_BYTES_MAX: Final = 255
 """Encoded; of all that a vertex has."""
 
@@ -55,7 +60,6 @@ _EMPTY_TEXT: Final = 0x60
 _SHORT_TEXT_MAX: Final = 23
 """CBOR adds the length of such a text to the first byte; of a longer one it is in the second."""
 _NO_VERTEX: Final = (b"", b"", b"")
-_u16: Final = Struct(">H").pack
 
 _T = TypeVar("_T")
 
@@ -85,12 +89,13 @@ class Edges(NamedTuple):
     def record_heads(self) -> Matrix:
         """Their records, likewise."""
         label, *rest = self
-        return side_by_side(bytes((EDGE,)), *rest, _u16(label.shape[1]), label)
+        return side_by_side(bytes((EDGE,)), *rest, LABELS_LENGTH.pack(label.shape[1]), label)
 
     def entries(self, table: bytes, names: Matrix) -> tuple[Matrix | bytes, ...]:
         """The fields of their keys in OUT or IN, without group and time."""
         near, far = (self.source, self.target) if table == OUT else (self.target, self.source)
-        return table, near[:, :ID_BYTES], self.text, b"\0", far[:, :ID_BYTES], names[:, :ID_BYTES]
+        near, far, edge = near[:, :ID_BYTES], far[:, :ID_BYTES], names[:, :ID_BYTES]
+        return table, near, self.text, LABEL_END, far, edge
 
 
 def _among_fixed(fixed: Iterable[_T], fields: Iterable[_T]) -> list[_T]:
@@ -134,7 +139,7 @@ class BatchEncoder:
     def add(self, firsts: FirstVersionBatch) -> list[int]:
         """The places of those that are not usual."""
         blocks, names = firsts.blocks, matrix_of(firsts.names, DIGEST_BYTES)
-        times = written(~np.array(firsts.written, np.uint64), 8)
+        times = written(~np.array(firsts.written, np.uint64), TIMESTAMP_BYTES)
         are_small = sizes_of(blocks) <= self._limits.entity_bytes_max
         label_sizes, are_added = _label_sizes(blocks) * are_small, np.zeros(len(blocks), bool)
         for size, at in places_by(label_sizes):
@@ -175,7 +180,7 @@ class BatchEncoder:
         names, times = names[at], times[at]
         heads = strings_in(side_by_side(bytes((VERTEX,)), names[:, ID_BYTES:]))
         records = [
-            b"".join((head, nonce, _u16(len(labels)), labels, properties))
+            b"".join((head, nonce, LABELS_LENGTH.pack(len(labels)), labels, properties))
             for head, (nonce, labels, properties) in zip(heads, chosen(parts, at), strict=True)
         ]
         ids = names[:, :ID_BYTES]
@@ -184,7 +189,7 @@ class BatchEncoder:
 
     def _homes(self, vertices: Matrix) -> Matrix:
         """Their groups."""
-        return written(numbers_in(vertices[:, :ID_BYTES]) % self._count + group_of(0), 2)
+        return written(numbers_in(vertices[:, :ID_BYTES]) % self._count + group_of(0), GROUP_BYTES)
 
     # Whether what is encoded is usual, and within the limits.
 

@@ -11,12 +11,15 @@ from operator import add
 from typing import Final, NamedTuple
 
 from cluster_core.common.types import ID_BYTES, GroupId, Timestamp
-from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.derived import Pair, edge_pairs, entries_of
 from cluster_core.graph.indexes import PRESENT, Indexes
 from cluster_core.graph.records import (
+    DIGEST_BYTES,
     EDGE,
+    EDGE_RECORD_HEAD,
+    KIND_MASK,
     VERTEX,
+    VERTEX_RECORD_HEAD,
     edge_ends,
     is_first_version,
     record_created_at,
@@ -27,7 +30,6 @@ from cluster_core.graph.records import (
 from cluster_core.graph.unique import UniqueIndexes
 from cluster_core.jobs.archive.rows import ChecksumKind, Row, sum_of_digests
 from cluster_core.jobs.ingest.batch_encoder import (
-    DIGEST_BYTES,
     LABEL_BYTES_MAX,
     Edges,
     label_in,
@@ -53,12 +55,7 @@ from cluster_core.storage import keys
 
 __all__ = ["Asked", "Counted", "Records", "count_entries"]
 
-_TIME_BYTES: Final = 8
-_RECORD_KEY: Final = (3, ID_BYTES, _TIME_BYTES)
-_EDGE_RECORD: Final = (1, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, 2)
-_VERTEX_RECORD: Final = (1, DIGEST_BYTES - ID_BYTES, NONCE_BYTES, 2)
-"""The sizes of their fields; the last one of a record says how long its labels are."""
-_KIND_MASK: Final = 0b11
+_RECORD_KEY: Final = (keys.TABLE_PREFIX_BYTES, ID_BYTES, keys.TIMESTAMP_BYTES)
 _ODD: Final = 0x9E3779B97F4A7C15
 """2^64 over the golden ratio: to multiply by it loses no bit, and moves each far."""
 
@@ -75,7 +72,7 @@ def count_entries(names: list[bytes], values: list[bytes]) -> Counted:
     sizes, do_live = sizes_of(names), sizes_of(values) > 0
     balance, ends = 0, [np.empty(0, np.uint64)]
     for size, at in places_by(sizes):
-        entries = matrix_of(chosen(names, at), size)[:, 2:-_TIME_BYTES]
+        entries = matrix_of(chosen(names, at), size)[:, keys.GROUP_BYTES : -keys.TIMESTAMP_BYTES]
         entries = entries[_are_newest(entries) & do_live[at]]
         balance -= _checksum(entries)
         ends.append(numbers_in(entries[:, 1 : 1 + ID_BYTES]))
@@ -123,12 +120,12 @@ class Records:
     def count(self, names: list[bytes], records: list[bytes]) -> Counted:
         """Of all versions of some keys of ENTITY, in order."""
         _, ids, times = cut(matrix_of(names, sum(_RECORD_KEY)), *_RECORD_KEY)
-        heads = matrix_of(records, sum(_EDGE_RECORD))
+        heads = matrix_of(records, sum(EDGE_RECORD_HEAD))
         forms = heads[:, 0] * _are_newest(ids)  # 0 of what does not live
         tally, are_counted = Tally(), forms == 0
         for form, fields, short_way in (
-            (EDGE, _EDGE_RECORD, self._count_edges),
-            (VERTEX, _VERTEX_RECORD, self._count_vertices),
+            (EDGE, EDGE_RECORD_HEAD, self._count_edges),
+            (VERTEX, VERTEX_RECORD_HEAD, self._count_vertices),
         ):
             sizes = numbers_in(cut(heads, *fields)[-1])
             for size, at in places_by(sizes * ((forms == form) & (sizes <= LABEL_BYTES_MAX))):
@@ -137,14 +134,14 @@ class Records:
                 tally += counted
         at = np.flatnonzero(~are_counted)
         tally += self._count_each([(names[place], records[place]) for place in at.tolist()])
-        return Counted(tally, numbers_in(ids[(forms & _KIND_MASK) == VERTEX]))
+        return Counted(tally, numbers_in(ids[(forms & KIND_MASK) == VERTEX]))
 
     def _count_edges(
         self, records: list[bytes], size: int, ids: Matrix, times: Matrix
     ) -> tuple[Tally, Column]:
         """And of each whether it was counted, here and below. ``size``: of their labels."""
-        heads = matrix_of(records, width := sum(_EDGE_RECORD) + size)
-        _, nonce, source, target, _, label = cut(heads, *_EDGE_RECORD, size)
+        heads = matrix_of(records, width := sum(EDGE_RECORD_HEAD) + size)
+        _, nonce, source, target, _, label = cut(heads, *EDGE_RECORD_HEAD, size)
         are_usual = rows_passing(label, self._is_plain)
         edges, at = Edges(label, nonce, source, target).only(are_usual), np.flatnonzero(are_usual)
         properties = [record[width:] for record in chosen(records, at)]
@@ -155,7 +152,7 @@ class Records:
             return Tally(), np.zeros(len(records), bool)
         prefix, present = keys.labels_prefix(self._asked.group, EDGE), [PRESENT] * len(at)
         self.pairs.append(
-            PairBatch.of_fields(prefix, edges.text, b"\0", ids, times, values=present)
+            PairBatch.of_fields(prefix, edges.text, keys.LABEL_END, ids, times, values=present)
         )
         entries = (side_by_side(*edges.entries(table, names)) for table in (keys.OUT, keys.IN))
         balance = sum(map(_checksum, entries))
@@ -169,8 +166,8 @@ class Records:
     def _count_vertices(
         self, records: list[bytes], size: int, ids: Matrix, times: Matrix
     ) -> tuple[Tally, Column]:
-        heads = matrix_of(records, sum(_VERTEX_RECORD) + size)
-        _, rests, _, _, encoded = cut(heads, *_VERTEX_RECORD, size)
+        heads = matrix_of(records, sum(VERTEX_RECORD_HEAD) + size)
+        _, rests, _, _, encoded = cut(heads, *VERTEX_RECORD_HEAD, size)
         labels = list(map(labels_in, strings_in(encoded)))
         are_usual = np.array([own is not None and self._indexed.isdisjoint(own) for own in labels])
         at = np.flatnonzero(are_usual)
@@ -199,7 +196,8 @@ class Records:
         for stored, record in records:
             name, written = keys.entity_id(stored), keys.split_version(stored)[1]
             for key, value in entries_of(group, name, record, indexes, unique, count):
-                time = as_of if key[2:3] == keys.UNIQUE else written
+                table = key[keys.GROUP_BYTES : keys.TABLE_PREFIX_BYTES]
+                time = as_of if table == keys.UNIQUE else written
                 pairs.append((keys.versioned(key, time), value))
             terms.append(checksum.term(_row(name, written, record)))
             if ends := edge_ends(record):
