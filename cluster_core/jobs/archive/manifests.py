@@ -107,13 +107,13 @@ class _Format(msgspec.Struct):
     format: int
 
 
-class _Job(_Format):
+class _JobFile(_Format):
     cluster: Annotated[str, Meta(pattern=CLUSTER_PATTERN)]
     after: str | None
     upto: str
 
 
-class _Backup(_Job):
+class _ManifestFile(_JobFile):
     partition_count: Annotated[int, Meta(ge=1, le=1024)]
     rows: _Count
     bytes: _Count
@@ -127,12 +127,12 @@ class _Backup(_Job):
 
 def encode_job(span: Span) -> bytes:
     """``job.json``."""
-    return _written(_Job(FORMAT, span.cluster, *_times(span)))
+    return _written(_JobFile(FORMAT, span.cluster, *_times(span)))
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
     """``backup.json``."""
-    backup = _Backup(
+    backup = _ManifestFile(
         FORMAT,
         manifest.span.cluster,
         *_times(manifest.span),
@@ -152,7 +152,7 @@ def decode_manifest(content: bytes) -> Manifest:
     format_ = _read(content, _Format).format
     if format_ != FORMAT:
         raise BackupDamaged(f"backup.json has format {format_}, and this program reads {FORMAT}")
-    backup = _read(content, _Backup)
+    backup = _read(content, _ManifestFile)
     if backup.sha256 != _seal(backup):
         raise BackupDamaged("backup.json is damaged: it has another hash")
     try:
@@ -182,7 +182,7 @@ def _times(span: Span) -> tuple[str | None, str]:
     return None if span.after is None else format_timestamp(span.after), format_timestamp(span.upto)
 
 
-def _seal(backup: _Backup) -> str:
+def _seal(backup: _ManifestFile) -> str:
     """Omits ``for_relationships``: releases without that field must compute the same hash."""
     replace = msgspec.structs.replace
     indexes = tuple(replace(one, for_relationships=False) for one in backup.indexes)

@@ -30,10 +30,14 @@ from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.job_status import job_status, news_of
 from cluster_core.jobs.backup.job_table import JobTable
-from cluster_core.jobs.backup.jobs import BackupRequest, Job
+from cluster_core.jobs.backup.jobs import BackupJob, BackupRequest
 from cluster_core.jobs.backup.pins import Pins
 from cluster_core.jobs.backup.runner import BackupRunner, RunnerContext
-from cluster_core.jobs.backup.segment_reader import POSITION_BYTES_MAX, SegmentReader, Step
+from cluster_core.jobs.backup.segment_reader import (
+    POSITION_BYTES_MAX,
+    SegmentReader,
+    SegmentRequest,
+)
 from cluster_core.replication.closed_timestamps import ClosedTimestamps
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router
@@ -127,7 +131,7 @@ class Backups:
         """As this node's replica of the meta group has them."""
         return list(map(self._status, self._table.known()))
 
-    def _status(self, job: Job) -> BackupJobStatus:
+    def _status(self, job: BackupJob) -> BackupJobStatus:
         return job_status(job, self._count, self._means.clock.latest)
 
     async def page(
@@ -152,7 +156,7 @@ class Backups:
             raise Unavailable(f"all is settled up to {format_timestamp(closed)}, and no further")
         if (after or 0) > span.upto:
             raise invalid([{"where": "after", "why": "must not be above upto"}])
-        step = Step("send", span, "", ARCHIVE_SHARE, partition, cursor, by_time=by_time)
+        step = SegmentRequest("send", span, "", ARCHIVE_SHARE, partition, cursor, by_time=by_time)
         reading, own = self._means.reading, self._means.router.node_id
         trouble: KotobaError = Unavailable(f"no node with partition {partition} is in reach")
         for node in sorted(reading.readers(partition), key=lambda node: node != own):

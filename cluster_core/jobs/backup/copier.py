@@ -29,8 +29,8 @@ from cluster_core.errors import (
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.backup.job_table import Copied
-from cluster_core.jobs.backup.jobs import Job
-from cluster_core.jobs.backup.segment_reader import Piece, SegmentReader, Step
+from cluster_core.jobs.backup.jobs import BackupJob
+from cluster_core.jobs.backup.segment_reader import SegmentReader, SegmentRequest, SegmentResult
 from cluster_core.replication.router import Router
 
 __all__ = ["AGAIN_S", "STEP_S", "STEP_S_MAX", "BackupCopier", "RetryBudget"]
@@ -73,7 +73,7 @@ class BackupCopier:
         self,
         reading: SegmentReader,
         router: Router,
-        job: Job,
+        job: BackupJob,
         span: Span,
         copied: list[Copied],
         patience_s: float,
@@ -83,7 +83,7 @@ class BackupCopier:
         """Of the partitions that do not get on."""
         self._reading = reading
         self._router = router
-        self._step = Step("write", span, job.target, job.share)
+        self._step = SegmentRequest("write", span, job.target, job.share)
         self._patience_s = patience_s
         self._step_s = STEP_S
         self._asked: Counter[NodeId] = Counter()
@@ -106,7 +106,7 @@ class BackupCopier:
                 self.copied[partition] = _with(self.copied[partition], await self._insist(step))
                 self.troubles.pop(partition, None)
 
-    async def _insist(self, step: Step) -> Piece:
+    async def _insist(self, step: SegmentRequest) -> SegmentResult:
         patience = RetryBudget(self._patience_s)
         while True:
             try:
@@ -116,7 +116,7 @@ class BackupCopier:
                 patience.bear(error)
             await asyncio.sleep(AGAIN_S)
 
-    async def _by_any(self, step: Step) -> Piece:
+    async def _by_any(self, step: SegmentRequest) -> SegmentResult:
         """Raises the trouble that is least likely to pass."""
         group = group_of(step.partition)
         leader, now = self._router.leader(group), within(0)
@@ -134,7 +134,7 @@ class BackupCopier:
                 errors.append(error)
         raise min(errors, key=lambda error: isinstance(error, RetryError | OutcomeUnknown))
 
-    async def _by(self, reader: NodeId, checker: NodeId, step: Step) -> Piece:
+    async def _by(self, reader: NodeId, checker: NodeId, step: SegmentRequest) -> SegmentResult:
         piece = await self._ask(reader, step)
         if checker != reader:
             check = await self._ask(checker, replace(step, wanted="sum", until=piece.position))
@@ -145,7 +145,7 @@ class BackupCopier:
                 )
         return piece
 
-    async def _ask(self, node: NodeId, step: Step) -> Piece:
+    async def _ask(self, node: NodeId, step: SegmentRequest) -> SegmentResult:
         self._asked[node] += 2 if step.wanted == "write" else 1
         step_s = self._step_s
         deadline = within(step_s)
@@ -162,7 +162,7 @@ class BackupCopier:
             raise
 
 
-def _with(copied: Copied, piece: Piece) -> Copied:
+def _with(copied: Copied, piece: SegmentResult) -> Copied:
     total = added(int.from_bytes(copied.sum, "big"), int.from_bytes(piece.sum, "big"))
     return Copied(
         copied.span,

@@ -6,12 +6,12 @@ from cluster_core.common.hlc import format_timestamp, rfc3339, wall_of
 from cluster_core.common.status import BackupJobStatus, BackupStatus
 from cluster_core.common.types import NodeId, Timestamp
 from cluster_core.graph.events import EventType
-from cluster_core.jobs.backup.jobs import Backup, Job
+from cluster_core.jobs.backup.jobs import Backup, BackupJob
 
 __all__ = ["job_status", "news_of"]
 
 
-def job_status(job: Job, partition_count: int, now: Timestamp) -> BackupJobStatus:
+def job_status(job: BackupJob, partition_count: int, now: Timestamp) -> BackupJobStatus:
     saved = job.saved
     return BackupJobStatus(
         id=job.id,
@@ -45,7 +45,9 @@ def _backup_status(backup: Backup, partition_count: int) -> BackupStatus:
     )
 
 
-def news_of(jobs: list[Job], told: Timestamp) -> list[tuple[Timestamp, EventType, NodeId, str]]:
+def news_of(
+    jobs: list[BackupJob], told: Timestamp
+) -> list[tuple[Timestamp, EventType, NodeId, str]]:
     """What has ended since ``told``, in order. Every reader hears of it: it names no target."""
     return sorted(
         (one.ended, _TYPES[one.state], one.ended_by, f"backup {one.number} of the job {job.id}")

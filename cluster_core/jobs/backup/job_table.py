@@ -20,7 +20,7 @@ from cluster_core.common.types import META_GROUP, Digest, NodeId, Timestamp
 from cluster_core.errors import KotobaError, NoLeader, NotFound, TooLarge
 from cluster_core.graph.values import invalid
 from cluster_core.jobs.archive.manifests import Span
-from cluster_core.jobs.backup.jobs import BackupRequest, Job
+from cluster_core.jobs.backup.jobs import BackupJob, BackupRequest
 from cluster_core.jobs.backup.pins import OF_BACKUPS, Pin, Pins
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import confirm
@@ -49,8 +49,8 @@ class Copied(msgspec.Struct, array_like=True, frozen=True):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_job: Final = msgspec.msgpack.Decoder(Job).decode
-_decode_jobs: Final = msgspec.msgpack.Decoder(dict[str, Job]).decode
+_decode_job: Final = msgspec.msgpack.Decoder(BackupJob).decode
+_decode_jobs: Final = msgspec.msgpack.Decoder(dict[str, BackupJob]).decode
 _decode_wish: Final = msgspec.msgpack.Decoder(BackupRequest).decode
 _decode_copied: Final = msgspec.msgpack.Decoder(Copied).decode
 
@@ -80,23 +80,23 @@ class JobTable:
 
     # At any node.
 
-    async def ask(self, wish: BackupRequest, deadline: float) -> Job:
+    async def ask(self, wish: BackupRequest, deadline: float) -> BackupJob:
         return _decode_job(await self._meta.ask("backup.ask", _encode(wish), deadline))
 
-    async def stop(self, job_id: str, deadline: float) -> Job:
+    async def stop(self, job_id: str, deadline: float) -> BackupJob:
         return _decode_job(await self._meta.ask("backup.stop", _encode(job_id), deadline))
 
-    async def all(self, deadline: float) -> list[Job]:
+    async def all(self, deadline: float) -> list[BackupJob]:
         return list(_decode_jobs(await self._meta.ask("backup.jobs", b"", deadline)).values())
 
-    def known(self) -> list[Job]:
+    def known(self) -> list[BackupJob]:
         """As this node's replica of the meta group has them."""
         replica = self._meta.replica
         return list(_jobs_in(None if replica is None else replica.state(_JOBS)).values())
 
     # At the meta leader.
 
-    def newest(self, evaluation: Evaluation) -> dict[str, Job]:
+    def newest(self, evaluation: Evaluation) -> dict[str, BackupJob]:
         """A job has no chain any more, and its next backup is a full one, when its pin has ended;
         or when the cluster was recovered since, and may lack what the chain has."""
         jobs = _jobs_in(evaluation.plain(keys.state(META_GROUP, _JOBS)))
@@ -119,9 +119,9 @@ class JobTable:
         self,
         led: Evaluation,
         job_id: str,
-        change: Callable[[Job, Timestamp], Job],
+        change: Callable[[BackupJob, Timestamp], BackupJob],
         copied: Mapping[int, Copied] = {},
-    ) -> Job:
+    ) -> BackupJob:
         """Decide what ``change`` makes of a job now, unless the leadership that began with ``led``
         is over. Raises NoLeader, and NotFound for a job that was stopped."""
         replica, evaluation = self._meta.leading()
@@ -178,7 +178,7 @@ class JobTable:
         draft: Draft,
         evaluation: Evaluation,
         job_id: str,
-        job: Job | None,
+        job: BackupJob | None,
         *,
         has_progressed: bool = False,
     ) -> None:
@@ -198,8 +198,8 @@ class JobTable:
 
     def _pin(
         self,
-        job: Job | None,
-        before: Job | None,
+        job: BackupJob | None,
+        before: BackupJob | None,
         old: Pin | None,
         now: Timestamp,
         *,
@@ -216,7 +216,7 @@ class JobTable:
         renews = has_progressed and not is_stuck
         return old and Pin(job.needs, self._lease(job, now) if renews else old.ends)
 
-    def _lease(self, job: Job, now: Timestamp) -> Timestamp:
+    def _lease(self, job: BackupJob, now: Timestamp) -> Timestamp:
         """Without a schedule somebody may have one of his own: it shows in the last increment."""
         interval = (job.every_s or 0) * 1000 << COUNTER_BITS
         if not interval and job.chain and job.chain.last.after:
@@ -224,7 +224,7 @@ class JobTable:
         return now + max(LEASE_INTERVALS * interval, self._config.lease_ms << COUNTER_BITS)
 
 
-def _granted(wish: BackupRequest, jobs: dict[str, Job], now: Timestamp) -> Job:
+def _granted(wish: BackupRequest, jobs: dict[str, BackupJob], now: Timestamp) -> BackupJob:
     if wish.after is not None and wish.after >= now:
         raise invalid([{"where": "after", "why": "is in the future"}])
     job = next((one for one in jobs.values() if one.target == wish.target), None)
@@ -235,10 +235,10 @@ def _granted(wish: BackupRequest, jobs: dict[str, Job], now: Timestamp) -> Job:
             limit=JOBS_MAX,
         )
     job_id = sha256(_encode((wish.target, now))).hexdigest()[:8]
-    return (job or Job(job_id, wish.target)).asked(wish, now)
+    return (job or BackupJob(job_id, wish.target)).asked(wish, now)
 
 
-def _jobs_in(value: bytes | None) -> dict[str, Job]:
+def _jobs_in(value: bytes | None) -> dict[str, BackupJob]:
     return {} if value is None else _decode_jobs(value)
 
 

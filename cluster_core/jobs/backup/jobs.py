@@ -24,7 +24,7 @@ from cluster_core.jobs.archive.manifests import Manifest, Span
 from cluster_core.jobs.archive.rows import added
 from cluster_core.jobs.backup.throttle import SHARE_MIN, Share
 
-__all__ = ["EVERY_S_MAX", "Backup", "BackupRequest", "ChainEnd", "Job"]
+__all__ = ["EVERY_S_MAX", "Backup", "BackupJob", "BackupRequest", "ChainEnd"]
 
 ENDED_KEPT: Final = 10
 """Of a job, to be looked at."""
@@ -96,7 +96,7 @@ class ChainEnd(msgspec.Struct, array_like=True, frozen=True):
     """The sum of the graph there."""
 
 
-class Job(msgspec.Struct, array_like=True, frozen=True):
+class BackupJob(msgspec.Struct, array_like=True, frozen=True):
     id: str
     target: str
     share: float = 0.2
@@ -136,7 +136,7 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
             return last.ended + _of_s(min(self.every_s, AGAIN_AFTER_S))
         return last.asked + _of_s(self.every_s)
 
-    def asked(self, wish: BackupRequest, now: Timestamp) -> Job:
+    def asked(self, wish: BackupRequest, now: Timestamp) -> BackupJob:
         """With one more backup, which may wait behind a scheduled one, but for no other. A schedule
         stays unless another is given. Raises AlreadyExists."""
         waiting = [one for one in self.backups if one.ended is None and not one.scheduled]
@@ -150,17 +150,17 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
             job = replace(job, every_s=wish.every_s, full_every_s=wish.full_every_s)
         return job._with_next(Backup(self.count + 1, now, False, wish.full, wish.after))
 
-    def scheduled(self, now: Timestamp) -> Job:
+    def scheduled(self, now: Timestamp) -> BackupJob:
         return self._with_next(Backup(self.count + 1, now, scheduled=True))
 
-    def _with_next(self, backup: Backup) -> Job:
+    def _with_next(self, backup: Backup) -> BackupJob:
         return replace(self, count=backup.number, backups=(*self.backups, backup))
 
-    def started(self, now: Timestamp) -> Job:
+    def started(self, now: Timestamp) -> BackupJob:
         after = self._current.after
         return self.noted(state="starting", needs=now if after is None else after)
 
-    def planned(self, cluster: str, upto: Timestamp, *, may_go_on: bool) -> Job:
+    def planned(self, cluster: str, upto: Timestamp, *, may_go_on: bool) -> BackupJob:
         """With the span of the current one. ``may_go_on``: the chain's history is still kept, and
         its backups are still there."""
         backup = self._current
@@ -177,11 +177,11 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
         before = replace(increment, number=number, scheduled=True)
         return replace(self, count=number)._instead(before, whole)
 
-    def noted(self, **changes: object) -> Job:
+    def noted(self, **changes: object) -> BackupJob:
         """With these fields of the current one."""
         return self._instead(replace(self._current, **changes))
 
-    def finished(self, manifest: Manifest, now: Timestamp, node: NodeId) -> Job:
+    def finished(self, manifest: Manifest, now: Timestamp, node: NodeId) -> BackupJob:
         job = self
         if self._current.after is None:
             job = replace(self._extended(manifest), saved=manifest.span.upto)
@@ -189,10 +189,10 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
         job = job.noted(partitions_done=count, rows=manifest.rows, size=manifest.size)
         return job._ended("done", None, now, node)
 
-    def failed(self, why: str, now: Timestamp, node: NodeId) -> Job:
+    def failed(self, why: str, now: Timestamp, node: NodeId) -> BackupJob:
         return self._ended("failed", why, now, node)
 
-    def _extended(self, manifest: Manifest) -> Job:
+    def _extended(self, manifest: Manifest) -> BackupJob:
         span, chain, doubt = manifest.span, self.chain, self.doubt
         if span.after is not None:
             if chain is None:
@@ -209,7 +209,7 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
                 )
         return replace(self, chain=end, doubt=doubt)
 
-    def _ended(self, state: str, detail: str | None, now: Timestamp, node: NodeId) -> Job:
+    def _ended(self, state: str, detail: str | None, now: Timestamp, node: NodeId) -> BackupJob:
         job = self.noted(state=state, detail=detail, needs=None, ended=now, ended_by=node)
         ended = sum(one.ended is not None for one in job.backups)
         return replace(job, backups=job.backups[max(0, ended - ENDED_KEPT) :])
@@ -219,7 +219,7 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
         assert self.current is not None
         return self.current
 
-    def _instead(self, *new: Backup) -> Job:
+    def _instead(self, *new: Backup) -> BackupJob:
         at = self.backups.index(self._current)
         return replace(self, backups=(*self.backups[:at], *new, *self.backups[at + 1 :]))
 

@@ -87,7 +87,7 @@ class PinTable(msgspec.Struct, array_like=True, frozen=True):
         return Pinned(self.version, floor)
 
 
-class _Wish(msgspec.Struct, array_like=True, frozen=True):
+class _PinRequest(msgspec.Struct, array_like=True, frozen=True):
     name: Annotated[str, Meta(pattern=PIN_NAME_PATTERN)]
     timestamp: Timestamp | None
     lease_ms: Annotated[int, Meta(ge=1, le=LEASE_S_MAX * 1000)]
@@ -95,7 +95,7 @@ class _Wish(msgspec.Struct, array_like=True, frozen=True):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_table: Final = msgspec.msgpack.Decoder(PinTable).decode
-_decode_wish: Final = msgspec.msgpack.Decoder(_Wish).decode
+_decode_wish: Final = msgspec.msgpack.Decoder(_PinRequest).decode
 _decode_hold: Final = msgspec.msgpack.Decoder(tuple[GroupId, Pinned]).decode
 
 
@@ -136,7 +136,7 @@ class Pins:
         if lease_s is not None and not 1 <= lease_s <= LEASE_S_MAX:
             raise invalid([{"where": "lease_s", "why": f"must be 1 to {LEASE_S_MAX}"}])
         lease_ms = self._config.backup.lease_ms if lease_s is None else lease_s * 1000
-        wish = _encode(_Wish(name, timestamp, lease_ms))
+        wish = _encode(_PinRequest(name, timestamp, lease_ms))
         table = _decode_table(await self._meta.ask("pins.put", wish, deadline))
         try:
             kept_since = await self.hold(table, deadline)
@@ -321,7 +321,7 @@ def _table_in(value: bytes | None) -> PinTable:
     return PinTable() if value is None else _decode_table(value)
 
 
-def _granted(wish: _Wish, table: PinTable, now: Timestamp) -> Pin:
+def _granted(wish: _PinRequest, table: PinTable, now: Timestamp) -> Pin:
     timestamp = now if wish.timestamp is None else wish.timestamp
     before = table.pins.get(wish.name)
     if timestamp > now:

@@ -30,9 +30,9 @@ from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.copier import AGAIN_S, STEP_S, BackupCopier, RetryBudget
 from cluster_core.jobs.backup.job_table import Copied, JobTable
-from cluster_core.jobs.backup.jobs import Backup, Job
+from cluster_core.jobs.backup.jobs import Backup, BackupJob
 from cluster_core.jobs.backup.pins import Pins, collected
-from cluster_core.jobs.backup.segment_reader import SegmentReader, Step
+from cluster_core.jobs.backup.segment_reader import SegmentReader, SegmentRequest
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import Router
 
@@ -75,11 +75,11 @@ class BackupRunner:
             if job.current is not None:
                 await self._advance(job, job.current)
             elif job.due is not None and job.due <= self._means.clock.now():
-                await self._change(Job.scheduled)
+                await self._change(BackupJob.scheduled)
             else:
                 return
 
-    async def _advance(self, job: Job, backup: Backup) -> None:
+    async def _advance(self, job: BackupJob, backup: Backup) -> None:
         node = self._means.router.node_id
         try:
             if self._led.mode.name == "restoring":
@@ -88,7 +88,7 @@ class BackupRunner:
                 raise HistoryLost("the cluster was recovered from a loss meanwhile")
             repository = BackupRepository(self._means.targets.open(job.target))
             if backup.state == "queued":
-                await self._change(Job.started)
+                await self._change(BackupJob.started)
             elif backup.span is None:
                 await self._plan(job, backup, repository)
             else:
@@ -110,7 +110,7 @@ class BackupRunner:
             why = f"internal error ({type(error).__name__}); see the log of {name_of(node)}"
             await self._change(lambda job, now: job.failed(why, now, node))
 
-    async def _change(self, change: Callable[[Job, Timestamp], Job]) -> None:
+    async def _change(self, change: Callable[[BackupJob, Timestamp], BackupJob]) -> None:
         await self._means.table.change(self._led, self._id, change)
 
     async def _note(self, detail: str) -> None:
@@ -120,7 +120,7 @@ class BackupRunner:
 
     # Starting.
 
-    async def _plan(self, job: Job, backup: Backup, repository: BackupRepository) -> None:
+    async def _plan(self, job: BackupJob, backup: Backup, repository: BackupRepository) -> None:
         means = self._means
         kept_since = await means.pins.hold(means.pins.newest(self._led), self._deadline())
         # The meta group opens after a restore before the partitions do.
@@ -143,7 +143,7 @@ class BackupRunner:
     # Copying.
 
     async def _write(
-        self, job: Job, backup: Backup, span: Span, repository: BackupRepository
+        self, job: BackupJob, backup: Backup, span: Span, repository: BackupRepository
     ) -> Manifest:
         """A target that fails at once was most likely misspelt: who asked hears of it at once."""
         patience = RetryBudget(self._patience_s if backup.rows or backup.partitions_done else 0)
@@ -162,15 +162,15 @@ class BackupRunner:
                 await self._note(error.detail)
             await asyncio.sleep(AGAIN_S)
 
-    async def _begin(self, job: Job, span: Span, repository: BackupRepository) -> None:
+    async def _begin(self, job: BackupJob, span: Span, repository: BackupRepository) -> None:
         """Three folders of one name on three machines would hold a third each."""
         await repository.begin(span)
-        reading, look = self._means.reading, Step("look", span, job.target, job.share)
+        reading, look = self._means.reading, SegmentRequest("look", span, job.target, job.share)
         for node in reading.nodes():
             with suppress(RetryError, OutcomeUnknown):  # it looks before its first page
                 await reading.ask(node, look, within(STEP_S))
 
-    async def _copy(self, job: Job, span: Span) -> list[Copied]:
+    async def _copy(self, job: BackupJob, span: Span) -> list[Copied]:
         means = self._means
         noted = means.table.copied(self._led, self._id, span)
         copying = BackupCopier(means.reading, means.router, job, span, [*noted], self._patience_s)
@@ -191,7 +191,7 @@ class BackupRunner:
     async def _note_progress(
         self, noted: list[Copied], copied: list[Copied], trouble: str | None
     ) -> None:
-        def change(job: Job, now: Timestamp) -> Job:
+        def change(job: BackupJob, now: Timestamp) -> BackupJob:
             return job.noted(
                 partitions_done=sum(one.position is None for one in copied),
                 rows=sum(one.rows for one in copied),

@@ -33,7 +33,7 @@ from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import decoded
 
-__all__ = ["POSITION_BYTES_MAX", "Piece", "SegmentReader", "Step"]
+__all__ = ["POSITION_BYTES_MAX", "SegmentReader", "SegmentRequest", "SegmentResult"]
 
 log = logging.getLogger("kotoba.backup")
 
@@ -54,7 +54,7 @@ POSITION_BYTES_MAX: Final = 32
 _Position = Annotated[bytes, Meta(max_length=POSITION_BYTES_MAX)]
 
 
-class Step(msgspec.Struct, array_like=True, frozen=True):
+class SegmentRequest(msgspec.Struct, array_like=True, frozen=True):
     """What a node is asked for. ``look``: whether ``target`` has this backup's beginning;
     ``write``: the page at ``position``, to that target; ``send``: the same, to who asks; ``sum``:
     only the sum of the rows from there ``until`` another position, or the end."""
@@ -69,7 +69,7 @@ class Step(msgspec.Struct, array_like=True, frozen=True):
     by_time: bool = False
 
 
-class Piece(msgspec.Struct, array_like=True, frozen=True):
+class SegmentResult(msgspec.Struct, array_like=True, frozen=True):
     """What came of a step. ``position`` is that of the next one, None behind the last. A page
     without anything is not written, and has no name."""
 
@@ -82,8 +82,8 @@ class Piece(msgspec.Struct, array_like=True, frozen=True):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_step: Final = msgspec.msgpack.Decoder(Step).decode
-_decode_piece: Final = msgspec.msgpack.Decoder(Piece).decode
+_decode_step: Final = msgspec.msgpack.Decoder(SegmentRequest).decode
+_decode_piece: Final = msgspec.msgpack.Decoder(SegmentResult).decode
 
 
 class _Desk:
@@ -127,7 +127,7 @@ class SegmentReader:
         """All in reach."""
         return [self._router.node_id, *sorted(self._router.rpc.peers)]
 
-    async def ask(self, node: NodeId, step: Step, deadline: float) -> Piece:
+    async def ask(self, node: NodeId, step: SegmentRequest, deadline: float) -> SegmentResult:
         """Raises HistoryCollected, TargetFailed, BackupDamaged for a replica that is,
         InvalidRequest for a target that ``node`` may not use; and what may pass."""
         if node != self._router.node_id:
@@ -149,7 +149,7 @@ class SegmentReader:
     async def _serve(self, peer: NodeId, body: bytes) -> bytes:
         return _encode(await self._take(_decode_step(body)))
 
-    async def _take(self, step: Step) -> Piece:
+    async def _take(self, step: SegmentRequest) -> SegmentResult:
         cypher_history = self._cypher_history(step.target)
         try:
             if (
@@ -160,7 +160,7 @@ class SegmentReader:
                 await cypher_history.repository.require_shared(step.span)
                 cypher_history.shared = step.span
             if step.wanted == "look":
-                return Piece()
+                return SegmentResult()
             async with cypher_history.room:
                 return await (self._sum if step.wanted == "sum" else self._page)(
                     step, cypher_history
@@ -177,7 +177,7 @@ class SegmentReader:
             self._desks[target] = _Desk(repository, Throttle(self._steady_s))
         return self._desks[target]
 
-    async def _page(self, step: Step, cypher_history: _Desk) -> Piece:
+    async def _page(self, step: SegmentRequest, cypher_history: _Desk) -> SegmentResult:
         draft = SegmentBuilder(self._config.backup.page_rows)
         position = await self._read(step, cypher_history, draft)
         page = draft.page
@@ -185,15 +185,15 @@ class SegmentReader:
             total = _sum_of(page)
             name, packed = encode_page(page)
         if step.wanted == "send":
-            return Piece(
+            return SegmentResult(
                 total, position, name if page else None, len(page.rows), len(packed), packed
             )
         if not page or cypher_history.repository is None:
-            return Piece(total, position)
+            return SegmentResult(total, position)
         await cypher_history.repository.put_page(step.span, name, packed)
-        return Piece(total, position, name, len(page.rows), len(packed))
+        return SegmentResult(total, position, name, len(page.rows), len(packed))
 
-    async def _sum(self, step: Step, cypher_history: _Desk) -> Piece:
+    async def _sum(self, step: SegmentRequest, cypher_history: _Desk) -> SegmentResult:
         """A page's worth at a time: what differs here may be any number of rows."""
         total, position = 0, step.position
         while True:
@@ -202,10 +202,12 @@ class SegmentReader:
             async with cypher_history.pace.turn(step.share):
                 total = added(total, sum_of(draft.page.rows))
             if reached is None:
-                return Piece(total.to_bytes(32, "big"))
+                return SegmentResult(total.to_bytes(32, "big"))
             position = reached
 
-    async def _read(self, step: Step, cypher_history: _Desk, draft: SegmentBuilder) -> bytes | None:
+    async def _read(
+        self, step: SegmentRequest, cypher_history: _Desk, draft: SegmentBuilder
+    ) -> bytes | None:
         """Fill ``draft``; the position behind it, None at the end."""
         replica = await self._closed_replica(step)
         recent_ms = self._config.replication.dedupe_retention_ms
@@ -220,7 +222,7 @@ class SegmentReader:
         finally:
             _require_kept(replica, step.span)  # also what explains why something was missing
 
-    async def _closed_replica(self, step: Step) -> Replica:
+    async def _closed_replica(self, step: SegmentRequest) -> Replica:
         group, loop = group_of(step.partition), asyncio.get_running_loop()
         deadline = within(CLOSED_WITHIN_S)
         while True:

@@ -40,13 +40,13 @@ from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.ingest.job import JOB, JOB_KEY, Job, Tally, decode_job, encode_job, sum_bytes
 from cluster_core.jobs.ingest.key_buffer import PAGES_GATHERED
-from cluster_core.jobs.ingest.partitions import Partitions
+from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.mode import Mode
 
-__all__ = ["Driver", "chain_in", "give_up"]
+__all__ = ["IngestDriver", "chain_in", "give_up"]
 
 log = logging.getLogger("kotoba.restore")
 
@@ -90,13 +90,13 @@ def give_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
     return replace(job, state="emptying")
 
 
-class Driver:
+class IngestDriver:
     """See the module. ``on_change`` hears of every state of a job that this node applies."""
 
     def __init__(
         self,
         meta: MetaGroup,
-        partitions: Partitions,
+        partitions: IngestPartitions,
         pages: SegmentLoader,
         checking: IngestVerifier,
         *,

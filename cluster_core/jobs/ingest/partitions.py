@@ -42,7 +42,7 @@ from cluster_core.replication.rpc import decoded
 from cluster_core.storage import keys
 from cluster_core.txn.idempotency import decode_remembered
 
-__all__ = ["TIMEOUT_S", "DataGroup", "Partitions", "Piece", "all_of", "pieces_of"]
+__all__ = ["TIMEOUT_S", "DataGroup", "IngestPartitions", "KeyRun", "all_of", "pieces_of"]
 
 TIMEOUT_S: Final = 20.0
 """Of one request. All are busy, and nobody waits but the restore."""
@@ -80,7 +80,7 @@ class _Enter(msgspec.Struct, array_like=True, frozen=True):
     forgets: bool = False
 
 
-class Piece(msgspec.Struct, array_like=True, frozen=True):
+class KeyRun(msgspec.Struct, array_like=True, frozen=True):
     """``run`` is encoded (``pair_batch.py``): many wait, and objects that wait make all others slow."""
 
     group: DataGroup
@@ -93,7 +93,7 @@ class Piece(msgspec.Struct, array_like=True, frozen=True):
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_group: Final = msgspec.msgpack.Decoder(DataGroup).decode
 _decode_enter: Final = msgspec.msgpack.Decoder(_Enter).decode
-_decode_parcel: Final = msgspec.msgpack.Decoder(list[Piece]).decode
+_decode_parcel: Final = msgspec.msgpack.Decoder(list[KeyRun]).decode
 _decode_twins: Final = msgspec.msgpack.Decoder(list[int]).decode
 
 
@@ -108,7 +108,7 @@ async def all_of(works: Iterable[Awaitable[_T]]) -> list[_T]:
     return results
 
 
-class Partitions:
+class IngestPartitions:
     """See the module. Whatever fails may be asked for again."""
 
     def __init__(self, router: Router, clock: HybridClock, partition_count: int) -> None:
@@ -209,16 +209,16 @@ class Partitions:
 
     # Keys.
 
-    async def put(self, pieces: list[Piece]) -> tuple[int, ...]:
+    async def put(self, pieces: list[KeyRun]) -> tuple[int, ...]:
         """Return when their groups have them: gathered, or what is contested in its place. The
         answer has the unique indexes in which another vertex has one of these keys."""
         answers = await all_of(map(self._put, self._parcels(pieces)))
         return tuple(sorted({index for twins in answers for index in twins}))
 
-    def _parcels(self, pieces: list[Piece]) -> list[list[Piece]]:
+    def _parcels(self, pieces: list[KeyRun]) -> list[list[KeyRun]]:
         """Those for one node go together: a request costs as much as 200 keys do."""
-        parcels: list[list[Piece]] = []
-        filling: dict[NodeId | None, tuple[list[Piece], int]] = {}
+        parcels: list[list[KeyRun]] = []
+        filling: dict[NodeId | None, tuple[list[KeyRun], int]] = {}
         for piece in pieces:
             node = self._router.ready_leader(piece.group)
             parcel, size = filling.get(node, ([], PARCEL_BYTES))
@@ -229,7 +229,7 @@ class Partitions:
             filling[node] = parcel, size + len(piece.run)
         return parcels
 
-    async def _put(self, parcel: list[Piece]) -> list[int]:
+    async def _put(self, parcel: list[KeyRun]) -> list[int]:
         node = self._router.ready_leader(parcel[0].group)
         size = 0 if node == self._router.node_id else sum(len(piece.run) for piece in parcel)
         await self._under_way[node].room(size)
@@ -237,7 +237,7 @@ class Partitions:
             answers = await self._deliver(parcel)
         return [index for answer in answers for index in decoded(answer, _decode_twins)]
 
-    async def _deliver(self, parcel: list[Piece]) -> list[bytes]:
+    async def _deliver(self, parcel: list[KeyRun]) -> list[bytes]:
         """Where a leader is another by now, each piece looks for its own. Some then come twice."""
         if (node := self._router.ready_leader(parcel[0].group)) is not None:
             with suppress(NoLeader):
@@ -252,7 +252,7 @@ class Partitions:
         answers = await all_of(map(self._take, parcel))
         return _encode([index for twins in answers for index in twins or ()])
 
-    def _take(self, piece: Piece) -> Awaitable[list[int] | None]:
+    def _take(self, piece: KeyRun) -> Awaitable[list[int] | None]:
         if piece.is_contested:
             return self._contest(piece)
         return self._gathering.add(piece.group, piece.turn, piece.run, lingers=piece.lingers)
@@ -265,7 +265,7 @@ class Partitions:
 
         await self.propose(group, turn, gather)
 
-    async def _contest(self, piece: Piece) -> list[int]:
+    async def _contest(self, piece: KeyRun) -> list[int]:
         pairs = list(PairBatch.decode(piece.run))
         _require_own(piece.group, {key[:3] for key, _ in pairs}, _CONTESTED)
         replica, evaluation = self.restoring(piece.group, piece.turn)
@@ -291,13 +291,13 @@ def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
         )
 
 
-def pieces_of(pairs: list[PairBatch], turn: int, *, lingers: bool) -> list[Piece]:
+def pieces_of(pairs: list[PairBatch], turn: int, *, lingers: bool) -> list[KeyRun]:
     """For the groups that their keys begin with. ``lingers``: as in ``key_buffer.py``."""
     if not (some := list(filter(None, pairs))):
         return []
     contested, others = PairBatch.merged(some).parted_by(_CONTESTED)
     return [
-        Piece(int.from_bytes(group), turn, run, part is contested, lingers)
+        KeyRun(int.from_bytes(group), turn, run, part is contested, lingers)
         for part in (contested, others)
         for group, own in part.by_prefix(2)
         for _, run in encoded_parts(own, PIECE_BYTES)

@@ -35,9 +35,9 @@ from cluster_core.graph.values import invalid
 from cluster_core.jobs.archive.chains import Chain
 from cluster_core.jobs.archive.manifests import ArchivedKey
 from cluster_core.jobs.archive.targets import Targets, canonical
-from cluster_core.jobs.ingest.driver import Driver, chain_in, give_up
+from cluster_core.jobs.ingest.driver import IngestDriver, chain_in, give_up
 from cluster_core.jobs.ingest.job import JOB_KEY, Job, decode_job, encode_job, sum_bytes
-from cluster_core.jobs.ingest.partitions import Partitions
+from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.segment_loader import SegmentLoader
 from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.evaluation import Draft, Evaluation
@@ -53,7 +53,7 @@ JOB_BYTES_MAX: Final = 1 << 20
 _NEVER: Final = "this cluster was never restored"
 
 
-class _Asked(msgspec.Struct, array_like=True, frozen=True):
+class _RestoreCommand(msgspec.Struct, array_like=True, frozen=True):
     """Of the job that there is. An obstacle is to be passed; ``initial`` and ``total`` go with
     ``finish``."""
 
@@ -63,7 +63,7 @@ class _Asked(msgspec.Struct, array_like=True, frozen=True):
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_asked: Final = msgspec.msgpack.Decoder(_Asked).decode
+_decode_asked: Final = msgspec.msgpack.Decoder(_RestoreCommand).decode
 
 
 class Restores:
@@ -87,9 +87,9 @@ class Restores:
         self._config = config
         self._targets = targets
         self._api_keys = api_keys
-        self.partitions = Partitions(router, clock, partition_count)
+        self.partitions = IngestPartitions(router, clock, partition_count)
         self.pages = SegmentLoader(self.partitions, router.rpc, targets, config)
-        self.driver = Driver(
+        self.driver = IngestDriver(
             meta,
             self.partitions,
             self.pages,
@@ -193,10 +193,10 @@ class Restores:
         return (await self._job(deadline)).status()
 
     async def insist(self, state: Obstacle, deadline: float) -> RestoreStatus:
-        return (await self._ask(_Asked(state), deadline)).status()
+        return (await self._ask(_RestoreCommand(state), deadline)).status()
 
     async def give_up(self, deadline: float) -> RestoreStatus:
-        return (await self._ask(_Asked("give_up"), deadline)).status()
+        return (await self._ask(_RestoreCommand("give_up"), deadline)).status()
 
     async def add_page(self, initial: str, packed: bytes, deadline: float) -> int:
         """Return how many rows it has, when the partitions have them."""
@@ -205,7 +205,9 @@ class Restores:
         return await self.pages.load_firsts(packed, job.turn, job.as_of)
 
     async def finish(self, initial: str, total: int, deadline: float) -> RestoreStatus:
-        return (await self._ask(_Asked("finish", initial, sum_bytes(total)), deadline)).status()
+        return (
+            await self._ask(_RestoreCommand("finish", initial, sum_bytes(total)), deadline)
+        ).status()
 
     async def _job(self, deadline: float) -> Job:
         job: Job = decode_job(await self._meta.ask("restore.job", b"", deadline))
@@ -219,7 +221,7 @@ class Restores:
             raise NotFound(_NEVER)
         return job
 
-    async def _ask(self, asked: _Asked, deadline: float) -> Job:
+    async def _ask(self, asked: _RestoreCommand, deadline: float) -> Job:
         job: Job = decode_job(await self._meta.ask("restore.change", _encode(asked), deadline))
         return job
 
@@ -303,7 +305,7 @@ def given_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
     return job if job.state in ("emptying", "given_up") else give_up(job, evaluation, draft)
 
 
-def _finished(job: Job, asked: _Asked, partition_count: int) -> Job:
+def _finished(job: Job, asked: _RestoreCommand, partition_count: int) -> Job:
     if (job.initial, job.total) == (asked.initial, asked.total) and job.initial:
         return job
     _require_loading(job, asked.initial)

@@ -37,7 +37,7 @@ from cluster_core.jobs.ingest.backpressure import ByteBudget
 from cluster_core.jobs.ingest.batch_encoder import BatchEncoder
 from cluster_core.jobs.ingest.job import Job, Tally, sum_bytes
 from cluster_core.jobs.ingest.pair_batch import PairBatch
-from cluster_core.jobs.ingest.partitions import TIMEOUT_S, Partitions, pieces_of
+from cluster_core.jobs.ingest.partitions import TIMEOUT_S, IngestPartitions, pieces_of
 from cluster_core.replication.rpc import PeerRpc, decoded
 from cluster_core.txn.idempotency import (
     IdempotencyRecord,
@@ -114,7 +114,7 @@ class SegmentLoader:
     """See the module."""
 
     def __init__(
-        self, partitions: Partitions, rpc: PeerRpc, targets: Targets, config: ClusterConfig
+        self, partitions: IngestPartitions, rpc: PeerRpc, targets: Targets, config: ClusterConfig
     ) -> None:
         self._partitions = partitions
         self._rpc = rpc

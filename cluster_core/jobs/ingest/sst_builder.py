@@ -19,7 +19,7 @@ from cluster_core.common.ports import Engine
 from cluster_core.common.types import GroupId, NodeId
 from cluster_core.errors import NoLeader, Unavailable
 from cluster_core.jobs.ingest.external_sort import STRETCHES, Merge, Stretch
-from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, Partitions
+from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions
 from cluster_core.jobs.ingest.step_cache import StepCache
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import confirm
@@ -64,7 +64,7 @@ _decode_write: Final = msgspec.msgpack.Decoder(_Write).decode
 class SstBuilder:
     """See the module."""
 
-    def __init__(self, partitions: Partitions, engine: Engine) -> None:
+    def __init__(self, partitions: IngestPartitions, engine: Engine) -> None:
         self._partitions = partitions
         self._engine = engine
         self._under_way = asyncio.Semaphore(TABLES_MAX)

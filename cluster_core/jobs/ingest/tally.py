@@ -53,7 +53,7 @@ from cluster_core.jobs.ingest.job import Tally, sum_bytes
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.storage import keys
 
-__all__ = ["Asked", "Counted", "Records", "count_entries"]
+__all__ = ["CountContext", "Counted", "RecordCounter", "count_entries"]
 
 _RECORD_KEY: Final = (keys.TABLE_PREFIX_BYTES, ID_BYTES, keys.TIMESTAMP_BYTES)
 _ODD: Final = 0x9E3779B97F4A7C15
@@ -97,7 +97,7 @@ def _checksum(entries: Matrix) -> int:
     return int(stirred.sum())
 
 
-class Asked(NamedTuple):
+class CountContext(NamedTuple):
     """What is the same for all records of a partition. All unique keys get one time, ``as_of``, so
     that two vertices with the same meet."""
 
@@ -109,10 +109,10 @@ class Asked(NamedTuple):
     checksum: ChecksumKind
 
 
-class Records:
+class RecordCounter:
     """Counts those of a partition, and adds the entries by which they are found to ``pairs``."""
 
-    def __init__(self, asked: Asked) -> None:
+    def __init__(self, asked: CountContext) -> None:
         self.pairs: list[PairBatch] = []
         self._asked = asked
         self._indexed = {*asked.indexes, *asked.unique}

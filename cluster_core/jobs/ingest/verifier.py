@@ -24,10 +24,10 @@ from cluster_core.jobs.ingest.byte_matrix import Column, np
 from cluster_core.jobs.ingest.external_sort import STRETCHES
 from cluster_core.jobs.ingest.job import Job, Tally
 from cluster_core.jobs.ingest.pair_batch import PairBatch
-from cluster_core.jobs.ingest.partitions import DataGroup, Partitions, Piece, pieces_of
+from cluster_core.jobs.ingest.partitions import DataGroup, IngestPartitions, KeyRun, pieces_of
 from cluster_core.jobs.ingest.sst_builder import SstBuilder
 from cluster_core.jobs.ingest.step_cache import StepCache
-from cluster_core.jobs.ingest.tally import Asked, Records, count_entries
+from cluster_core.jobs.ingest.tally import CountContext, RecordCounter, count_entries
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.router import confirm
 from cluster_core.replication.rpc import decoded
@@ -46,7 +46,7 @@ STEP_TURNS: Final = 12
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
 
 
-class _Step(msgspec.Struct, array_like=True, frozen=True):
+class _VerifyRequest(msgspec.Struct, array_like=True, frozen=True):
     """From the key ``begin`` on, which is without its group, to the end of its table at most."""
 
     group: DataGroup
@@ -56,7 +56,7 @@ class _Step(msgspec.Struct, array_like=True, frozen=True):
     is_bulk_load: bool
 
 
-class _Found(msgspec.Struct, array_like=True, frozen=True):
+class _VerifyResult(msgspec.Struct, array_like=True, frozen=True):
     """``rest`` is where the next step begins; empty at the end of the table."""
 
     tally: Tally
@@ -85,14 +85,14 @@ class _Vertices:
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_step: Final = msgspec.msgpack.Decoder(_Step).decode
-_decode_found: Final = msgspec.msgpack.Decoder(_Found).decode
+_decode_step: Final = msgspec.msgpack.Decoder(_VerifyRequest).decode
+_decode_found: Final = msgspec.msgpack.Decoder(_VerifyResult).decode
 
 
 class IngestVerifier:
     """See the module."""
 
-    def __init__(self, partitions: Partitions, engine: Engine) -> None:
+    def __init__(self, partitions: IngestPartitions, engine: Engine) -> None:
         self._partitions = partitions
         self._engine = engine
         self._tables = SstBuilder(partitions, engine)
@@ -113,9 +113,9 @@ class IngestVerifier:
     async def _walk_table(self, job: Job, group: GroupId, table: bytes) -> Tally:
         tally, rest = Tally(), table
         while rest:
-            step = _Step(group, job.turn, job.as_of, rest, job.is_bulk_load)
+            step = _VerifyRequest(group, job.turn, job.as_of, rest, job.is_bulk_load)
             answer = await self._partitions.insist(group, "restore.check", step)
-            found: _Found = decoded(answer, _decode_found)
+            found: _VerifyResult = decoded(answer, _decode_found)
             tally, rest = tally + found.tally, found.rest
         return tally
 
@@ -133,17 +133,17 @@ class IngestVerifier:
         if rest or table != _TABLES[-1]:
             self._passed.keep(step.group, passed)
         twins = await self._partitions.put(pieces)
-        return _encode(_Found(tally + Tally(twins=twins), rest))
+        return _encode(_VerifyResult(tally + Tally(twins=twins), rest))
 
     async def _count(
-        self, evaluation: Evaluation, step: _Step, passed: _Vertices
-    ) -> tuple[Tally, list[Piece], bytes]:
+        self, evaluation: Evaluation, step: _VerifyRequest, passed: _Vertices
+    ) -> tuple[Tally, list[KeyRun], bytes]:
         prefix, table = keys.group_prefix(step.group), step.begin[:1]
         begin, end = prefix + step.begin, keys.after(prefix + table)
         has_indexes = evaluation.indexes or evaluation.unique_indexes
         most = TURN_BYTES // 4 if table == keys.ENTITY and has_indexes else TURN_BYTES
         tally, size = Tally(), most // 8
-        pieces: list[Piece] = []
+        pieces: list[KeyRun] = []
         for _ in range(STEP_TURNS):
             names, values = self._engine.read(DATA, begin, end, size)
             if not names:
@@ -159,7 +159,7 @@ class IngestVerifier:
     def _count_some(
         self,
         evaluation: Evaluation,
-        step: _Step,
+        step: _VerifyRequest,
         passed: _Vertices,
         names: list[bytes],
         values: list[bytes],
@@ -171,7 +171,9 @@ class IngestVerifier:
         count = self._partitions.count
         indexes, unique = evaluation.indexes, evaluation.unique_indexes
         checksum = ChecksumKind.of_ingest(is_bulk_load=step.is_bulk_load)
-        records = Records(Asked(step.group, count, indexes, unique, step.as_of, checksum))
+        records = RecordCounter(
+            CountContext(step.group, count, indexes, unique, step.as_of, checksum)
+        )
         tally, vertices = records.count(names, values)
         passed.add(vertices)
         return tally, records.pairs

@@ -64,7 +64,7 @@ class Rebalancing(msgspec.Struct, array_like=True, frozen=True):
     """Zones or regions in which leaders stand where there is a voter, the first one first."""
 
 
-class _Asked(msgspec.Struct, array_like=True, frozen=True):
+class _RebalanceCommand(msgspec.Struct, array_like=True, frozen=True):
     """None leaves as it is."""
 
     paused: bool | None
@@ -73,7 +73,7 @@ class _Asked(msgspec.Struct, array_like=True, frozen=True):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(Rebalancing).decode
-_decode_asked: Final = msgspec.msgpack.Decoder(_Asked).decode
+_decode_asked: Final = msgspec.msgpack.Decoder(_RebalanceCommand).decode
 
 
 class Rebalancer:
@@ -126,7 +126,7 @@ class Rebalancer:
         """Pause it or let it go on; say where leaders are to stand. None leaves as it is.
         Returns when all that may move now has begun to."""
         zones = None if leader_zones is None else tuple(leader_zones)
-        body = _encode(_Asked(paused, zones))
+        body = _encode(_RebalanceCommand(paused, zones))
         return _decode(await self._meta.ask("rebalancing.change", body, deadline))
 
     async def _serve_change(self, peer: NodeId, body: bytes) -> bytes:

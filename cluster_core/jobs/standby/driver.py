@@ -34,7 +34,7 @@ from cluster_core.jobs.standby.state import StandbyState, StandbyStateTable
 from cluster_core.replication.closed_timestamps import ClosedTimestamps, Point
 from cluster_core.replication.evaluation import Draft, Evaluation
 
-__all__ = ["Driver"]
+__all__ = ["StandbyDriver"]
 
 log = logging.getLogger("kotoba.follow")
 
@@ -49,7 +49,7 @@ PASSING_S: Final = 2.0
 _AT_REST: Final = ("open", "fenced", "stopped")
 
 
-class Driver:
+class StandbyDriver:
     """See the module."""
 
     def __init__(

@@ -29,7 +29,7 @@ from cluster_core.graph.derived import Pair, entries_of
 from cluster_core.graph.indexes import IndexDefinition, IndexState, maintained
 from cluster_core.graph.records import EDGE, VERTEX
 from cluster_core.graph.unique import index_of, unique_indexes
-from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, Partitions, all_of
+from cluster_core.jobs.ingest.partitions import TIMEOUT_S, DataGroup, IngestPartitions, all_of
 from cluster_core.jobs.standby.windows import Load, Loads, Version, Window, derived_of
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.mode import Mode
@@ -108,7 +108,7 @@ class StandbyPartitions:
     """See the module. Whatever fails may be asked for again."""
 
     def __init__(
-        self, partitions: Partitions, router: Router, engine: Engine, clock: HybridClock
+        self, partitions: IngestPartitions, router: Router, engine: Engine, clock: HybridClock
     ) -> None:
         self.count = partitions.count
         self._groups = [group_of(partition) for partition in range(self.count)]

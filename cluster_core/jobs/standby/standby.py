@@ -24,7 +24,7 @@ from cluster_core.jobs.backup.backups import Backups
 from cluster_core.jobs.ingest.job import JOB_KEY, Job, encode_job
 from cluster_core.jobs.ingest.restores import Restores, begun, given_up, newest_job
 from cluster_core.jobs.standby.changes import Changes
-from cluster_core.jobs.standby.driver import Driver
+from cluster_core.jobs.standby.driver import StandbyDriver
 from cluster_core.jobs.standby.initial_copy import InitialCopy
 from cluster_core.jobs.standby.partitions import StandbyPartitions
 from cluster_core.jobs.standby.primary import Primary, pin_of
@@ -108,7 +108,7 @@ class Standby:
             restart_fence=self.restart_fence,
             address=next(iter(other.addresses), ""),
         )
-        self.driver = Driver(
+        self.driver = StandbyDriver(
             meta,
             self.standby_states,
             self._link,

@@ -47,7 +47,7 @@ def _mend(layout: Layout, group: GroupId) -> Iterator[Wanted]:
 
 def mended(layout: Layout, group: GroupId) -> Wanted:
     """What is to be wanted of ``group``."""
-    return _Mending(layout, layout.groups[group]).done()
+    return _Rereplication(layout, layout.groups[group]).done()
 
 
 def _is_whole(nodes: Nodes, wanted: Wanted) -> bool:
@@ -67,7 +67,7 @@ def _urgency(nodes: Nodes, wanted: Wanted) -> tuple[int, int]:
     return -dead, staying - len(wanted.voters)
 
 
-class _Mending:
+class _Rereplication:
     """Of one partition."""
 
     def __init__(self, layout: Layout, wanted: Wanted) -> None:

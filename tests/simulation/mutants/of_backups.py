@@ -16,7 +16,7 @@ from cluster_core.jobs.archive.rows import row_of
 from cluster_core.jobs.backup import runner, scanner, segment_reader
 from cluster_core.jobs.backup.copier import BackupCopier
 from cluster_core.jobs.backup.job_table import JobTable
-from cluster_core.jobs.backup.jobs import Job
+from cluster_core.jobs.backup.jobs import BackupJob
 from cluster_core.jobs.backup.pins import Pins
 from cluster_core.replication import mvcc_gc
 from cluster_core.replication.replica import Replica
@@ -39,12 +39,12 @@ def collects_what_is_pinned(patch: pytest.MonkeyPatch) -> None:
 
 def pins_only_while_it_copies(patch: pytest.MonkeyPatch) -> None:
     """The pin of a job is where its backup under way needs it, and forgets its chain."""
-    needs: Callable[[Job], int | None] = vars(Job)["needs"].fget
+    needs: Callable[[BackupJob], int | None] = vars(BackupJob)["needs"].fget
 
-    def hasty(job: Job) -> int | None:
+    def hasty(job: BackupJob) -> int | None:
         return needs(replace(job, chain=None) if job.current and job.current.span else job)
 
-    patch.setattr(Job, "needs", property(hasty))
+    patch.setattr(BackupJob, "needs", property(hasty))
 
 
 def trusts_its_pin(patch: pytest.MonkeyPatch) -> None:
@@ -60,7 +60,9 @@ def keeps_pins_for_ever(patch: pytest.MonkeyPatch) -> None:
 def copies_what_is_not_closed(patch: pytest.MonkeyPatch) -> None:
     """A replica is read as it is."""
 
-    async def at_once(self: segment_reader.SegmentReader, step: segment_reader.Step) -> Replica:
+    async def at_once(
+        self: segment_reader.SegmentReader, step: segment_reader.SegmentRequest
+    ) -> Replica:
         return self._router.host.replicas[group_of(step.partition)]
 
     patch.setattr(segment_reader.SegmentReader, "_closed_replica", at_once)
@@ -111,15 +113,15 @@ def builds_on_what_is_gone(patch: pytest.MonkeyPatch) -> None:
 
 def builds_over_a_restore(patch: pytest.MonkeyPatch) -> None:
     """A chain goes on though a restore has written below its end."""
-    planned = Job.planned
-    patch.setattr(Job, "planned", lambda *given, **_: planned(*given, may_go_on=True))
+    planned = BackupJob.planned
+    patch.setattr(BackupJob, "planned", lambda *given, **_: planned(*given, may_go_on=True))
     trusts_its_pin(patch)
 
 
 def compares_no_sums(patch: pytest.MonkeyPatch) -> None:
     """A full backup is not compared with the chain before it."""
-    extended = Job._extended
-    patch.setattr(Job, "_extended", lambda *given: replace(extended(*given), doubt=None))
+    extended = BackupJob._extended
+    patch.setattr(BackupJob, "_extended", lambda *given: replace(extended(*given), doubt=None))
 
 
 def archives_no_answers(patch: pytest.MonkeyPatch) -> None:

@@ -26,7 +26,7 @@ from cluster_core.topology.membership.members import MemberList
 from cluster_core.topology.placement import balance, zones
 from cluster_core.topology.placement.balance import Shortfall
 from cluster_core.topology.placement.layout import Holder
-from cluster_core.topology.placement.rereplication import _Mending
+from cluster_core.topology.placement.rereplication import _Rereplication
 from cluster_core.topology.placement.table import GroupTable
 from tests.cluster_core.topology.membership.forming_schedules import meet_a_later_version
 from tests.simulation.mutants.hunt import Everywhere, Mutant
@@ -137,12 +137,12 @@ def fills_one_zone(patch: pytest.MonkeyPatch) -> None:
 def promotes_one_by_one(patch: pytest.MonkeyPatch) -> None:
     """Of one voter and a newcomer two voters are made."""
 
-    def widen(self: _Mending) -> None:
+    def widen(self: _Rereplication) -> None:
         heir = self._heir(self._voters, len(self._voters) + 1)
         if heir is not None and len(self._voters) < self._nodes.replication_factor:
             self._voters.append(heir)
 
-    patch.setattr(_Mending, "_widen", widen)
+    patch.setattr(_Rereplication, "_widen", widen)
 
 
 def drops_who_is_new(patch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,7 @@ from cluster_core.jobs.archive import repository
 from cluster_core.jobs.ingest import partitions, segment_loader, sst_builder
 from cluster_core.jobs.ingest.job import Job, Tally
 from cluster_core.jobs.ingest.key_buffer import KeyBuffer
-from cluster_core.jobs.ingest.partitions import Partitions
+from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.jobs.ingest.restores import Restores
 from cluster_core.jobs.ingest.verifier import IngestVerifier
 from cluster_core.replication.mode import Mode
@@ -42,7 +42,9 @@ def trusts_that_it_is_empty(patch: pytest.MonkeyPatch) -> None:
 
 def takes_pages_of_any_turn(patch: pytest.MonkeyPatch) -> None:
     """Keys are not asked of which restore they are."""
-    patch.setattr(Partitions, "restoring", lambda self, group, turn: self._router.leading(group))
+    patch.setattr(
+        IngestPartitions, "restoring", lambda self, group, turn: self._router.leading(group)
+    )
 
 
 def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
@@ -57,12 +59,12 @@ def answers_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
 
 def trusts_what_is_gathered(patch: pytest.MonkeyPatch) -> None:
     """Keys are asked for their turn only when they come."""
-    load = Partitions._load
+    load = IngestPartitions._load
 
-    async def in_any(self: Partitions, group: GroupId, turn: int, runs: list[bytes]) -> None:
+    async def in_any(self: IngestPartitions, group: GroupId, turn: int, runs: list[bytes]) -> None:
         await load(self, group, self._router.leading(group)[1].mode.turn, runs)
 
-    patch.setattr(Partitions, "_load", in_any)
+    patch.setattr(IngestPartitions, "_load", in_any)
 
 
 def keeps_what_was_gathered(patch: pytest.MonkeyPatch) -> None:

@@ -37,7 +37,7 @@ from cluster_core.jobs.archive.segments import Segment, encode_page
 from cluster_core.jobs.ingest import external_sort, sst_builder
 from cluster_core.jobs.ingest.external_sort import STRETCHES
 from cluster_core.jobs.ingest.job import JOB, Job, decode_job
-from cluster_core.jobs.ingest.partitions import Partitions
+from cluster_core.jobs.ingest.partitions import IngestPartitions
 from cluster_core.scan.plan import FindEdges, FindNodes, Traverse
 from cluster_core.scan.plan import History as Versions
 from cluster_core.storage import keys
@@ -466,16 +466,16 @@ async def bring_a_deletion_first(world: World) -> None:
     past = Past(world.random, first_of_ms(world.nodes[0].clock.wall_ms() - 10_000), changes=40)
     deletion = next(row for row in past.rows if row.version is None)
     await past.back_up(BackupRepository(world.target), [deletion.written - 1, deletion.written])
-    ask_leader = Partitions.ask
+    ask_leader = IngestPartitions.ask
 
-    async def slowly(self: Partitions, group: GroupId, method: str, request: object) -> bytes:
+    async def slowly(self: IngestPartitions, group: GroupId, method: str, request: object) -> bytes:
         answer = await ask_leader(self, group, method, request)
         if answer == keys.versioned(keys.entity(group, deletion.entity), deletion.written):
             await asyncio.sleep(4.0)
         return answer
 
     with (
-        patch.object(Partitions, "ask", slowly),
+        patch.object(IngestPartitions, "ask", slowly),
         patch.object(external_sort, "TURN_BYTES", 1),
         patch.object(sst_builder, "TABLE_BYTES", 1),
     ):

@@ -34,7 +34,7 @@ from cluster_core.jobs.ingest.job import Tally
 from cluster_core.jobs.ingest.key_buffer import LINGER_S, PAGES_GATHERED, KeyBuffer
 from cluster_core.jobs.ingest.pair_batch import PairBatch
 from cluster_core.jobs.ingest.segment_loader import pairs_of
-from cluster_core.jobs.ingest.tally import Asked, Records, count_entries
+from cluster_core.jobs.ingest.tally import CountContext, RecordCounter, count_entries
 from cluster_core.storage import keys
 from tests.cluster_core.jobs.archive.examples import created, vertex
 from tests.simulation.harness.world import World, play
@@ -125,7 +125,9 @@ def columns(pairs: list[Pair]) -> tuple[list[bytes], list[bytes]]:
 @pytest.mark.parametrize("checksum", ChecksumKind)
 def test_records_count_the_same_either_way(indexes: Any, checksum: ChecksumKind) -> None:
     versions, living = stored(keys.ENTITY)
-    quickly, slowly = (Records(Asked(1, 1, indexes, {}, 9, checksum)) for _ in range(2))
+    quickly, slowly = (
+        RecordCounter(CountContext(1, 1, indexes, {}, 9, checksum)) for _ in range(2)
+    )
     tally, vertices = quickly.count(*columns(versions))
     assert tally == Tally() + slowly._count_each(living)
     assert sorted_pairs(quickly.pairs) == sorted_pairs(slowly.pairs)
@@ -140,14 +142,14 @@ def test_each_kind_of_checksum_is_verified_as_its_sender_computes_it() -> None:
     sent = {False: sum_of(rows), True: sum_of_digests(row.entity for row in rows)}
     for is_bulk_load, total in sent.items():
         checksum = ChecksumKind.of_ingest(is_bulk_load=is_bulk_load)
-        tally, _ = Records(Asked(1, 1, {}, {}, 9, checksum)).count(*columns(records))
+        tally, _ = RecordCounter(CountContext(1, 1, {}, {}, 9, checksum)).count(*columns(records))
         assert int.from_bytes(tally.total) == total
 
 
 def test_an_edge_whose_record_has_changed_is_not_counted() -> None:
     key, record = pairs_of(created(USUAL[0], 5), 1, LIMITS)[0]
     with pytest.raises(StorageFailed, match="damaged"):
-        Records(Asked(1, 1, {}, {}, 9, ChecksumKind.ROW_HASHES)).count(
+        RecordCounter(CountContext(1, 1, {}, {}, 9, ChecksumKind.ROW_HASHES)).count(
             [key], [record[:5] + b"x" + record[6:]]
         )
 
