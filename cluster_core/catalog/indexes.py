@@ -26,7 +26,8 @@ from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.indexes import IndexDefinition, IndexState, decode_definition
-from cluster_core.graph.operations import CreateNode, check_operation
+from cluster_core.graph.operations import CreateNode
+from cluster_core.graph.validation import check_operation
 from cluster_core.graph.values import Problem, invalid
 from cluster_core.replication.evaluation import Draft, Evaluation
 from cluster_core.replication.router import Router, confirm

@@ -106,10 +106,22 @@ ATTRIBUTES: Final[dict[str, dict[str, str | Scaled]]] = {
         "CLUSTER_EVENT_TYPES": "cluster_core.compat.retired:CLUSTER_EVENT_TYPES",
     },
     "cluster_core.graph.operations": {
+        "Creation": "cluster_core.graph.nonces:Creation",
         "batch_nonce": "cluster_core.compat.retired:batch_nonce",
+        "check_batch": "cluster_core.graph.validation:check_batch",
+        "check_items": "cluster_core.graph.validation:check_items",
+        "check_operation": "cluster_core.graph.validation:check_operation",
+        "check_refs": "cluster_core.graph.validation:check_refs",
+        "create": "cluster_core.graph.nonces:create",
         "decode_operation": "cluster_core.compat.retired:decode_operation",
         "decode_transaction_result": "cluster_core.compat.retired:decode_transaction_result",
         "encode_operation": "cluster_core.graph.values:encode_message",
+        "entity_nonce": "cluster_core.graph.nonces:entity_nonce",
+        "fingerprint": "cluster_core.graph.fingerprints:fingerprint",
+        "home_partition": "cluster_core.graph.nonces:home_partition",
+        "keyed_partition": "cluster_core.graph.nonces:keyed_partition",
+        "place_among": "cluster_core.graph.nonces:place_among",
+        "place_creation": "cluster_core.graph.nonces:place_creation",
     },
 }
 """Old attributes of a ``module`` or a ``module:Class``. The successor is an attribute path on the
@@ -126,7 +138,7 @@ PARAMETERS: Final[dict[str, dict[str, str | Scaled]]] = {
     },
     "cluster_core.config:ReplicationConfig.__init__": {**_CONSISTENCY_CHECK},
     "cluster_core.config:StorageConfig.__init__": {"warm_bytes_max": "cache_bytes_max"},
-    "cluster_core.graph.operations:check_items": {"bytes_max": "items_max"},
+    "cluster_core.graph.validation:check_items": {"bytes_max": "items_max"},
 }
 """Old keyword arguments of a ``module:function`` or a ``module:Class.method``."""
 

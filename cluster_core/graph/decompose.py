@@ -15,17 +15,15 @@ from cluster_core.errors import InternalError, TooLarge
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.duplicate_edges import require_only
 from cluster_core.graph.key_ownership import changes_of_keys, keys_after, keys_of
+from cluster_core.graph.nonces import Creation, create
 from cluster_core.graph.operations import (
     CreateEdge,
     CreateNode,
-    Creation,
     DeleteEdge,
     DeleteNode,
     Operation,
     UpdateEdge,
     UpdateNode,
-    check_size,
-    create,
 )
 from cluster_core.graph.parts import (
     ChangeEdge,
@@ -47,6 +45,7 @@ from cluster_core.graph.records import (
     record_labels,
 )
 from cluster_core.graph.unique import UniqueKey, unique_keys
+from cluster_core.graph.validation import check_size
 from cluster_core.storage import keys
 
 __all__ = [

@@ -50,7 +50,6 @@ from cluster_core.graph.key_ownership import (
     keys_of_content,
     keys_of_record,
 )
-from cluster_core.graph.operations import check_items, check_size
 from cluster_core.graph.parts import (
     NOT_YET,
     Answer,
@@ -90,6 +89,7 @@ from cluster_core.graph.records import (
     record_properties,
     record_version,
 )
+from cluster_core.graph.validation import check_items, check_size
 from cluster_core.graph.values import Value, invalid
 from cluster_core.storage import keys
 

@@ -25,8 +25,8 @@ from cluster_core.graph.operations import (
     OperationResult,
     UpdateEdge,
     UpdateNode,
-    check_operation,
 )
+from cluster_core.graph.validation import check_operation
 from cluster_core.graph.values import Problem, Value, invalid
 
 __all__ = [

@@ -19,17 +19,15 @@ from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Random
 from cluster_core.common.types import GroupId, NodeId, Timestamp, group_of
 from cluster_core.errors import Conflict, NoLeader, OutcomeUnknown, RequestError
-from cluster_core.graph.multi_op import (
-    Evaluated,
+from cluster_core.graph.decompose_transaction import (
     Shown,
     Wanted,
     decompose_each,
     decompose_several,
-    evaluate_several,
-    locks_of_several,
     parts_together,
     wanted,
 )
+from cluster_core.graph.evaluate_transaction import Evaluated, evaluate_several, locks_of_several
 from cluster_core.graph.operations import TransactionResult
 from cluster_core.graph.parts import Part, encode_change, guards_of
 from cluster_core.graph.unique import UniqueIndexes

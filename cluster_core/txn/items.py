@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from cluster_core.common.types import Digest, Partition, Timestamp
-from cluster_core.graph.multi_op import PlacedOperation
+from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.operations import Operation, OperationResult, TransactionResult
 from cluster_core.graph.parts import Answer, Outcome
 from cluster_core.graph.read_set import ReadSet

@@ -22,13 +22,11 @@ from cluster_core.common.supervision import spawn
 from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import EntityId, GroupId, NodeId, Timestamp, id_of
 from cluster_core.errors import Conflict, InternalError, KotobaError, RetryError
-from cluster_core.graph.multi_op import (
-    Shown,
-    Wanted,
+from cluster_core.graph.decompose_transaction import Shown, Wanted, show
+from cluster_core.graph.evaluate_transaction import (
     evaluate_apart,
     evaluate_several,
     locks_of_several,
-    show,
 )
 from cluster_core.graph.parts import (
     Answer,

@@ -13,7 +13,7 @@ from cluster_core.cluster import KotobaCluster
 from cluster_core.common.config import ClusterConfig, LimitConfig
 from cluster_core.coordinator.write.assembly import fingerprint_in_pauses
 from cluster_core.errors import InvalidRequest, KotobaError, Overloaded, TooLarge
-from cluster_core.graph.multi_op import fingerprint_among, fingerprint_several
+from cluster_core.graph.fingerprints import fingerprint_among, fingerprint_several
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,

@@ -39,7 +39,7 @@ from cluster_core.errors import (
     RequestError,
     RetryError,
 )
-from cluster_core.graph.multi_op import PlacedOperation
+from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 
 __all__ = ["Batches"]

@@ -24,8 +24,9 @@ from cluster_core.cypher.ids import integer_id_of
 from cluster_core.cypher.values import Element, Node, NotLoaded, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.blocks import NONCE_BYTES, digest_of, link_of, next_block
+from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.entities import Edge, Entity, Vertex
-from cluster_core.graph.multi_op import PlacedOperation
+from cluster_core.graph.nonces import create, place_first
 from cluster_core.graph.operations import (
     CreateEdge,
     CreateNode,
@@ -34,14 +35,10 @@ from cluster_core.graph.operations import (
     Operation,
     UpdateEdge,
     UpdateNode,
-    check_size,
-    create,
-    place_first,
-    values_in,
-    work_of,
 )
 from cluster_core.graph.parts import NOT_YET
 from cluster_core.graph.unique import UniqueIndexes, partition_of_key, unique_keys
+from cluster_core.graph.validation import check_size, values_in, work_of
 from cluster_core.graph.values import encode_message
 
 __all__ = ["CidAssigner", "Origin"]

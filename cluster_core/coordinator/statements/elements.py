@@ -18,8 +18,9 @@ from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import TooLarge
 from cluster_core.graph.entities import Entity, Vertex
-from cluster_core.graph.operations import CreateNode, values_in
+from cluster_core.graph.operations import CreateNode
 from cluster_core.graph.records import EDGE, VERTEX
+from cluster_core.graph.validation import values_in
 from cluster_core.graph.values import Value
 from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 

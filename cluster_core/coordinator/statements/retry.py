@@ -31,7 +31,7 @@ from cluster_core.errors import (
     RequestError,
     RetryError,
 )
-from cluster_core.graph.multi_op import PlacedOperation
+from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.operations import TransactionResult
 from cluster_core.replication.router import RETRY_DELAY_S
 from cluster_core.scan.host import ReadAgain

@@ -42,7 +42,8 @@ from cluster_core.errors import (
     RequestError,
     RetryError,
 )
-from cluster_core.graph.operations import keyed_partition, request_name
+from cluster_core.graph.fingerprints import request_name
+from cluster_core.graph.nonces import keyed_partition
 from cluster_core.graph.values import encode_message, invalid
 from cluster_core.txn.items import StoredResponse, TransactionItem
 

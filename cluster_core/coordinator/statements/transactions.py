@@ -40,7 +40,7 @@ from cluster_core.errors import (
     RequestError,
     TooLarge,
 )
-from cluster_core.graph.multi_op import PlacedOperation
+from cluster_core.graph.decompose_transaction import PlacedOperation
 from cluster_core.graph.values import encode_message
 
 __all__ = ["OpenTransaction"]

@@ -14,8 +14,9 @@ from cluster_core.cypher.store import Links
 from cluster_core.cypher.values import Element, Node, Relationship
 from cluster_core.errors import InvalidRequest, TooLarge
 from cluster_core.graph.blocks import encode_content, present
-from cluster_core.graph.operations import CreateNode, check_operation
+from cluster_core.graph.operations import CreateNode
 from cluster_core.graph.ordering import order_key
+from cluster_core.graph.validation import check_operation
 from cluster_core.graph.values import Value
 from cluster_core.scan.plan import Direction
 

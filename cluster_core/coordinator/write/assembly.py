@@ -22,38 +22,38 @@ from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, partition_of
 from cluster_core.coordinator.write.vertex_placement import StickyPlacement
 from cluster_core.errors import KotobaError, TooLarge
+from cluster_core.graph.decompose_transaction import PlacedOperation
+from cluster_core.graph.fingerprints import fingerprint_among, fingerprint_several, request_name
 from cluster_core.graph.keyed_operations import FindingOperation, fingerprint_of_finding
-from cluster_core.graph.multi_op import (
-    PlacedOperation,
-    fingerprint_among,
-    fingerprint_several,
-    fold_updates,
+from cluster_core.graph.nonces import (
+    Creation,
+    create,
+    keyed_partition,
+    place_among,
+    place_creation,
+    renamed,
 )
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
-    Creation,
     DeleteEdge,
     DeleteNode,
     Operation,
     TransactionResult,
     UpdateEdge,
     UpdateNode,
+    resolve_refs,
+)
+from cluster_core.graph.unique import UniqueKey
+from cluster_core.graph.update_folding import fold_updates
+from cluster_core.graph.validation import (
     check_operation,
     check_refs,
     check_size,
-    create,
-    keyed_partition,
-    place_among,
-    place_creation,
-    renamed,
-    request_name,
-    resolve_refs,
     values_in,
     work_of,
 )
-from cluster_core.graph.unique import UniqueKey
 from cluster_core.graph.values import invalid
 from cluster_core.txn.items import TransactionItem
 

@@ -45,6 +45,7 @@ from cluster_core.graph.keyed_operations import (
     node_update,
     with_found,
 )
+from cluster_core.graph.nonces import home_partition, place_among
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -53,11 +54,9 @@ from cluster_core.graph.operations import (
     OperationResult,
     TransactionResult,
     UpdateEdge,
-    check_size,
-    home_partition,
-    place_among,
 )
 from cluster_core.graph.unique import UniqueKey, partition_of_key
+from cluster_core.graph.validation import check_size
 from cluster_core.graph.values import invalid
 from cluster_core.txn.items import Item
 from cluster_core.txn.key_owners import KeyOwners

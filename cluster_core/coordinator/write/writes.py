@@ -45,32 +45,33 @@ from cluster_core.errors import (
     TooLarge,
 )
 from cluster_core.graph.cid import cid_text
+from cluster_core.graph.fingerprints import (
+    answer_name,
+    batch_name,
+    fingerprint,
+    fingerprint_of_batch,
+    request_name,
+)
 from cluster_core.graph.keyed_operations import FindingOperation, check_finding, in_turns, with_refs
-from cluster_core.graph.multi_op import fingerprint_of_batch
+from cluster_core.graph.nonces import (
+    Creation,
+    entity_nonce,
+    home_partition,
+    place_among,
+    place_creation,
+)
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
     CreateNode,
-    Creation,
     DeleteEdge,
     Operation,
     OperationResult,
     TransactionResult,
     UpdateEdge,
-    answer_name,
-    batch_name,
-    check_batch,
-    check_operation,
-    check_size,
-    entity_nonce,
-    fingerprint,
-    home_partition,
-    place_among,
-    place_creation,
-    request_name,
     resolve_refs,
-    work_of,
 )
+from cluster_core.graph.validation import check_batch, check_operation, check_size, work_of
 from cluster_core.replication.router import Router
 from cluster_core.txn.items import Item, TransactionItem
 

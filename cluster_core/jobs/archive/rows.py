@@ -30,7 +30,7 @@ from cluster_core.graph.blocks import (
     linked_digest,
 )
 from cluster_core.graph.cid import PREFIX, cid_text, is_cid
-from cluster_core.graph.operations import CreateNode, check_operation, check_size
+from cluster_core.graph.operations import CreateNode
 from cluster_core.graph.records import (
     EDGE,
     VERTEX,
@@ -43,6 +43,7 @@ from cluster_core.graph.records import (
     record_labels,
     record_version,
 )
+from cluster_core.graph.validation import check_operation, check_size
 from cluster_core.graph.values import Link, Value, are_simple, problem_of
 
 __all__ = [

@@ -20,7 +20,7 @@ from cluster_core.common.types import Digest, NodeId, Timestamp, group_of
 from cluster_core.errors import BackupDamaged, KotobaError
 from cluster_core.graph.blocks import NONCE_BYTES
 from cluster_core.graph.derived import Pair, edge_pairs, version_pairs
-from cluster_core.graph.operations import check_size
+from cluster_core.graph.validation import check_size
 from cluster_core.jobs.archive.manifests import Span
 from cluster_core.jobs.archive.repository import BackupRepository
 from cluster_core.jobs.archive.rows import (

@@ -18,16 +18,12 @@ from cluster_core.graph.decompose import decompose
 from cluster_core.graph.entities import Entity
 from cluster_core.graph.evaluate import evaluate
 from cluster_core.graph.indexes import NO_INDEXES, IndexDefinition, Indexes
-from cluster_core.graph.operations import (
-    CreateEdge,
-    CreateNode,
-    Operation,
-    check_operation,
-    home_partition,
-)
+from cluster_core.graph.nonces import home_partition
+from cluster_core.graph.operations import CreateEdge, CreateNode, Operation
 from cluster_core.graph.parts import Change, Outcome, Part
 from cluster_core.graph.records import decode_record, record_entity
 from cluster_core.graph.unique import NO_UNIQUE_INDEXES, UniqueIndexes
+from cluster_core.graph.validation import check_operation
 from cluster_core.graph.values import Value, encode_message, message_decoder
 from cluster_core.storage import keys
 

@@ -22,7 +22,8 @@ from cluster_core.graph.blocks import (
     steer,
 )
 from cluster_core.graph.cid import cid_bytes
-from cluster_core.graph.operations import CreateEdge, CreateNode, fingerprint
+from cluster_core.graph.fingerprints import fingerprint
+from cluster_core.graph.operations import CreateEdge, CreateNode
 from cluster_core.graph.values import INT_MAX, INT_MIN, Link, Value
 from tests.cluster_core.graph.strategies import digests, exact, labels, names, properties
 

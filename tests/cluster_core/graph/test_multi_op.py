@@ -12,18 +12,16 @@ from hypothesis import strategies as st
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import Digest, GroupId, partition_of, partition_of_group
 from cluster_core.errors import HasEdges, InvalidRequest, KotobaError, NotFound, TooLarge
-from cluster_core.graph.entities import Edge
-from cluster_core.graph.multi_op import (
+from cluster_core.graph.decompose_transaction import (
     PlacedOperation,
     decompose_several,
-    evaluate_several,
-    fingerprint_among,
-    fingerprint_several,
-    fold_updates,
-    locks_of_several,
     show,
     wanted,
 )
+from cluster_core.graph.entities import Edge
+from cluster_core.graph.evaluate_transaction import evaluate_several, locks_of_several
+from cluster_core.graph.fingerprints import fingerprint_among, fingerprint_several
+from cluster_core.graph.nonces import create
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -33,10 +31,10 @@ from cluster_core.graph.operations import (
     Operation,
     UpdateEdge,
     UpdateNode,
-    create,
 )
 from cluster_core.graph.parts import ChangeVertex, DropVertex, Part
 from cluster_core.graph.records import decode_record
+from cluster_core.graph.update_folding import fold_updates
 from cluster_core.storage import keys
 from tests.cluster_core.graph.small_graph import SmallGraph
 

@@ -10,6 +10,14 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import partition_of
 from cluster_core.errors import DependencyFailed, InvalidRequest, TooLarge
 from cluster_core.graph.blocks import digest_of
+from cluster_core.graph.fingerprints import fingerprint
+from cluster_core.graph.nonces import (
+    create,
+    entity_nonce,
+    home_partition,
+    keyed_partition,
+    place_creation,
+)
 from cluster_core.graph.operations import (
     BatchOperation,
     CreateEdge,
@@ -20,19 +28,11 @@ from cluster_core.graph.operations import (
     OperationResult,
     UpdateEdge,
     UpdateNode,
-    check_batch,
-    check_operation,
-    create,
     decode_result,
     encode_result,
-    entity_nonce,
-    fingerprint,
-    home_partition,
-    keyed_partition,
-    place_creation,
     resolve_refs,
-    work_of,
 )
+from cluster_core.graph.validation import check_batch, check_operation, work_of
 from cluster_core.graph.values import Link, encode_message, message_decoder
 from tests.cluster_core.graph.strategies import creations, exact, operations
 

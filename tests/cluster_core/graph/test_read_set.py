@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster_core.coordinator.statements.read_tracker import ReadTracker
-from cluster_core.graph.operations import CreateNode, create
+from cluster_core.graph.nonces import create
+from cluster_core.graph.operations import CreateNode
 from cluster_core.graph.read_set import Footprint, ReadSet
 from cluster_core.graph.records import VERTEX, first_record
 from cluster_core.scan.plan import AllOf, AnyOf, Comparison, Negation, Where

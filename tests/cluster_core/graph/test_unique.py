@@ -8,6 +8,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import partition_of
 from cluster_core.errors import AlreadyExists, Conflict, InvalidRequest, KeyMoved
 from cluster_core.graph.cid import cid_text
+from cluster_core.graph.decompose_transaction import PlacedOperation, Shown, decompose_several
 from cluster_core.graph.indexes import IndexDefinition, IndexState
 from cluster_core.graph.keyed_operations import (
     FindingOperation,
@@ -19,7 +20,6 @@ from cluster_core.graph.keyed_operations import (
     node_creation,
     node_update,
 )
-from cluster_core.graph.multi_op import PlacedOperation, Shown, decompose_several
 from cluster_core.graph.operations import CreateNode, DeleteNode, UpdateNode
 from cluster_core.graph.parts import ChangeKey, KeepKey
 from cluster_core.graph.unique import partition_of_key, unique_indexes, unique_key, unique_keys

@@ -15,6 +15,7 @@ from cluster_core.common.types import partition_of
 from cluster_core.coordinator.write import writes
 from cluster_core.errors import IdempotencyKeyReused, KotobaError, NotFound, Overloaded
 from cluster_core.graph.entities import Vertex
+from cluster_core.graph.fingerprints import request_name
 from cluster_core.graph.keyed_operations import FindingOperation, NodeKey
 from cluster_core.graph.operations import (
     BatchOperation,
@@ -24,7 +25,6 @@ from cluster_core.graph.operations import (
     Operation,
     OperationResult,
     UpdateNode,
-    request_name,
 )
 from cluster_core.scan.plan import Get
 from cluster_core.storage import keys

@@ -21,6 +21,7 @@ from cluster_core.errors import (
     NotFound,
 )
 from cluster_core.graph.entities import Vertex
+from cluster_core.graph.fingerprints import fingerprint, request_name
 from cluster_core.graph.keyed_operations import MergeNode
 from cluster_core.graph.operations import (
     BatchOperation,
@@ -30,8 +31,6 @@ from cluster_core.graph.operations import (
     DeleteNode,
     Operation,
     UpdateNode,
-    fingerprint,
-    request_name,
 )
 from cluster_core.scan.plan import Get
 from cluster_core.storage import keys

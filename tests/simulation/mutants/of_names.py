@@ -11,8 +11,9 @@ from cluster_core.common.ports import DATA, Batch
 from cluster_core.common.types import ID_BYTES, Digest, Timestamp
 from cluster_core.coordinator.write import assembly, delivery
 from cluster_core.errors import Conflict, NameTaken
-from cluster_core.graph import evaluate, multi_op, operations
-from cluster_core.graph.operations import CreateEdge, CreateNode, Creation, create
+from cluster_core.graph import evaluate, evaluate_transaction, nonces
+from cluster_core.graph.nonces import Creation, create
+from cluster_core.graph.operations import CreateEdge, CreateNode
 from cluster_core.graph.parts import Lock, Part, PutEdge, locks_of
 from cluster_core.replication.command import Command
 from cluster_core.replication.evaluation import Evaluation
@@ -51,7 +52,7 @@ def locks_whole_digests(patch: pytest.MonkeyPatch) -> None:
             locks[0] = (part.digest[-ID_BYTES:], locks[0][1])
         return locks
 
-    for module in (executor, participant, multi_op):
+    for module in (executor, participant, evaluate_transaction):
         patch.setattr(module, "locks_of", whole)
 
 
@@ -84,7 +85,7 @@ def draws_nonces_again(patch: pytest.MonkeyPatch) -> None:
             if made.partition == home:
                 return made
 
-    for module in (operations, assembly, delivery):
+    for module in (nonces, assembly, delivery):
         patch.setattr(module, "renamed", another)
 
 

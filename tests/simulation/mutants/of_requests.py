@@ -18,19 +18,16 @@ from cluster_core.coordinator.write.assembly import Assembler
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.errors import RequestError
 from cluster_core.graph import decompose, evaluate
-from cluster_core.graph.multi_op import fingerprint_among, fingerprint_several
-from cluster_core.graph.operations import (
-    BatchOperation,
-    CreateEdge,
-    CreateNode,
+from cluster_core.graph.fingerprints import fingerprint_among, fingerprint_several
+from cluster_core.graph.nonces import (
     Creation,
-    Operation,
     create,
     entity_nonce,
     home_partition,
     keyed_partition,
     place_creation,
 )
+from cluster_core.graph.operations import BatchOperation, CreateEdge, CreateNode, Operation
 from cluster_core.graph.parts import Outcome, PutEdge, PutEdgeIn, View
 from cluster_core.replication.evaluation import Evaluation
 from cluster_core.replication.mvcc_gc import GcPass

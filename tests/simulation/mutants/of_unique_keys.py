@@ -13,9 +13,9 @@ from cluster_core.common.config import ClusterConfig
 from cluster_core.common.types import GroupId, id_of
 from cluster_core.coordinator.write import delivery, merges
 from cluster_core.errors import OutcomeUnknown, RetryError
-from cluster_core.graph import evaluate, key_ownership, multi_op, parts, unique
+from cluster_core.graph import decompose_transaction, evaluate, key_ownership, parts, unique
+from cluster_core.graph.decompose_transaction import PlacedOperation, Wanted
 from cluster_core.graph.indexes import value_key
-from cluster_core.graph.multi_op import PlacedOperation, Wanted
 from cluster_core.graph.parts import (
     ChangeKey,
     ChangeVertex,
@@ -108,7 +108,7 @@ def forgives_twins(patch: pytest.MonkeyPatch) -> None:
 
 def knows_only_its_own_indexes(patch: pytest.MonkeyPatch) -> None:
     """After a conflict a transaction's home asks nobody which indexes there are."""
-    wanted = multi_op.wanted
+    wanted = decompose_transaction.wanted
 
     def incurious(
         operations: Iterable[PlacedOperation],
@@ -165,7 +165,7 @@ def refuses_what_still_waits(patch: pytest.MonkeyPatch) -> None:
 
 def checks_keys_in_between(patch: pytest.MonkeyPatch) -> None:
     """Each operation of a transaction has to find its keys free."""
-    patch.setattr(multi_op, "_with_keys_as_left", lambda parts: parts)
+    patch.setattr(decompose_transaction, "_with_keys_as_left", lambda parts: parts)
 
 
 def links_again(patch: pytest.MonkeyPatch) -> None:

@@ -13,6 +13,7 @@ from typing import Final
 from cluster_core.common.types import group_of
 from cluster_core.errors import AlreadyExists, NotFound, OutcomeUnknown
 from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, NodeKey
+from cluster_core.graph.nonces import create
 from cluster_core.graph.operations import (
     CreateEdge,
     CreateNode,
@@ -20,7 +21,6 @@ from cluster_core.graph.operations import (
     OperationResult,
     UpdateEdge,
     UpdateNode,
-    create,
 )
 from cluster_core.graph.unique import partition_of_key, unique_key
 from cluster_core.graph.values import Value

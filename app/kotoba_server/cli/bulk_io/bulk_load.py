@@ -26,9 +26,10 @@ from cluster_core.graph.blocks import (
     first_edge_block,
     first_node_block,
 )
-from cluster_core.graph.operations import CreateEdge, CreateNode, check_operation, check_size
+from cluster_core.graph.operations import CreateEdge, CreateNode
 from cluster_core.graph.records import edge_form, vertex_form
 from cluster_core.graph.unique import UniqueIndexes, unique_keys
+from cluster_core.graph.validation import check_operation, check_size
 from cluster_core.graph.values import (
     Value,
     are_all_scalar,

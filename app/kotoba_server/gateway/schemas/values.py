@@ -18,7 +18,7 @@ from typing_extensions import TypeAliasType
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.errors import InvalidRequest
-from cluster_core.graph.operations import check_items
+from cluster_core.graph.validation import check_items
 from cluster_core.graph.values import (
     INT_MAX,
     INT_MIN,

@@ -1,0 +1,313 @@
+"""Decomposition of a multi-operation transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import (
+    Digest,
+    GroupId,
+    Partition,
+    Timestamp,
+    group_of,
+)
+from cluster_core.errors import AlreadyExists, KotobaError
+from cluster_core.graph.blocks import decode_block, encode_content
+from cluster_core.graph.decompose import decompose
+from cluster_core.graph.indexes import NO_INDEXES, IndexDefinition
+from cluster_core.graph.nonces import create
+from cluster_core.graph.operations import (
+    CreateEdge,
+    CreateNode,
+    DeleteEdge,
+    DeleteNode,
+    Operation,
+    UpdateNode,
+)
+from cluster_core.graph.parts import (
+    NOT_YET,
+    ChangeEdge,
+    ChangeKey,
+    ChangeVertex,
+    DropEdge,
+    DropEdgeIn,
+    DropVertex,
+    KeepKey,
+    Part,
+    PutEdge,
+    PutEdgeIn,
+    PutVertex,
+    View,
+)
+from cluster_core.graph.records import (
+    EDGE,
+    VERTEX,
+    first_record,
+    next_record,
+    record_block,
+)
+from cluster_core.graph.unique import (
+    NO_UNIQUE_INDEXES,
+    UniqueIndexes,
+    UniqueKey,
+    partition_of_key,
+)
+from cluster_core.storage import keys
+
+__all__ = [
+    "PlacedOperation",
+    "Shown",
+    "Wanted",
+    "decompose_each",
+    "decompose_several",
+    "parts_together",
+    "show",
+    "wanted",
+]
+
+
+class PlacedOperation(msgspec.Struct, array_like=True, frozen=True):
+    """An operation and the partition that it belongs to. ``index`` is its place in the request.
+
+    ``found`` are unique keys that led to vertices of it, with these. ``amends``: an update of what
+    an operation before it creates, whose CID was told and must stay."""
+
+    index: int
+    partition: Partition
+    operation: Operation
+    nonce: bytes = b""
+    found: tuple[tuple[UniqueKey, Digest], ...] = ()
+    amends: bool = False
+
+
+class Wanted(msgspec.Struct, array_like=True, frozen=True):
+    """What the decomposition has to know of one partition: records of edges that are deleted, of
+    vertices that may have unique keys, of what may have been created before; and all edges of
+    vertices that are detached."""
+
+    group: GroupId
+    entities: list[Digest]
+    detached: list[Digest]
+
+
+class Shown(msgspec.Struct, array_like=True, frozen=True):
+    """The answer: user keys of entities with their newest version, and of adjacency. It may be
+    stale at once; then an evaluation says Conflict."""
+
+    records: list[tuple[bytes, tuple[Timestamp, bytes] | None]] = []
+    adjacency: list[bytes] = []
+    unique_indexes: dict[str, tuple[tuple[int, tuple[str, ...]], ...]] = {}
+
+
+def wanted(
+    operations: Iterable[PlacedOperation],
+    partition_count: int,
+    indexes: UniqueIndexes = NO_UNIQUE_INDEXES,
+    *,
+    again: bool = False,
+) -> list[Wanted]:
+    """What has to be looked up before ``operations`` can be decomposed; mostly nothing.
+
+    ``indexes`` are the unique ones that are known here. Creations are taken for new at first, where
+    they have no unique key. ``again``: that may have been wrong, and another partition may know of
+    an index that this one has not heard of. So everything is looked up.
+    """
+    by_group: dict[GroupId, Wanted] = {}
+
+    def want(partition: int) -> Wanted:
+        group = group_of(partition)
+        return by_group.setdefault(group, Wanted(group, [], []))
+
+    for one in operations:
+        match one.operation:
+            case DeleteEdge(digest):
+                want(one.partition).entities.append(digest)
+            case UpdateNode(digest) | DeleteNode(digest):
+                if indexes or again:
+                    want(one.partition).entities.append(digest)
+                if isinstance(one.operation, DeleteNode) and one.operation.detach:
+                    want(one.partition).detached.append(digest)
+            case CreateNode() | CreateEdge() as creation:
+                if again or _may_have_keys(creation, indexes):
+                    made = create(creation, one.nonce, partition_count)
+                    want(one.partition).entities.append(made.digest)
+    return list(by_group.values())
+
+
+def _may_have_keys(creation: CreateNode | CreateEdge, indexes: UniqueIndexes) -> bool:
+    if isinstance(creation, CreateEdge):
+        return False
+    return not indexes.keys().isdisjoint(creation.labels)
+
+
+def show(want: Wanted, view: View, limits: LimitConfig) -> Shown:
+    """What the leader of a partition knows of what is wanted."""
+    records = [keys.entity(view.group, entity) for entity in want.entities]
+    bound = min(limits.detach_edges_max, limits.transaction_detach_edges_max) + 1
+    adjacency: list[bytes] = []
+    for vertex in want.detached:
+        adjacency += view.edges(keys.out_prefix(view.group, vertex), bound)
+        adjacency += view.edges(keys.in_prefix(view.group, vertex), bound)
+    indexes = dict(view.unique_indexes)
+    return Shown([(key, view.newest(key)) for key in records], adjacency, indexes)
+
+
+class _Sight:
+    """A View of one partition as far as it was shown, with what the transaction does to it."""
+
+    def __init__(self, group: GroupId, shown: Shown) -> None:
+        self.group = group
+        self.indexes = NO_INDEXES
+        self.unique_indexes: UniqueIndexes = shown.unique_indexes
+        self._records = dict(shown.records)
+        self._adjacency: dict[bytes, dict[bytes, None]] = {}
+        for key in shown.adjacency:
+            self._link(key)
+
+    def newest(self, user_key: bytes) -> tuple[Timestamp, bytes] | None:
+        return self._records.get(user_key)
+
+    def owner(self, user_key: bytes) -> Digest | None:
+        raise AssertionError("only evaluations ask")
+
+    def definition(self, index: int) -> IndexDefinition | None:
+        raise AssertionError("only evaluations ask")
+
+    def edges(self, prefix: bytes, limit: int) -> list[bytes]:
+        return sorted(self._adjacency.get(prefix, ()))[:limit]
+
+    def note(self, part: Part) -> None:
+        """``part`` precedes what is decomposed next."""
+        group = self.group
+        match part:
+            case PutEdge(digest, label, source, target, block, known=False):
+                record = first_record(EDGE, digest, block)
+                self._records[keys.entity(group, digest)] = (NOT_YET, record)
+                self._link(keys.out_edge(group, source, label, target, digest))
+            case PutEdgeIn(digest, label, source, target):
+                self._link(keys.in_edge(group, target, label, source, digest))
+            case DropEdge(digest, label, source, target):
+                self._records.pop(keys.entity(group, digest), None)
+                if source:
+                    self._unlink(keys.out_edge(group, source, label, target, digest))
+            case DropEdgeIn(digest, label, source, target):
+                self._unlink(keys.in_edge(group, target, label, source, digest))
+            case PutVertex() | ChangeVertex() | DropVertex() if self.unique_indexes:
+                self._note_vertex(part)
+
+    def _note_vertex(self, part: PutVertex | ChangeVertex | DropVertex) -> None:
+        """What comes next may change its unique keys once more."""
+        digest, key = part.digest, keys.entity(self.group, part.digest)
+        found = self._records.get(key)
+        if isinstance(part, PutVertex):
+            self._records[key] = (NOT_YET, first_record(VERTEX, digest, part.block))
+        elif isinstance(part, DropVertex):
+            self._records.pop(key, None)
+        elif found is not None and found[1]:
+            content = decode_block(record_block(found[1]))
+            content["properties"] |= part.properties
+            labels = content["labels"] if part.labels is None else part.labels
+            content["labels"] = [*labels, *part.added]
+            record = next_record(VERTEX, digest, digest, 0, encode_content(content))
+            self._records[key] = (NOT_YET, record)
+
+    def _link(self, key: bytes) -> None:
+        self._adjacency.setdefault(key[: keys.ADJACENCY_PREFIX], {})[key] = None
+
+    def _unlink(self, key: bytes) -> None:
+        self._adjacency.get(key[: keys.ADJACENCY_PREFIX], {}).pop(key, None)
+
+
+def decompose_several(
+    operations: Iterable[PlacedOperation],
+    shown: dict[GroupId, Shown],
+    partition_count: int,
+    limits: LimitConfig,
+) -> list[tuple[int, int, Part]]:
+    """``(index of the operation, partition, part)``, in the order of the operations.
+
+    ``shown`` has what :func:`wanted` asked for. Raises what decompose raises, with ``index``.
+    """
+    each = decompose_each(operations, shown, partition_count, limits)
+    return parts_together([part for parts in each for part in parts])
+
+
+def decompose_each(
+    operations: Iterable[PlacedOperation],
+    shown: dict[GroupId, Shown],
+    partition_count: int,
+    limits: LimitConfig,
+) -> Iterator[list[tuple[int, int, Part]]]:
+    """The same an operation at a time, for who pauses; :func:`parts_together` ends it."""
+    sights: dict[int, _Sight] = {}
+
+    def sight(partition: int) -> _Sight:
+        seen = sights.get(partition)
+        if seen is None:
+            group = group_of(partition)
+            seen = sights[partition] = _Sight(group, shown.get(group, Shown()))
+        return seen
+
+    for one in operations:
+        parts: list[tuple[int, int, Part]] = []
+        view, nonce = sight(one.partition), one.nonce or None
+        try:
+            placed = decompose(
+                one.operation,
+                view,
+                nonce,
+                partition_count,
+                limits,
+                among_others=True,
+            )
+        except KotobaError as error:
+            error.extra["index"] = one.index
+            raise
+        if one.amends and isinstance(change := placed[0][1], ChangeVertex | ChangeEdge):
+            placed[0] = (one.partition, msgspec.structs.replace(change, amends=True))
+        for key, owner in one.found:
+            home = partition_of_key(key, partition_count)
+            parts.append((one.index, home, KeepKey(key, owner)))
+        for partition, part in placed:
+            sight(partition).note(part)
+            parts.append((one.index, partition, part))
+        yield parts
+
+
+def parts_together(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int, Part]]:
+    """The parts of a transaction, of those of its operations."""
+    return _with_keys_as_left(parts)
+
+
+def _with_keys_as_left(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int, Part]]:
+    """``parts``, with one for each unique key that changes its owner: two vertices may swap theirs,
+    and what is given back was never given. Raises AlreadyExists where two would have the same."""
+    givers: dict[UniqueKey, dict[Digest, None]] = {}
+    takers: dict[UniqueKey, dict[Digest, int]] = {}
+    homes: dict[UniqueKey, tuple[int, int]] = {}
+    others: list[tuple[int, int, Part]] = []
+    for index, partition, part in parts:
+        if not isinstance(part, ChangeKey):
+            others.append((index, partition, part))
+            continue
+        homes[part.key] = (index, partition)
+        giving, taking = givers.setdefault(part.key, {}), takers.setdefault(part.key, {})
+        for giver in part.givers:
+            if taking.pop(giver, None) is None:
+                giving[giver] = None
+        if part.taker and part.taker in giving:
+            del giving[part.taker]
+        elif part.taker:
+            taking[part.taker] = index
+    for key, (index, partition) in homes.items():
+        if len(takers[key]) > 1:
+            twin = max(takers[key].values())
+            sentence = "this transaction gives two nodes the same values of a unique key"
+            raise AlreadyExists(sentence, index=twin)
+        if takers[key] or givers[key]:
+            taker = next(iter(takers[key]), b"")
+            others.append((index, partition, ChangeKey(key, tuple(givers[key]), taker)))
+    return others

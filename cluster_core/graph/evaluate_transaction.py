@@ -1,0 +1,245 @@
+"""Evaluation of a multi-operation transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+import msgspec
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.types import (
+    Digest,
+    EntityId,
+    Timestamp,
+    id_of,
+)
+from cluster_core.errors import AlreadyExists, KotobaError, TooLarge
+from cluster_core.graph.evaluate import evaluate
+from cluster_core.graph.indexes import IndexDefinition
+from cluster_core.graph.parts import (
+    NOT_YET,
+    Answer,
+    Change,
+    Lock,
+    LockKind,
+    Outcome,
+    Part,
+    PutEdge,
+    View,
+    locks_of,
+)
+from cluster_core.graph.records import (
+    record_entity,
+    record_version,
+)
+from cluster_core.storage import keys
+
+__all__ = ["Evaluated", "evaluate_apart", "evaluate_several", "locks_of_several"]
+
+
+def locks_of_several(parts: Iterable[Part]) -> list[Lock]:
+    """The locks that ``parts`` need together: the strongest on each entity."""
+    strongest: dict[EntityId, LockKind] = {}
+    for part in parts:
+        for entity, kind in locks_of(part):
+            before = strongest.get(entity)
+            if before is None or before < kind:
+                strongest[entity] = kind
+    return list(strongest.items())
+
+
+@dataclass(slots=True)
+class Evaluated:
+    """What parts yield together. Nothing has happened yet: the caller proposes it."""
+
+    writes: list[tuple[bytes, bytes]] = field(default_factory=list)
+    pointers: list[tuple[bytes, bytes]] = field(default_factory=list)
+    changes: list[Change] = field(default_factory=list)
+    answers: list[tuple[int, Answer]] = field(default_factory=list)
+    """By the index of the operation."""
+
+
+class _Layer:
+    """The View of a part: its partition, and over it what the parts before it will write."""
+
+    def __init__(self, below: View) -> None:
+        self.group = below.group
+        self.indexes = below.indexes
+        self.unique_indexes = below.unique_indexes
+        self.below = below
+        self.writes: dict[bytes, bytes] = {}
+        self.rewritten: set[bytes] = set()
+        self._owners: dict[bytes, Digest | None] = {}
+        """Whose the ENTITY keys were that got a tombstone here."""
+        self._by_vertex: dict[bytes, dict[bytes, None]] = {}
+
+    def newest(self, user_key: bytes) -> tuple[Timestamp, bytes] | None:
+        value = self.writes.get(user_key)
+        return self.below.newest(user_key) if value is None else (NOT_YET, value)
+
+    def owner(self, user_key: bytes) -> Digest | None:
+        value = self.writes.get(user_key)
+        if value is None:
+            return self.below.owner(user_key)
+        return record_entity(keys.entity_id(user_key), value) if value else self._owners[user_key]
+
+    def definition(self, index: int) -> IndexDefinition | None:
+        return self.below.definition(index)
+
+    def edges(self, prefix: bytes, limit: int) -> list[bytes]:
+        own = self._by_vertex.get(prefix[: keys.ADJACENCY_PREFIX], {})
+        live = [key for key in own if self.writes[key] and key.startswith(prefix)]
+        if len(live) < limit:
+            live += [key for key in self.below.edges(prefix, limit + len(own)) if key not in own]
+        return live[:limit]
+
+    def add(self, user_key: bytes, value: bytes) -> None:
+        if not value and keys.is_entity(user_key):
+            self._owners[user_key] = self.owner(user_key)
+        if user_key in self.writes:
+            self.rewritten.add(user_key)
+        else:
+            self._by_vertex.setdefault(user_key[: keys.ADJACENCY_PREFIX], {})[user_key] = None
+        self.writes[user_key] = value
+
+    def cancelled(self) -> set[bytes]:
+        """Keys that appeared and went away again: nobody will ever have seen them."""
+        return {key for key in self.rewritten if not self.writes[key] and not self._lives(key)}
+
+    def _lives(self, user_key: bytes) -> bool:
+        found = self.below.newest(user_key)
+        return found is not None and bool(found[1])
+
+
+def evaluate_several(
+    parts: Sequence[Part], view: View, limits: LimitConfig, operations: Sequence[int] = ()
+) -> Evaluated:
+    """What ``parts`` of one transaction do to the partition that ``view`` shows, in this order.
+
+    ``operations`` has the index of the operation of each part. Raises what evaluate raises (then
+    with that ``index``, and AlreadyExists with all edges that are there, as ``alike``), and
+    TooLarge when the transaction would write too much here.
+    """
+    if len(parts) == 1 and not operations:
+        return _evaluate_one(parts[0], view, limits)
+    layer = _Layer(view)
+    changes: dict[Digest, tuple[Change, list[tuple[bytes, bytes]]]] = {}
+    answers: list[tuple[int, Answer]] = []
+    alike: dict[int, AlreadyExists] = {}
+    size = 0
+    for position, part in enumerate(parts):
+        index = operations[position] if operations else 0
+        try:
+            outcome = evaluate(part, layer, limits)
+            size += _size(outcome)
+            if size > limits.transaction_bytes_max:
+                raise _writes_too_much(limits)
+        except KotobaError as error:
+            if operations:
+                error.extra["index"] = index
+            if operations and isinstance(part, PutEdge) and isinstance(error, AlreadyExists):
+                alike[index] = error
+                continue
+            if alike:
+                break  # the first error is the one to tell
+            raise
+        for user_key, value in outcome.writes:
+            layer.add(user_key, value)
+        if outcome.change is not None:
+            entity = outcome.change.entity
+            earlier = changes.get(entity)
+            change = outcome.change if earlier is None else _joined(earlier[0], outcome.change)
+            changes[entity] = (change, outcome.pointers)
+        if outcome.answer is not None:
+            answers.append((index, outcome.answer))
+    if alike:
+        raise _all_alike(alike)
+    cancelled = layer.cancelled()
+    final = [
+        pair
+        for digest, pair in changes.items()
+        if not cancelled or keys.entity(layer.group, digest) not in cancelled
+    ]
+    return Evaluated(
+        [(key, value) for key, value in layer.writes.items() if key not in cancelled],
+        [pointer for _, pointers in final for pointer in pointers],
+        [change for change, _ in final],
+        [(index, _final_answer(layer, answer)) for index, answer in answers],
+    )
+
+
+def evaluate_apart(
+    parts: Sequence[Part], view: View, limits: LimitConfig
+) -> tuple[Evaluated, list[int]]:
+    """What ``parts`` write, of which none reads or writes what another one writes; and the
+    positions of those that fail."""
+    evaluated, failed = Evaluated(), []
+    for position, part in enumerate(parts):
+        try:
+            outcome = evaluate(part, view, limits)
+        except KotobaError:
+            failed.append(position)
+            continue
+        evaluated.writes += outcome.writes
+        evaluated.pointers += outcome.pointers
+        if outcome.change is not None:
+            evaluated.changes.append(outcome.change)
+    evaluated.writes.sort()  # the store finds the place of a key sooner beside the last one
+    return evaluated, failed
+
+
+def _all_alike(found: dict[int, AlreadyExists]) -> AlreadyExists:
+    """The first of these, with all edges that are there: who merges a thousand hears of them at
+    once."""
+    first = next(iter(found.values()))
+    first.extra["alike"] = {index: error.extra["existing"] for index, error in found.items()}
+    return first
+
+
+def _joined(earlier: Change, later: Change) -> Change:
+    """What two changes of an entity are to those who see neither alone."""
+    before = earlier.before
+    labels = before if later.version is None else later.labels
+    is_new = later.version is not None and earlier.op in ("create_node", "create_edge")
+    op = earlier.op if is_new else later.op
+    return msgspec.structs.replace(later, op=op, labels=labels, before=before)
+
+
+def _writes_too_much(limits: LimitConfig) -> TooLarge:
+    bound = limits.transaction_bytes_max
+    detail = f"a transaction may write {bound} bytes in one partition"
+    return TooLarge.beyond("transaction_bytes_max", bound, detail)
+
+
+def _evaluate_one(part: Part, view: View, limits: LimitConfig) -> Evaluated:
+    """The same for the one part that half an edge is: nothing can come before or after it, so it
+    needs no layer. Loading edges is made of this; it saves half of the evaluation."""
+    outcome = evaluate(part, view, limits)
+    if _size(outcome) > limits.transaction_bytes_max:
+        raise _writes_too_much(limits)
+    return Evaluated(
+        outcome.writes,
+        outcome.pointers,
+        [] if outcome.change is None else [outcome.change],
+        [] if outcome.answer is None else [(0, outcome.answer)],
+    )
+
+
+def _size(outcome: Outcome) -> int:
+    return sum(len(key) + len(value) for key, value in outcome.writes)
+
+
+def _final_answer(layer: _Layer, answer: Answer) -> Answer:
+    """The answer with the version that the transaction made, or else the one that it deleted."""
+    key = keys.entity(layer.group, answer.digest)
+    record = layer.writes.get(key)
+    if record is None or (not record and key not in layer.rewritten):
+        return answer
+    if not record:
+        before = layer.below.newest(key)
+        record = b"" if before is None else before[1]
+    version = record_version(id_of(answer.digest), record) if record else answer.digest
+    if version == answer.version:
+        return answer
+    return msgspec.structs.replace(answer, version=version, timestamp=None)
