@@ -6,6 +6,7 @@ import inspect
 import subprocess
 import sys
 import textwrap
+from importlib.metadata import version
 from operator import attrgetter
 
 import httpx
@@ -71,23 +72,38 @@ def test_old_imports_come_first_in_a_program_without_warnings():
         import app.internal.framing, app.peers.framing
         assert (HttpTransport, create_app) == (app.HttpTransport, app.create_app)
         assert app.internal.framing is app.peers.framing
-        assert app.internal.framing.__spec__.name == "app.peers.framing"
+        assert app.internal.framing.__spec__.name == "kotoba_server.peers.framing"
     """
     run_python("-c", textwrap.dedent(program))
 
 
 def test_aliases_import_nothing_ahead_of_time():
     program = "import app, sys; print(*sorted(m for m in sys.modules if m.startswith(sys.argv[1])))"
-    assert run_python("-c", program, "app").split() == ["app"]
+    assert run_python("-c", program, "kotoba_").split() == ["kotoba_server"]
     loaded = run_python("-c", program, "cluster_core.").split()
     assert loaded == [f"cluster_core.compat{name}" for name in ("", ".aliases", ".importer")]
 
 
-def test_a_programs_own_app_package_is_left_alone(tmp_path):
+@pytest.mark.parametrize("files", [["main.py"], ["__init__.py", "main.py"]])
+@pytest.mark.parametrize("imports", ["app.main, kotoba_server", "kotoba_server, app.main"])
+def test_a_programs_own_app_package_is_left_alone(tmp_path, files, imports):
     (tmp_path / "app").mkdir()
-    (tmp_path / "app/__init__.py").touch()
-    (tmp_path / "app/main.py").write_text("print('mine')")
-    assert run_python("-c", "import cluster_core, app.main", cwd=tmp_path) == "mine\n"
+    for name in files:
+        (tmp_path / "app" / name).write_text("OWNER = 'user'")
+    program = f"import {imports}; kotoba_server.create_app; print(app.main.OWNER)"
+    assert run_python("-c", program, cwd=tmp_path) == "user\n"
+
+
+def test_a_programs_own_app_module_is_left_alone(tmp_path):
+    (tmp_path / "app.py").write_text("print('user')")
+    assert run_python("-m", "app", cwd=tmp_path) == "user\n"
+
+
+def test_the_old_package_name_works_where_nothing_else_has_it(tmp_path):
+    run_python("-c", "from app import HttpTransport, create_app", cwd=tmp_path)
+    assert run_python("-m", "app", "--version", cwd=tmp_path).strip() == version(
+        "kotoba-db-cluster"
+    )
 
 
 def test_old_configuration_fields_set_their_successors():
@@ -132,7 +148,7 @@ def test_an_old_flag_sets_its_successor(words, monkeypatch):
     from kotoba_server.cli.server import server_app
 
     given = []
-    monkeypatch.setattr("app.commands.serve.serve", given.append)
+    monkeypatch.setattr("kotoba_server.daemon.serve.serve", given.append)
     assert cli.run(server_app, "kotoba-cluster", words) == 0
     assert load_settings(NodeSettings, given[0]).failure_timeout_ms == 7_000
 
@@ -194,6 +210,7 @@ def renamed_package(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setattr(sys, "meta_path", [finder, *sys.meta_path])
     finder.register(importlib.import_module("market"))
+    sys.modules["shop"] = sys.modules["market"]
     yield tmp_path
     for name in [name for name in sys.modules if name.partition(".")[0] in ("shop", "market")]:
         del sys.modules[name]
@@ -223,4 +240,5 @@ def test_an_old_top_level_name_yields_to_another_package(renamed_package):
     (renamed_package / "shop/__init__.py").touch()
     (renamed_package / "shop/bag.py").write_text("OWNER = 'user'")
     importlib.invalidate_caches()
+    del sys.modules["shop"]
     assert importlib.import_module("shop.bag").OWNER == "user"

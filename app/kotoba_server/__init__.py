@@ -1,5 +1,8 @@
-"""The gateway and the command lines. Who embeds a node that serves HTTP needs two names of it:
-:class:`HttpTransport` to reach its peers, and :func:`create_app` for the public API."""
+"""The server process: HTTP gateway, Bolt, peer transport and command line.
+
+A program that embeds a server needs two names: :class:`HttpTransport` to reach its peers, and
+:func:`create_app` for the public API.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ _HOMES: Final = {
 
 
 def __getattr__(name: str) -> Any:
-    """Import a name when it is asked for, since the command lines should start at once."""
+    """Import public names lazily, so that commands start quickly."""
     if name in _HOMES:
         return getattr(import_module(_HOMES[name]), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

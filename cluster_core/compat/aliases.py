@@ -105,6 +105,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str | Scaled]]] = {
     "cluster_core.events": {
         "CLUSTER_EVENT_TYPES": "cluster_core.compat.retired:CLUSTER_EVENT_TYPES",
     },
+    "cluster_core.query.results": {"Answer": "ResultBuilder"},
     "cluster_core.graph.operations": {
         "Creation": "cluster_core.graph.nonces:Creation",
         "batch_nonce": "cluster_core.compat.retired:batch_nonce",

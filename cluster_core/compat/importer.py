@@ -14,7 +14,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial, wraps
 from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
 from operator import attrgetter
 from types import CodeType, ModuleType
@@ -62,7 +62,7 @@ class AliasFinder:
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         root = name.partition(".")[0]
-        if root not in self._packages and (root not in self._modules or self._is_foreign(root)):
+        if root not in self._packages and not self._is_alias(root):
             return None
         current = self.resolve(name)
         if current != name:
@@ -76,12 +76,10 @@ class AliasFinder:
             spec.loader = _PatchingLoader(spec.loader, self._patch)  # type: ignore[assignment]
         return spec
 
-    def _is_foreign(self, root: str) -> bool:
-        """Return whether an old top-level name belongs to another program's package."""
-        if root in sys.modules:
-            return getattr(sys.modules[root], "__name__", None) != self.resolve(root)
-        spec = PathFinder.find_spec(root)
-        return spec is not None and spec.origin is not None
+    def _is_alias(self, root: str) -> bool:
+        """Return whether an old top-level name is bound to our package, not to another one."""
+        bound = getattr(sys.modules.get(root), "__name__", None)
+        return root in self._modules and bound == self.resolve(root)
 
     def _patch(self, module: ModuleType) -> None:
         for patch in self._patches.get(module.__name__, ()):

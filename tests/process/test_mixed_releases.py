@@ -90,7 +90,10 @@ async def test_a_rolling_upgrade_with_a_rollback_loses_nothing(previous_release,
     cluster = LocalCluster(3, folder=tmp_path, options=OPTIONS)
     path = f"PYTHONPATH={previous_release}:{previous_release}/clients/python"
     current = {name: node.command for name, node in cluster.nodes.items()}
-    previous = {name: ["env", path, *command] for name, command in current.items()}
+    previous = {
+        name: ["env", path, *("app" if word == "kotoba_server" else word for word in command)]
+        for name, command in current.items()
+    }
     for name, node in cluster.nodes.items():
         node.command = previous[name]
     probe = ["env", path, sys.executable, "-P", "-c", "import app; print(app.__file__)"]
