@@ -49,7 +49,7 @@ def cypher(
     Each statement is a transaction; the first that fails is the last. Without any there is a prompt
     that remembers what you typed, and completes labels, types and properties with Tab.
     """
-    from kotoba_server.cli.shell.runner import run
+    from kotoba_server.cli.shell.session import run
 
     given = {"consistency": consistency, "as_of": as_of, "timeout_ms": timeout_ms}
     settings = {name: value for name, value in given.items() if value is not None}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, Final
 
 import httpx
@@ -19,41 +19,16 @@ from kotoba_client import (
     Unreachable,
 )
 from kotoba_client.routing import ANSWER_S_MAX
-from kotoba_server.cli.commands.client import console, print_json, read_argument
-from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.commands.client import console, print_json
 from kotoba_server.cli.connection.json_input import BadJson, read_json
 from kotoba_server.cli.connection.single_request import failure_line
-from kotoba_server.cli.connection.tls_trust import tls_for
 from kotoba_server.cli.shell.formatting import pointer, print_answer
 from kotoba_server.cli.shell.scripts import Statement, statements_in
 from kotoba_server.command_errors import Misused
 
-__all__ = ["Runner", "run"]
+__all__ = ["Runner"]
 
 _NOT_KNOWN: Final = "; if the statement writes, look whether it has, before you run it again"
-
-
-def run(
-    url: str,
-    text: str | None,
-    parameters: Sequence[str],
-    settings: Mapping[str, Any],
-    *,
-    as_json: bool,
-) -> int:
-    """The statements that ``text`` is or names, else those of a prompt; the exit code."""
-    with Client(url, api_key=api_key(), tls=tls_for(url), timeout_s=0) as node:
-        runner = Runner(node, settings, as_json=as_json)
-        for parameter in parameters:
-            runner.set(parameter)
-        if text is None and sys.stdin.isatty():
-            from kotoba_server.cli.shell.prompt import converse
-
-            return converse(runner, url)
-        script = read_argument("-" if text is None else text)
-        if not any(statements_in(script)):
-            raise Misused("there is no statement")
-        return runner.run(script)
 
 
 class Runner:

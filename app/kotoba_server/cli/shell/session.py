@@ -1,0 +1,40 @@
+"""Entry point of ``kotoba cypher``: connects, then runs a script or the interactive prompt."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from kotoba_client import Client
+from kotoba_server.cli.commands.client import read_argument
+from kotoba_server.cli.connection.api_key import api_key
+from kotoba_server.cli.connection.tls_trust import tls_for
+from kotoba_server.cli.shell.runner import Runner
+from kotoba_server.cli.shell.scripts import statements_in
+from kotoba_server.command_errors import Misused
+
+__all__ = ["run"]
+
+
+def run(
+    url: str,
+    text: str | None,
+    parameters: Sequence[str],
+    settings: Mapping[str, Any],
+    *,
+    as_json: bool,
+) -> int:
+    """Run the script that ``text`` is or names, or else the prompt. Return the exit code."""
+    with Client(url, api_key=api_key(), tls=tls_for(url), timeout_s=0) as node:
+        runner = Runner(node, settings, as_json=as_json)
+        for parameter in parameters:
+            runner.set(parameter)
+        if text is None and sys.stdin.isatty():
+            from kotoba_server.cli.shell.prompt import converse
+
+            return converse(runner, url)
+        script = read_argument("-" if text is None else text)
+        if not any(statements_in(script)):
+            raise Misused("there is no statement")
+        return runner.run(script)
