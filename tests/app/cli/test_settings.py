@@ -1,13 +1,17 @@
+"""Tests of the server and client settings: loading, validation and the generated reference."""
+
 from __future__ import annotations
 
 import re
 from functools import partial
 from hashlib import sha256
 from itertools import chain
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
 
+from cluster_core.compat.aliases import SETTINGS
 from kotoba_server.client_settings import ClientSettings
 from kotoba_server.settings import (
     VARIABLES_ONLY,
@@ -19,6 +23,7 @@ from kotoba_server.settings import (
     option_of,
     parse_address,
 )
+from kotoba_server.settings.core import CORE_SETTINGS
 
 ROOT = Path(__file__).parents[3]
 DOCUMENT = ROOT / "docs" / "configuration.md"
@@ -91,7 +96,37 @@ def test_every_setting_is_read_somewhere() -> None:
     code = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "app").rglob("*.py"))
     names = {name for name, _, _ in chain(*described_settings().values())}
     names -= {"cluster_secret_file", "accepted_secret_file"}  # they are read into the secrets
+    names -= {setting.name for setting in CORE_SETTINGS}  # the next test covers them
     assert not [name for name in names if not re.search(rf"\.{name}\b", code)]
+
+
+@pytest.mark.parametrize("setting", CORE_SETTINGS, ids=attrgetter("name"))
+def test_a_core_setting_reaches_its_configuration_field(setting) -> None:
+    others = {
+        "zone": "eu/1",
+        "role": "witness",
+        "backup_targets": ("/backups",),
+        "consistency_check_share": 0.5,
+    }
+    value = others.get(setting.name) or NodeSettings.model_fields[setting.name].default - 1
+    config = load_settings(NodeSettings, {setting.name: value}).cluster_config()
+    assert attrgetter(setting.path)(config) == value
+
+
+@pytest.mark.parametrize(("old", "new"), SETTINGS.items())
+def test_an_old_variable_is_documented_with_the_default_of_its_successor(old, new) -> None:
+    rows = re.findall(r"(?m)^\|[^|]*\| `KOTOBA_(\w+)` \|([^|]*)\|", configuration_markdown())
+    defaults = dict(rows)
+    assert defaults[old.upper()] == defaults[new.upper()]
+
+
+def test_old_variables_of_a_standby_set_their_successors(monkeypatch, tmp_path) -> None:
+    (tmp_path / "key").write_text(KEY)
+    monkeypatch.setenv("KOTOBA_FOLLOW_SOURCES", "http://a:1,http://b:1/")
+    monkeypatch.setenv("KOTOBA_FOLLOW_KEY_FILE", str(tmp_path / "key"))
+    settings = load_settings(NodeSettings, {})
+    assert settings.primary_addresses == settings.follow_sources == ("http://a:1", "http://b:1")
+    assert settings.primary_key == settings.follow_key == KEY
 
 
 def test_a_secret_is_not_printed() -> None:

@@ -1,0 +1,33 @@
+"""Server settings: command-line options and environment variables.
+
+The option ``--data-dir`` is the setting ``data_dir`` and the variable ``KOTOBA_DATA_DIR``; the
+command line wins. :mod:`kotoba_server.client_settings` has the settings of the client.
+
+- ``core.py``: settings that are derived from fields of ``ClusterConfig``.
+- ``model.py``: settings of the process itself, and ``NodeSettings``, which has both kinds.
+- ``values.py``: parsers and validators of single values.
+- ``loading.py``: loading from the command line and environment, and passing settings to a child.
+- ``reference.py``: ``docs/configuration.md``, which ``python -m kotoba_server.settings`` prints.
+"""
+
+from __future__ import annotations
+
+from kotoba_server.client_settings import VARIABLES_ONLY, ClientSettings, SettingError, option_of
+from kotoba_server.settings.loading import child_environment, load_settings, variables_of
+from kotoba_server.settings.model import NodeSettings
+from kotoba_server.settings.reference import configuration_markdown, described_settings
+from kotoba_server.settings.values import parse_address
+
+__all__ = [
+    "VARIABLES_ONLY",
+    "ClientSettings",
+    "NodeSettings",
+    "SettingError",
+    "child_environment",
+    "configuration_markdown",
+    "described_settings",
+    "load_settings",
+    "option_of",
+    "parse_address",
+    "variables_of",
+]

@@ -1,0 +1,6 @@
+"""Entry point of ``python -m kotoba_server.settings``: prints ``docs/configuration.md``."""
+
+from kotoba_server.settings.reference import configuration_markdown
+
+if __name__ == "__main__":
+    print(configuration_markdown(), end="")

@@ -1,0 +1,251 @@
+"""Settings that are derived from fields of ``ClusterConfig``.
+
+To expose a field as an option and a variable, add one row to :data:`CORE_SETTINGS`. Its type and
+default come from the configuration's dataclasses, and :func:`config_with` stores its value there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import cache, reduce
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar, get_origin, get_type_hints
+
+from pydantic import Field, create_model
+from pydantic_settings import BaseSettings, NoDecode
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.types import VIRTUAL_NODES_MAX
+
+__all__ = ["CORE_SETTINGS", "DEFAULTS", "CoreSetting", "CoreSettings", "config_with"]
+
+DEFAULTS: Final = ClusterConfig()
+_types_of: Final = cache(get_type_hints)
+_Section = TypeVar("_Section")
+
+
+class CoreSetting:
+    """A setting that sets the field at a dotted ``path`` of ``ClusterConfig``.
+
+    It is named like the field unless ``name`` is given. ``bounds`` are pydantic's ``ge``, ``gt``
+    and ``le``.
+    """
+
+    def __init__(self, path: str, description: str, *, name: str = "", **bounds: Any) -> None:
+        self.path = path
+        self.name = name or path.rpartition(".")[2]
+        self._description = description
+        self._bounds = bounds
+
+    def definition(self) -> Any:
+        """Return the type and the pydantic field, as ``create_model`` takes them."""
+        *sections, field = self.path.split(".")
+        section: Any = reduce(getattr, sections, DEFAULTS)
+        kind = _types_of(section.__class__)[field]
+        if get_origin(kind) is tuple:
+            kind = Annotated[kind, NoDecode]  # A variable holds a comma-separated list, not JSON.
+        return kind, Field(getattr(section, field), description=self._description, **self._bounds)
+
+
+CORE_SETTINGS: Final = (
+    CoreSetting("zone", "Rack, room or availability zone. Replicas are spread over zones."),
+    CoreSetting(
+        "role",
+        "A witness holds a replica of every partition and serves reads. It never votes or leads, "
+        "and no write waits for it.",
+    ),
+    CoreSetting(
+        "virtual_nodes",
+        "Placement weight: a server with 200 gets twice the replicas and leaderships of one with "
+        "100. Applies when the server creates or joins a cluster; later, use kotoba members set.",
+        ge=1,
+        le=VIRTUAL_NODES_MAX,
+    ),
+    CoreSetting(
+        "backup.targets",
+        "Comma-separated locations under which backups may be written and read: folders that all "
+        "servers share, or s3://, gs:// and az:// buckets. Default: none.",
+        name="backup_targets",
+    ),
+    CoreSetting(
+        "replication_factor",
+        "Replicas of each partition. Set when the cluster is created.",
+        ge=1,
+        le=7,
+    ),
+    CoreSetting(
+        "partition_count",
+        "Number of partitions, each a Raft group. Set when the cluster is created.",
+        ge=1,
+        le=1024,
+    ),
+    CoreSetting(
+        "raft.tick_ms",
+        "Length of a Raft tick. Servers exchange heartbeats every tick.",
+        ge=5,
+        le=10_000,
+    ),
+    CoreSetting(
+        "raft.election_ticks",
+        "Election timeout: a follower campaigns after one to two times this many ticks of "
+        "silence. A crash is detected sooner, by its broken connection.",
+        ge=3,
+        le=1_000,
+    ),
+    CoreSetting("membership.suspect_after_ms", "Silence after which a server is suspected.", ge=10),
+    CoreSetting(
+        "membership.failure_timeout_ms",
+        "Silence after which a server is reported as failed.",
+        ge=10,
+    ),
+    CoreSetting(
+        "replication.node_failure_timeout_ms",
+        "Silence after which a server's replicas are re-replicated to other servers, if there are "
+        "any. It stays a member and may return. Choose more than a reboot takes, and the same "
+        "value on all servers.",
+        ge=1_000,
+    ),
+    CoreSetting(
+        "limits.timeout_ms",
+        "Timeout of a request that does not set its own (?timeout_ms=).",
+        ge=1,
+        le=DEFAULTS.limits.timeout_ms_max,
+    ),
+    CoreSetting("limits.body_bytes_max", "Maximum size of a request body.", ge=1_024),
+    CoreSetting(
+        "limits.inflight_requests_max", "Maximum writes in flight; more get 503 overloaded.", ge=1
+    ),
+    CoreSetting(
+        "limits.key_requests_per_s_max",
+        "Average requests per second for one API key at this server. Exceeding this or one of the "
+        "next four limits gets 429 rate_limited.",
+        ge=1,
+    ),
+    CoreSetting(
+        "limits.key_bytes_per_s_max",
+        "Average bytes per second of request and response bodies for one API key.",
+        ge=1_024,
+    ),
+    CoreSetting("limits.key_reads_max", "Maximum reads in flight for one API key.", ge=1),
+    CoreSetting("limits.key_subscribers_max", "Maximum WebSockets for one API key.", ge=1),
+    CoreSetting(
+        "limits.key_idempotency_max",
+        "Maximum requests with an Idempotency-Key per hour for one API key; a batch counts once.",
+        ge=1,
+    ),
+    CoreSetting(
+        "keys.trusted_ms",
+        "How long a server that is cut off from the cluster accepts the API keys that it knows. "
+        "Then it refuses them (503), because they may have been revoked.",
+        name="keys_trusted_ms",
+        ge=5_000,
+    ),
+    CoreSetting(
+        "limits.inflight_reads_max",
+        "Maximum concurrent queries at this server; more get 503 overloaded. Reads of a single "
+        "node do not count.",
+        ge=1,
+    ),
+    CoreSetting(
+        "limits.detach_edges_max",
+        "Maximum edges that are deleted together with a node (detach); more get 413 too_large.",
+        ge=1,
+        le=100_000_000,
+    ),
+    CoreSetting(
+        "limits.transaction_operations_max",
+        "Maximum operations in one transaction; more get 413 too_large.",
+        ge=1,
+        le=10_000,
+    ),
+    CoreSetting(
+        "limits.transaction_bytes_max",
+        "Maximum bytes that a transaction writes in one partition, as one log entry; more get 413 "
+        "too_large.",
+        ge=1 << 20,
+        le=16 << 20,
+    ),
+    CoreSetting(
+        "limits.transaction_detach_edges_max",
+        "Like detach_edges_max, for a deletion inside a multi-operation transaction.",
+        ge=1,
+        le=10_000,
+    ),
+    CoreSetting(
+        "storage.cache_bytes_max",
+        "Memory for the cache of records and adjacency lists. A record takes its size plus 400 "
+        "bytes, a list 660 bytes plus 16 per edge. 0 turns the cache off.",
+        ge=0,
+    ),
+    CoreSetting(
+        "storage.scrub_bytes_per_s",
+        "Rate at which the background scrub reads the store's files to find damage. It pauses for "
+        "consistency_check_interval_ms between passes. 0 turns it off.",
+        ge=0,
+    ),
+    CoreSetting(
+        "storage.reserve_bytes",
+        "Disk space that a file in the data folder reserves for the database's own bookkeeping; at "
+        "most a sixteenth of a small disk. With less than half of this free, writes are refused "
+        "with storage_full until this much is free beside the reserve.",
+        name="disk_reserve_bytes",
+        ge=0,
+    ),
+    CoreSetting(
+        "replication.history_retention_ms",
+        "How long old versions, deletions and changes are kept for as_of, /history and resuming "
+        "change feeds; they may stay a sixteenth longer. Idempotency records are kept for an hour, "
+        "but no longer than this.",
+        ge=1_000,
+    ),
+    CoreSetting(
+        "replication.consistency_check_interval_ms",
+        "Interval between consistency checks of a partition's replicas. A replica that differs is "
+        "reported and rebuilt.",
+        ge=1_000,
+    ),
+    CoreSetting(
+        "replication.consistency_check_share",
+        "Share of one core that all consistency checks together may use.",
+        gt=0,
+        le=1,
+    ),
+    CoreSetting(
+        "replication.snapshot_bytes_per_s",
+        "Total rate at which this server receives snapshots, for replicas that are new or too far "
+        "behind.",
+        ge=1_024,
+    ),
+)
+
+if TYPE_CHECKING:
+
+    class CoreSettings(BaseSettings):
+        """The generated fields that code reads by name."""
+
+        zone: str | None = None
+        suspect_after_ms: int = 0
+        failure_timeout_ms: int = 0
+        history_retention_ms: int = 0
+
+else:
+    CoreSettings = create_model(
+        "CoreSettings",
+        __base__=BaseSettings,
+        **{setting.name: setting.definition() for setting in CORE_SETTINGS},
+    )
+
+
+def config_with(values: Mapping[str, Any]) -> ClusterConfig:
+    """Return the default configuration with ``values`` at their dotted paths."""
+    config = DEFAULTS
+    for path, value in values.items():
+        config = _replaced(config, path, value)
+    return config
+
+
+def _replaced(section: _Section, path: str, value: object) -> _Section:
+    name, _, rest = path.partition(".")
+    if rest:
+        value = _replaced(getattr(section, name), rest, value)
+    return replace(section, **{name: value})  # type: ignore[type-var]

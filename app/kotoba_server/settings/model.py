@@ -1,0 +1,320 @@
+"""The server's settings model: process settings, cross-field validation and derived values."""
+
+from __future__ import annotations
+
+import os
+from hashlib import sha256
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal
+
+from pydantic import Field, SecretStr, field_validator, model_validator
+from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.compat.aliases import SETTINGS
+from kotoba_server.client_settings import PREFIX, key_in, variable_of
+from kotoba_server.settings.core import CORE_SETTINGS, DEFAULTS, CoreSettings, config_with
+from kotoba_server.settings.values import (
+    check_address,
+    check_addresses,
+    check_api_key,
+    check_backup_targets,
+    check_hosts,
+    check_key_file,
+    check_networks,
+    check_node_id,
+    check_root_path,
+    check_secret,
+    check_urls,
+    check_zone,
+    parse_address,
+    read_secret,
+    split_list,
+)
+
+__all__ = ["NodeSettings"]
+
+_WILDCARD_HOSTS: Final = ("0.0.0.0", "::")
+_SECRETS: Final = ("cluster_secret", "accepted_secret")
+"""Each may instead be read from the file that the setting ``<name>_file`` names."""
+_LISTS: Final = ("peers", "allowed_hosts", "trusted_proxies", "backup_targets", "primary_addresses")
+_ADDRESSES: Final = ("address", "advertise", "peer_address", "bolt_address", "bolt_advertise")
+
+TextList = Annotated[tuple[str, ...], NoDecode]
+
+
+class _ProcessSettings(BaseSettings):
+    """Settings that are not fields of ``ClusterConfig``: identity, network, security and logs."""
+
+    node_id: str = Field(
+        "node1", description="Name of this server, unique in the cluster: letters, digits, . _ -"
+    )
+    address: str = Field(
+        "127.0.0.1:8080",
+        description="Address at which this server listens for clients, and for peers unless "
+        "--peer-address is given.",
+    )
+    advertise: str | None = Field(
+        None, description="Address at which others reach this server. Default: --address."
+    )
+    peer_address: str | None = Field(
+        None,
+        description="Separate address at which this server listens for peers; --peers then lists "
+        "such addresses. Required for TLS between peers. With 0.0.0.0, peers use the host of "
+        "--advertise.",
+    )
+    bolt_address: str | None = Field(
+        None,
+        description="Address at which this server listens for Bolt, the protocol of Neo4j's "
+        "drivers, with the same API keys and TLS. The usual port is 7687. Default: none.",
+    )
+    bolt_advertise: str | None = Field(
+        None,
+        description="Address at which drivers reach Bolt, for neo4j:// URLs. Default: "
+        "--bolt-address; with 0.0.0.0, its port at the host of --advertise.",
+    )
+    peers: TextList = Field(
+        (),
+        description="Comma-separated addresses of all servers that create the cluster, or of any "
+        "member of the cluster to join. May include this server's own. Default: a cluster of one.",
+    )
+    allowed_hosts: TextList = Field(
+        (),
+        description="Comma-separated host names, without ports, by which clients also reach this "
+        "server, such as a proxy or a container's host. A request for an unknown name gets 403 "
+        "forbidden, because a web page may have sent it.",
+    )
+    root_path: str | None = Field(
+        None,
+        description="Path prefix under which a reverse proxy serves this server, such as /graph. "
+        "The API pages and the dashboard link below it; requests are accepted with or without it.",
+    )
+    trusted_proxies: TextList = Field(
+        (),
+        description="IP addresses or networks (10.0.0.0/8) of reverse proxies, separated by "
+        "commas. For their requests, the audit log takes the client from X-Forwarded-For.",
+    )
+    data_dir: Path | None = Field(
+        None, description="Folder of this server's data. Default: ./data/<node id>."
+    )
+    processes: int | None = Field(
+        None,
+        ge=1,
+        le=64,
+        description="Run this many servers on this machine, to use its cores. They are named "
+        "<node id>-1, -2 and so on, and form one zone. Every address, also in --peers, is then "
+        "the first of this many ports. In --tls-cert and --tls-key, {node} stands for each name.",
+    )
+    tls_cert: Path | None = Field(
+        None,
+        description="PEM file with this server's certificate and any intermediate certificates; "
+        "kotoba-cluster certs creates one. Changed files are reloaded within seconds.",
+    )
+    tls_key: Path | None = Field(None, description="PEM file with the private key of --tls-cert.")
+    tls_ca: Path | None = Field(
+        None,
+        description="PEM file with the certificate authorities of this cluster's servers. Peers "
+        "authenticate each other by certificates that name them.",
+    )
+    cluster_secret: SecretStr | None = Field(
+        None,
+        description="Secret of at least 16 characters that all servers share; peers without it "
+        "are refused. Prefer --cluster-secret-file or the variable, because every user of the "
+        "machine can read a command line.",
+    )
+    cluster_secret_file: Path | None = Field(
+        None, description="File that contains only the cluster secret."
+    )
+    accepted_secret: SecretStr | None = Field(
+        None,
+        description="Second secret that is accepted from peers while the cluster secret is "
+        "rotated: first the new one, then the old one.",
+    )
+    accepted_secret_file: Path | None = Field(
+        None, description="File that contains only the accepted secret."
+    )
+    admin_key_file: Path | None = Field(
+        None,
+        description="File with the API key of the first admin, the same on all servers that "
+        "create the cluster: 256 random bits, as from `openssl rand -hex 32`. Every client then "
+        "needs a key from the start. An existing cluster ignores it.",
+    )
+    admin_key: SecretStr | None = Field(
+        None, description="The admin key itself. The file takes precedence."
+    )
+    no_tls: bool = Field(
+        False,
+        description="Listen beyond this machine without TLS, because a proxy or a private network "
+        "encrypts. API keys and --cluster-secret are still required.",
+    )
+    insecure: bool = Field(
+        False,
+        description="Listen beyond this machine even without API keys, TLS or peer "
+        "authentication. Anyone who reaches the server can then read and write everything.",
+    )
+    primary_addresses: TextList = Field(
+        (),
+        description="Comma-separated URLs of the servers of the other cluster: the primary of "
+        "this one, now or after a switchover. No other URL is ever contacted.",
+    )
+    primary_key_file: Path | None = Field(
+        None, description="File with an admin's API key for the primary cluster, if it uses keys."
+    )
+    primary_ca: Path | None = Field(
+        None,
+        description="PEM file with the primary cluster's certificate authorities, trusted in "
+        "addition to the system's.",
+    )
+    forward: bool = Field(
+        False,
+        description="Forward a write to its leader instead of redirecting with 307, unless the "
+        "request says otherwise (?forward=).",
+    )
+    log_level: Literal["debug", "info", "warning", "error"] = Field(
+        "info", description="Lowest level that is logged, to stderr."
+    )
+    log_format: Literal["text", "json"] = Field(
+        "text", description="Plain text, or one JSON object per line."
+    )
+    stop_on_stdin_eof: bool = Field(
+        False,
+        description="Stop when stdin is closed, so that the server never outlives its parent "
+        "process.",
+    )
+
+
+class NodeSettings(CoreSettings, _ProcessSettings):
+    """All settings of one server."""
+
+    model_config = SettingsConfigDict(
+        env_prefix=PREFIX, env_ignore_empty=True, extra="forbid", frozen=True
+    )
+
+    _split = field_validator(*_LISTS, mode="before")(split_list)
+    _check_node_id = field_validator("node_id")(check_node_id)
+    _check_address = field_validator(*_ADDRESSES)(check_address)
+    _check_peers = field_validator("peers")(check_addresses)
+    _check_hosts = field_validator("allowed_hosts")(check_hosts)
+    _check_root_path = field_validator("root_path")(check_root_path)
+    _check_proxies = field_validator("trusted_proxies")(check_networks)
+    _check_secrets = field_validator(*_SECRETS)(check_secret)
+    _check_key_files = field_validator("admin_key_file", "primary_key_file")(check_key_file)
+    _check_admin_key = field_validator("admin_key")(check_api_key)
+    _check_primary = field_validator("primary_addresses")(check_urls)
+    _check_zone = field_validator("zone")(check_zone)
+    _check_targets = field_validator("backup_targets")(check_backup_targets)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _read_old_variables(cls, values: dict[str, Any]) -> dict[str, Any]:
+        renamed = cls.model_fields.keys() & SETTINGS.values()
+        found = {name: text for name in renamed if (text := os.environ.get(variable_of(name)))}
+        return found | values
+
+    @model_validator(mode="before")
+    @classmethod
+    def _read_secrets(cls, values: dict[str, Any]) -> dict[str, Any]:
+        for name in _SECRETS:
+            if path := values.get(f"{name}_file"):
+                if values.get(name) is not None:
+                    what = name.replace("_", " ")
+                    raise ValueError(f"the {what} is given twice, directly and in a file")
+                values = {**values, name: read_secret(Path(path))}
+        if values.get("accepted_secret") and not values.get("cluster_secret"):
+            raise ValueError("an accepted secret goes with a cluster secret, and there is none")
+        return values
+
+    @model_validator(mode="after")
+    def _check_together(self) -> NodeSettings:
+        host, _ = parse_address(self.advertised)
+        if host in _WILDCARD_HOSTS and self.peers:
+            raise ValueError(
+                f"--advertise is needed: peers cannot reach {self.advertised}, which only says "
+                "that this server listens everywhere"
+            )
+        if self.bolt_advertise is not None and self.bolt_address is None:
+            raise ValueError("--bolt-advertise needs --bolt-address")
+        if (self.tls_cert is None) != (self.tls_key is None):
+            raise ValueError("--tls-cert and --tls-key go together")
+        if self.tls_cert is None and self.tls_ca is not None:
+            raise ValueError(
+                "--tls-ca needs --tls-cert: peers authenticate each other by certificates"
+            )
+        if self.tls_cert is not None and self.no_tls:
+            raise ValueError("--no-tls does not go with --tls-cert")
+        has_peers = bool(self.peers or self.peer_address)
+        if self.tls_cert is not None and has_peers and not (self.peer_address and self.tls_ca):
+            raise ValueError("with --tls-cert, peers need --peer-address and --tls-ca")
+        if self.failure_timeout_ms < self.suspect_after_ms:
+            raise ValueError("--failure-timeout-ms must not be below --suspect-after-ms")
+        return self
+
+    @property
+    def primary_key(self) -> str | None:
+        """The API key for requests to the primary cluster."""
+        return _key_of(self.primary_key_file, None)
+
+    @property
+    def advertised(self) -> str:
+        """The address at which peers and redirected clients reach this server."""
+        return self.advertise or self.address
+
+    @property
+    def peer_advertised(self) -> str | None:
+        """The address at which peers reach this server, if it has a separate one for them."""
+        return self._reached_at(self.peer_address)
+
+    @property
+    def bolt_advertised(self) -> str | None:
+        """The address at which Bolt drivers reach this server, if Bolt is enabled."""
+        return self.bolt_advertise or self._reached_at(self.bolt_address)
+
+    @property
+    def bolt_url(self) -> str:
+        """The URL for Bolt drivers."""
+        return f"{'neo4j' if self.tls_cert is None else 'neo4j+s'}://{self.bolt_advertised}"
+
+    def _reached_at(self, address: str | None) -> str | None:
+        if address is None:
+            return None
+        host, port = parse_address(address)
+        if host not in _WILDCARD_HOSTS:
+            return address
+        return f"{self.advertised.rpartition(':')[0]}:{port}"
+
+    @property
+    def url(self) -> str:
+        """The URL at which clients reach this server."""
+        return f"{'http' if self.tls_cert is None else 'https'}://{self.advertised}"
+
+    @property
+    def hosts(self) -> frozenset[str]:
+        """The host names by which browsers may reach this server."""
+        own = (parse_address(address)[0] for address in (self.address, self.advertised))
+        return frozenset((*own, *self.allowed_hosts))
+
+    @property
+    def data_path(self) -> Path:
+        """The folder of this server's data."""
+        return self.data_dir if self.data_dir is not None else Path("data") / self.node_id
+
+    def given(self) -> dict[str, Any]:
+        """Return the explicitly set values, from which equal settings can be loaded."""
+        read = {name for name in _SECRETS if getattr(self, f"{name}_file")}
+        return self.model_dump(exclude_unset=True, exclude_none=True, exclude=read)
+
+    def cluster_config(self) -> ClusterConfig:
+        """Build the configuration of the database core."""
+        values = {setting.path: getattr(self, setting.name) for setting in CORE_SETTINGS}
+        values["replication.dedupe_retention_ms"] = min(
+            DEFAULTS.replication.dedupe_retention_ms, self.history_retention_ms
+        )
+        if (key := _key_of(self.admin_key_file, self.admin_key)) is not None:
+            values["keys.admin"] = sha256(key.encode()).digest()
+        return config_with(values)
+
+
+def _key_of(file: Path | None, variable: SecretStr | None) -> str | None:
+    if file is not None:
+        return key_in(file)
+    return None if variable is None else variable.get_secret_value()

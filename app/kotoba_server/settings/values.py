@@ -1,0 +1,156 @@
+"""Parsers and validators of single setting values. Each raises ValueError for a bad value."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import ip_network
+from pathlib import Path
+from typing import Final
+
+from pydantic import SecretStr
+
+from cluster_core.common.types import NODE_ID_PATTERN, ZONE_PATTERN, ZONE_RULE
+from cluster_core.errors import InvalidRequest
+from cluster_core.jobs.archive.targets import canonical
+from kotoba_server.client_settings import check_key, key_in
+
+__all__ = [
+    "check_address",
+    "check_addresses",
+    "check_api_key",
+    "check_backup_targets",
+    "check_hosts",
+    "check_key_file",
+    "check_networks",
+    "check_node_id",
+    "check_root_path",
+    "check_secret",
+    "check_urls",
+    "check_zone",
+    "parse_address",
+    "read_secret",
+    "split_list",
+]
+
+SECRET_LENGTH_MIN: Final = 16
+"""An eavesdropper can guess offline for as long as it takes, so a secret must not be short."""
+_ROOT_PATH: Final = re.compile(r"(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)+")
+_OWN_PATHS: Final = (
+    *("v1", "internal", "livez", "readyz", "metrics", "dashboard"),
+    *("docs", "docs-static", "redoc", "openapi.json", "asyncapi.json"),
+)
+"""First path segments of the server's routes, which would be ambiguous as a root path."""
+_HOST: Final = re.compile(r"[A-Za-z0-9._-]+|[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*")
+
+
+def parse_address(text: str) -> tuple[str, int]:
+    """Split ``host:port``. An IPv6 host must be in brackets, and is returned without them."""
+    host, separator, port = text.rpartition(":")
+    if not separator or not host or not port.isascii() or not port.isdigit():
+        raise ValueError(f"must be host:port, for example 127.0.0.1:8080, not {text!r}")
+    if not 1 <= int(port) <= 65535:
+        raise ValueError(f"the port must be 1 to 65535, not {port}")
+    if host.startswith("[") and host.endswith("]"):
+        return host[1:-1], int(port)
+    if ":" in host:
+        raise ValueError(f"an IPv6 address must be in brackets: [{host}]:{port}")
+    return host, int(port)
+
+
+def check_key_file(path: Path | None) -> Path | None:
+    if path is not None:
+        key_in(path)
+    return path
+
+
+def check_api_key(key: SecretStr | None) -> SecretStr | None:
+    if key is not None:
+        check_key(key.get_secret_value())
+    return key
+
+
+def split_list(value: object) -> object:
+    if isinstance(value, str):
+        return tuple(part.strip() for part in value.split(",") if part.strip())
+    return value
+
+
+def check_addresses(value: tuple[str, ...]) -> tuple[str, ...]:
+    for peer in value:
+        parse_address(peer)
+    return value
+
+
+def check_backup_targets(value: tuple[str, ...]) -> tuple[str, ...]:
+    try:
+        return tuple(map(canonical, value))
+    except InvalidRequest as error:
+        raise ValueError(f"a {error.detail}") from None
+
+
+def check_urls(value: tuple[str, ...]) -> tuple[str, ...]:
+    for url in value:
+        if not re.fullmatch(r"https?://[A-Za-z0-9.:\[\]_-]+(/[A-Za-z0-9._/-]*)?", url):
+            raise ValueError("each must be a URL like https://db1.example.com:8080")
+    return tuple(url.rstrip("/") for url in value)
+
+
+def check_root_path(value: str | None) -> str | None:
+    path = (value or "").rstrip("/")
+    if path and not _ROOT_PATH.fullmatch(path):
+        raise ValueError(f"must be a path like /graph, not {value!r}")
+    if path and path.split("/")[1] in _OWN_PATHS:
+        raise ValueError(f"must not begin with /{path.split('/')[1]}, which the server uses")
+    return path or None
+
+
+def check_networks(value: tuple[str, ...]) -> tuple[str, ...]:
+    for network in value:
+        ip_network(network)
+    return value
+
+
+def check_hosts(value: tuple[str, ...]) -> tuple[str, ...]:
+    for host in value:
+        if not _HOST.fullmatch(host):
+            raise ValueError(f"must be names without ports, like db.example.com, not {host!r}")
+    return value
+
+
+def check_address(value: str | None) -> str | None:
+    if value is not None:
+        parse_address(value)
+    return value
+
+
+def check_secret(value: SecretStr | None) -> SecretStr | None:
+    if value is not None and len(value) < SECRET_LENGTH_MIN:
+        raise ValueError(f"must have at least {SECRET_LENGTH_MIN} characters")
+    return value
+
+
+def check_node_id(value: str) -> str:
+    if not re.match(NODE_ID_PATTERN, value):
+        raise ValueError(
+            "must be 1 to 64 letters, digits, dots, underscores or hyphens, and must not "
+            "begin with a dot or hyphen"
+        )
+    return value
+
+
+def check_zone(value: str | None) -> str | None:
+    if value is not None and not re.fullmatch(ZONE_PATTERN, value):
+        raise ValueError(ZONE_RULE)
+    return value
+
+
+def read_secret(path: Path) -> str:
+    """Return the secret in a file, without surrounding white space."""
+    try:
+        secret = path.read_text().strip()
+    except (OSError, UnicodeDecodeError) as error:
+        why = error.strerror if isinstance(error, OSError) else "it is not text"
+        raise ValueError(f"cannot read the secret in {path}: {why}") from None
+    if not secret:
+        raise ValueError(f"there is no secret in {path}")
+    return secret
