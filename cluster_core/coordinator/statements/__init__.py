@@ -1,0 +1,1 @@
+"""Cypher statement coordinator: snapshot reads, buffered writes, optimistic commit and retries."""

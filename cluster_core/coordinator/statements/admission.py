@@ -1,4 +1,4 @@
-"""How many statements run at a node, and how many transactions are open there."""
+"""Admission control for Cypher statements and open transactions on one server."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["Admission"]
 
 
 class Admission:
-    """Who would be one too many gets Overloaded."""
+    """Counts running statements and open transactions, and raises Overloaded at their limits."""
 
     def __init__(self, limits: LimitConfig) -> None:
         self._limits = limits
@@ -37,4 +37,4 @@ class Admission:
 
     def _require_below(self, count: int, name: str, what: str) -> None:
         if count >= (bound := getattr(self._limits, name)):
-            raise Overloaded(f"{bound} {what} at this node ({name})", limit=bound, name=name)
+            raise Overloaded(f"{bound} {what} on this server ({name})", limit=bound, name=name)

@@ -1,8 +1,8 @@
-"""A statement with ``CALL { … } IN TRANSACTIONS``.
+"""Batched transactions: ``CALL { … } IN TRANSACTIONS``.
 
-What leads up to the call reads one snapshot, however long it takes. Each batch of its rows is a
-transaction like a statement's, on a snapshot of its own. What is committed stays, so the whole
-never runs again, and from the first commit on no error says that nothing was done.
+The clauses before the call read one snapshot, however long they take. Each batch of rows is a
+transaction with its own snapshot. Committed batches stay committed, so the statement as a whole is
+never retried, and after the first commit no error claims that nothing was written.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from msgspec.structs import replace
 from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.statements.context import StatementContext
 from cluster_core.coordinator.statements.elements import is_new
-from cluster_core.coordinator.statements.results import give, stamp
+from cluster_core.coordinator.statements.results import load_record, stamp
 from cluster_core.coordinator.statements.retry import (
     RetryLoop,
     Statement,
     committed,
+    conflict,
     in_time,
-    lost,
     run_once,
     writable,
 )
@@ -45,22 +45,24 @@ from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 __all__ = ["Batches"]
 
 GRACE_S: Final = 0.25
-"""A statement of several transactions is ended so much later than the one of them at work."""
+"""The statement times out this much later than its current batch, so the batch's error wins."""
 
 
 class Batches:
-    """See the module."""
+    """Runs one statement whose subquery commits in batches."""
 
     def __init__(self, context: StatementContext, deadline: float) -> None:
         self._context = context
         self._deadline = deadline
         self._committed = 0
         self._is_in_doubt = False
-        """The commit of a batch was sent, and its outcome is not known."""
+        """True while the commit of a batch has been sent and its outcome is unknown."""
         self._latest: Timestamp = 0
-        snapshot_reader = context.snapshot_reader(noting=False, lasting=True)
+        snapshot_reader = context.snapshot_reader(track_reads=False, lasting=True)
         snapshot_reader.begin(deadline)
-        self._store = SnapshotStore(context, snapshot_reader, cache(context.origin), self._apart)
+        self._store = SnapshotStore(
+            context, snapshot_reader, cache(context.origin), self._run_inner
+        )
 
     async def run(self, statement: Statement) -> CypherResult:
         try:
@@ -75,7 +77,7 @@ class Batches:
                 detail += ", and one more may be"
             if isinstance(error, RetryError):
                 raise OutcomeUnknown(detail, committed=self._committed) from None
-            if isinstance(error, StatementTimedOut):  # true of the last batch only
+            if isinstance(error, StatementTimedOut):  # only the last batch was rolled back
                 raise OutcomeUnknown(detail, **error.extra, committed=self._committed) from None
             error.detail, error.extra["committed"] = detail, self._committed
             raise
@@ -83,16 +85,16 @@ class Batches:
     async def _run(self, statement: Statement) -> CypherResult:
         async with in_time(self._deadline + GRACE_S):
             result = await run_once(self._context, statement, self._store)
-            operations = await self._store.naming.operations()
-        tries = RetryLoop(self._context, self._deadline)
+            operations = await self._store.cids.operations()
+        attempts = RetryLoop(self._context, self._deadline)
         try:
-            result = await committed(tries, None, self._store, result, operations)
+            result = await committed(attempts, None, self._store, result, operations)
         except (Outdated, NameTaken):
-            raise lost() from None
+            raise conflict() from None
         return replace(result, timestamp=max(result.timestamp, self._latest))
 
-    async def _apart(self, work: Callable[[Store], Awaitable[Any]]) -> Any:
-        tries = RetryLoop(self._context, self._deadline)
+    async def _run_inner(self, work: Callable[[Store], Awaitable[Any]]) -> Any:
+        attempts = RetryLoop(self._context, self._deadline)
 
         async def whole(store: SnapshotStore) -> Any:
             return await work(store), await store.finish()
@@ -101,20 +103,20 @@ class Batches:
             outcome, effects = done
             timestamp = store.snapshot_reader.timestamp
             if operations:
-                timestamp = await self._commit(tries, store, operations)
+                timestamp = await self._commit(attempts, store, operations)
             self._latest = max(self._latest, timestamp)
             self._store.add(effects, store.scanned)
-            await _give_records(store, timestamp)
+            await _attach_records(store, timestamp)
             return outcome
 
-        return await tries.until_done(partial(writable, self._context), whole, end)
+        return await attempts.until_done(partial(writable, self._context), whole, end)
 
     async def _commit(
-        self, tries: RetryLoop, store: SnapshotStore, operations: list[PlacedOperation]
+        self, attempts: RetryLoop, store: SnapshotStore, operations: list[PlacedOperation]
     ) -> Timestamp:
         self._is_in_doubt = True
         try:
-            timestamp = (await tries.commit(store, operations)).timestamp
+            timestamp = (await attempts.commit(store, operations)).timestamp
         except (RequestError, RetryError):
             self._is_in_doubt = False
             raise
@@ -123,10 +125,10 @@ class Batches:
         return timestamp
 
 
-async def _give_records(store: SnapshotStore, timestamp: Timestamp) -> None:
-    """To what was created: by these another store knows it."""
+async def _attach_records(store: SnapshotStore, timestamp: Timestamp) -> None:
+    """Attach committed records to created elements, so that other stores can identify them."""
     for some in in_chunks(filter(is_new, store.changes.touched.values()), CHUNK):
         for element in some:
-            give(element, store.naming.record_of(element))
+            load_record(element, store.cids.record_of(element))
             stamp(element, timestamp)
         await asyncio.sleep(0)

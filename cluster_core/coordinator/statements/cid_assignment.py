@@ -1,8 +1,8 @@
-"""From changes to CIDs and operations.
+"""CID assignment: turns a transaction's buffered writes into CIDs and operations.
 
-A new element is named when its CID is first asked for, at the latest by the commit: so its first
-block mostly has all that the transaction gives it. A CID that was told stays. What changes after
-that is a second version, written in the place of the first.
+A new element gets its CID on first use, or else at commit, so its first block usually holds all the
+properties that the transaction sets. An assigned CID never changes. Later changes in the same
+transaction become a second version that replaces the first.
 """
 
 from __future__ import annotations
@@ -43,22 +43,24 @@ from cluster_core.graph.values import encode_message
 
 __all__ = ["CidAssigner", "Origin"]
 
-TOGETHER_MAX: Final = 256
-"""New vertices that are put into one partition, at 64 hashes each; further ones fall anywhere."""
+COLOCATED_MAX: Final = 256
+"""New vertices co-located in one partition, at about 64 hashes each. Further ones are spread."""
 
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Whoever makes the same changes with the same origin makes the same CIDs."""
+    """The inputs of CID assignment: the same changes and the same origin give the same CIDs."""
 
     seed: bytes
     partition: int
-    """For new vertices; one with a unique key goes to that of its key, and is one entry with it."""
+    """The preferred partition of new vertices. A vertex with a unique key goes to that key's
+    partition instead, so that both fit in one log entry.
+    """
     unique_indexes: UniqueIndexes
 
 
 class CidAssigner:
-    """See the module. ``origin`` is asked for where something is created."""
+    """Assigns CIDs to the new elements of one transaction. ``origin`` is called only on demand."""
 
     def __init__(
         self,
@@ -68,7 +70,7 @@ class CidAssigner:
         partition_count: int,
     ) -> None:
         self.named: Final[dict[Digest, Element]] = {}
-        """The new elements that have a CID."""
+        """The new elements that have a CID, by digest."""
         self.by_integer_id: Final[dict[int, list[Element]]] = {}
         """The same elements by their integer ids."""
         self._changes = changes
@@ -76,20 +78,20 @@ class CidAssigner:
         self._limits = limits
         self._partition_count = partition_count
         self._first: dict[bytes, tuple[Entity, PlacedOperation]] = {}
-        """Their first versions and creations, by their ids."""
+        """The first version and the create operation of each, by element id."""
 
     def digest_of(self, element: Element) -> Digest:
-        """Raises Unread, also for the end of a new relationship."""
+        """Raises NotLoaded if the element, or an endpoint of a new relationship, is not loaded."""
         return self._basis(element).digest
 
     def _basis(self, element: Element) -> Entity:
-        """The version that its changes are changes of."""
+        """Return the version on which the element's changes are based."""
         if element.record is not None:
             return element.record
         if element.id not in self._first:
             if not is_new(element):
                 if element.deleted and identity_of(element) not in self._changes.touched:
-                    element.current_properties()  # raises: it was gone before it was read
+                    element.current_properties()  # raises: it was deleted before it was loaded
                 raise NotLoaded(element)
             self._name(element)
         return self._first[element.id][0]
@@ -107,7 +109,7 @@ class CidAssigner:
         else:
             assert isinstance(element, Node)
             operation = CreateNode(element.labels or (), properties)
-            if len(self._first) < TOGETHER_MAX:
+            if len(self._first) < COLOCATED_MAX:
                 places = self._places(operation, origin)
                 made = place_first(operation, places, nonce, self._partition_count)
             else:
@@ -119,14 +121,14 @@ class CidAssigner:
         self.by_integer_id.setdefault(integer_id_of(first), []).append(element)
 
     def _places(self, operation: CreateNode, origin: Origin) -> list[int]:
-        """All partitions, the best first."""
+        """Return all partitions in order of preference."""
         count = self._partition_count
         wanted = unique_keys(origin.unique_indexes, operation.labels, operation.properties)
         best = partition_of_key(min(wanted), count) if wanted else origin.partition
         return [*range(best, count), *range(best)]
 
     def record_of(self, element: Element) -> Entity:
-        """What is left of ``element``, or what it was; times that are not known yet are NOT_YET."""
+        """Return the element's final record, or its last if deleted. Unknown times are NOT_YET."""
         basis = self._basis(element)
         if element.deleted or identity_of(element) not in self._changes.touched:
             return basis
@@ -145,7 +147,7 @@ class CidAssigner:
         return replace(basis, version=digest_of(block), properties=properties, updated_at=NOT_YET)
 
     def unread_ends(self) -> list[Node]:
-        """Those whose CIDs new relationships need."""
+        """Return the unloaded endpoints of new relationships, whose CIDs are needed."""
         new = (one for one in self._changes.touched.values() if is_new(one))
         linking = (one for one in new if isinstance(one, Relationship))
         return [
@@ -153,7 +155,7 @@ class CidAssigner:
         ]
 
     async def operations(self) -> list[PlacedOperation]:
-        """The net effect; none where all is as it was. Raises TooLarge."""
+        """Return the operations for the net effect of all changes. Raises TooLarge."""
         placed: list[PlacedOperation] = []
         values = size = 0
         time_slice = TimeSlice(CREATIONS_PER_TURN)
@@ -174,7 +176,9 @@ class CidAssigner:
             raise TooLarge.beyond("body_bytes_max", most, f"a transaction may write {most} bytes")
 
     def _operations(self) -> Iterator[PlacedOperation]:
-        """Edges go before their ends, and come after them."""
+        """Yield operations in order: edges are deleted before their endpoints, and created
+        after.
+        """
         touched, detached = self._changes.touched, self._changes.detached
         deleted = [one for one in touched.values() if one.deleted and not is_new(one)]
         for one in deleted:

@@ -1,4 +1,4 @@
-"""What statements use of the node that they run at."""
+"""Statement context: the server's subsystems that a Cypher statement uses."""
 
 from __future__ import annotations
 
@@ -44,21 +44,23 @@ class StatementContext:
         freshness: Freshness = Freshness(),  # noqa: B008 (it is frozen)
         as_of: Timestamp | None = None,
         *,
-        noting: bool,
+        track_reads: bool,
         lasting: bool = False,
     ) -> SnapshotReader:
-        """However long a statement may take, it waits for its snapshot as long as any request."""
+        """Create a reader that waits for its snapshot no longer than the default request
+        timeout.
+        """
 
         async def take(deadline: float) -> tuple[Snapshot, ServedConsistency]:
             soon = min(deadline, in_ms(self.limits.timeout_ms))
             return await self.queries.lasting(freshness, as_of, soon)
 
         return SnapshotReader(
-            self.reads, self.indexes, self.limits, take, noting=noting, lasting=lasting
+            self.reads, self.indexes, self.limits, take, track_reads=track_reads, lasting=lasting
         )
 
     def origin(self, partition: int | None = None) -> Origin:
-        """A new one; without ``partition``, of one that is led here if any is."""
+        """Return a new origin. The default partition is one that this server leads, if any."""
         if partition is None:
             partition = self.writes.partition_here()
         if partition is None:

@@ -1,13 +1,12 @@
-"""Deleting all nodes or edges, or all with a label, step by step.
+"""Bulk delete of all nodes or edges, or all with a label, in resumable steps.
 
-Each step deletes some of those that there were when the first one began, and answers with a cursor
-for the next: the place that was reached in that snapshot. Nothing is remembered here, so any node
-takes any step, and one that is repeated finds most of its work done. What is written meanwhile
-stays, unless it is an edge of a node that goes.
+Each step deletes some entities of the first step's snapshot and returns a cursor into that
+snapshot. No state is kept here, so any server can run any step, and a repeated step finds most of
+its work done. Entities written in the meantime stay, except edges of deleted nodes.
 
-Edges go first, so that a hub costs many transactions instead of a large one that others have to
-wait for. Some hundred deletions in one transaction are several times as fast as each for itself;
-where one of them is in the way of all, they are tried so.
+Edges are deleted first, so that a hub takes many small transactions instead of a large one that
+blocks other writers. A few hundred deletions per transaction are several times faster than single
+ones. If such a transaction fails, its deletions are retried individually.
 """
 
 from __future__ import annotations
@@ -41,32 +40,32 @@ __all__ = ["BulkDelete", "Cleared"]
 
 log = logging.getLogger("kotoba.clearing")
 
-AT_ONCE: Final = 500
-"""Deletions in one transaction: who writes to their entities waits for all of them."""
+DELETIONS_PER_TRANSACTION: Final = 500
+"""Deletions per transaction. Writers of these entities wait for the whole transaction."""
 
-UNDER_WAY: Final = 2_000
-"""Deletions at one time: half of the writes that a node takes in."""
+DELETIONS_IN_FLIGHT: Final = 2_000
+"""Deletions in flight: half of the writes that a server admits."""
 
 
 class Cleared(msgspec.Struct, frozen=True, kw_only=True):
-    """What one step did."""
+    """The result of one step."""
 
     nodes: int
     edges: int
     left: int | None
-    """What is still to be deleted of the snapshot; None where that is too much to be counted."""
+    """Entities of the snapshot that remain, or None if there are too many to count."""
     cursor: str | None
-    """For the next step; None when all is done."""
+    """The cursor of the next step, or None when the deletion is complete."""
 
 
-class _Place(NamedTuple):
-    """Where a step begins: how many entities lie behind it, and the cursor of the query."""
+class _Position(NamedTuple):
+    """The position of a step: the number of remaining entities, and the query's cursor."""
 
     left: int | None
     cursor: str
 
     @classmethod
-    def parse(cls, text: str) -> _Place:
+    def parse(cls, text: str) -> _Position:
         left, dot, cursor = text.partition(".")
         if not dot or not (left == "" or (left.isascii() and left.isdigit() and len(left) < 20)):
             why = "not a cursor of this database"
@@ -78,7 +77,7 @@ class _Place(NamedTuple):
 
 
 class _Tally:
-    """What a step has deleted, and why something is still there."""
+    """The counts of one step, and its last failure."""
 
     def __init__(self) -> None:
         self.nodes = self.edges = 0
@@ -86,7 +85,7 @@ class _Tally:
 
 
 class BulkDelete:
-    """See the module."""
+    """Runs the steps of a bulk delete."""
 
     def __init__(self, queries: Queries, writes: Writes) -> None:
         self._queries = queries
@@ -95,14 +94,14 @@ class BulkDelete:
     async def step(
         self, find: FindNodes | FindEdges, cursor: str | None, deadline: float
     ) -> Cleared:
-        """Delete what is on one page of ``find``: edges, or nodes with their edges."""
-        place = None if cursor is None else _Place.parse(cursor)
+        """Delete one page of ``find``: edges, or nodes with their edges."""
+        place = None if cursor is None else _Position.parse(cursor)
         if place is not None:
             find = msgspec.structs.replace(find, cursor=place.cursor)
         found = await self._ask(find, deadline)
         if place is None:
             beginning = encode_cursor(find, found.timestamp, scan_position(0, b""))
-            place = _Place(await self._count(find, found.timestamp, deadline), beginning)
+            place = _Position(await self._count(find, found.timestamp, deadline), beginning)
         tally = _Tally()
         if isinstance(find, FindNodes):
             vertices = [row for row in found.rows if isinstance(row, Vertex)]
@@ -116,7 +115,7 @@ class BulkDelete:
             left = None if place.left is None else place.left - len(found.rows) + still_there
             return Cleared(nodes=tally.nodes, edges=tally.edges, left=left, cursor=str(place))
         left = None if place.left is None else max(0, place.left - len(found.rows))
-        following = None if found.cursor is None else str(_Place(left, found.cursor))
+        following = None if found.cursor is None else str(_Position(left, found.cursor))
         return Cleared(
             nodes=tally.nodes,
             edges=tally.edges,
@@ -125,7 +124,7 @@ class BulkDelete:
         )
 
     async def _delete_edges(self, edges: Sequence[Edge], tally: _Tally, deadline: float) -> int:
-        """Returns how many are still there."""
+        """Delete ``edges`` and return how many remain."""
         operations = [DeleteEdge(edge.digest, edge.source) for edge in edges]
         outcomes = await self._execute(operations, tally, deadline)
         deleted = sum(isinstance(one, OperationResult) for one in outcomes)
@@ -135,10 +134,10 @@ class BulkDelete:
     async def _delete_vertices(
         self, vertices: Sequence[Vertex], labels: Sequence[str], tally: _Tally, deadline: float
     ) -> int:
-        """Returns how many of ``vertices`` have yet to go: time is over, or something failed."""
+        """Delete ``vertices`` and return how many remain after a timeout or a failure."""
         clock, enough = asyncio.get_running_loop().time, _half_way(deadline)
         while True:
-            if labels:  # who has lost the label since the snapshot keeps its edges too
+            if labels:  # a node that has lost the label since the snapshot keeps its edges too
                 vertices = await self._labelled([one.digest for one in vertices], labels, deadline)
             edges = await self._edges_of(vertices, deadline)
             if not edges:
@@ -146,7 +145,7 @@ class BulkDelete:
             await self._delete_edges(edges, tally, deadline)
             if tally.failure is not None or clock() >= enough:
                 return len(vertices)
-            if len(edges) < UNDER_WAY:
+            if len(edges) < DELETIONS_IN_FLIGHT:
                 break
         todo = list(vertices)
         while todo and tally.failure is None and clock() < deadline:
@@ -156,8 +155,9 @@ class BulkDelete:
     async def _delete_bare(
         self, vertices: Sequence[Vertex], labels: Sequence[str], tally: _Tally, deadline: float
     ) -> list[Vertex]:
-        """Returns those that are still there. One that was changed is looked at again, for it may
-        have lost the label."""
+        """Delete vertices and return those that remain. A changed one may have lost the label, and
+        is read again.
+        """
         remaining: list[Vertex] = []
         changed: list[Digest] = []
         operations = [
@@ -177,7 +177,7 @@ class BulkDelete:
     async def _labelled(
         self, digests: Sequence[Digest], labels: Sequence[str], deadline: float
     ) -> list[Vertex]:
-        """Those that still have ``labels``, as they are now: maybe too large for one answer."""
+        """Return the current versions that still have ``labels``. This may take several queries."""
         there: list[Vertex] = []
         while digests:
             now = await self._ask(Get(cids=tuple(digests)), deadline)
@@ -188,10 +188,13 @@ class BulkDelete:
     async def _execute(
         self, operations: Sequence[Operation], tally: _Tally, deadline: float
     ) -> list[OperationResult | KotobaError]:
-        """What became of each. That one is gone, or has changed, is no failure."""
+        """Return the outcome of each operation. A missing or changed entity is not a failure."""
         outcomes: list[OperationResult | KotobaError] = []
-        for some in in_chunks(operations, UNDER_WAY):
-            works = (self._together(chunk, deadline) for chunk in in_chunks(some, AT_ONCE))
+        for some in in_chunks(operations, DELETIONS_IN_FLIGHT):
+            works = (
+                self._together(chunk, deadline)
+                for chunk in in_chunks(some, DELETIONS_PER_TRANSACTION)
+            )
             for done in await asyncio.gather(*works):
                 outcomes += done
         for outcome in outcomes:
@@ -204,7 +207,7 @@ class BulkDelete:
     async def _together(
         self, operations: Sequence[Operation], deadline: float
     ) -> Sequence[OperationResult | KotobaError]:
-        """In one transaction, or else each for itself."""
+        """Run the operations in one transaction, or individually if that fails."""
         steps = [BatchOperation(one) for one in operations]
         try:
             together = await self._writes.transaction(
@@ -227,7 +230,7 @@ class BulkDelete:
             start=tuple(vertex.digest for vertex in vertices),
             direction="both",
             return_="edges",
-            limit=UNDER_WAY,
+            limit=DELETIONS_IN_FLIGHT,
         )
         rows = (await self._ask(query, deadline)).rows
         return [row.edge for row in rows if isinstance(row, TraversedEdge)]
@@ -235,7 +238,7 @@ class BulkDelete:
     async def _count(
         self, find: FindNodes | FindEdges, at: Timestamp, deadline: float
     ) -> int | None:
-        """How many there were; half of the time is for the deletion."""
+        """Count the entities of the snapshot, in at most half of the remaining time."""
         query = (
             Count(labels=find.labels)
             if isinstance(find, FindNodes)

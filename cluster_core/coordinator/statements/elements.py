@@ -1,7 +1,7 @@
-"""The nodes and relationships of a statement, as objects.
+"""Identity map of a statement's nodes and relationships.
 
-One that only reads makes them anew each time, and they go with their rows. One that writes keeps
-one for each entity, so that a change is seen wherever that is.
+A read-only statement creates a new object each time, which is freed with its row. A writing
+statement keeps one object per entity, so that every reference sees its changes.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final
 
 from cluster_core.common.config import LimitConfig
 from cluster_core.common.types import ID_BYTES, EntityId, id_of
-from cluster_core.coordinator.statements.results import give
+from cluster_core.coordinator.statements.results import load_record
 from cluster_core.coordinator.statements.snapshot_reader import SnapshotReader
 from cluster_core.cypher.sizes import property_text_bytes
 from cluster_core.cypher.values import Element, Node, Relationship
@@ -27,11 +27,11 @@ from cluster_core.scan.scatter_gather import CHUNK, in_chunks
 __all__ = ["Elements", "identity_of", "is_new", "weight_of"]
 
 _WEIGHT_OF_WORK: Final = 8
-"""Ten values, or 4 kB of text, take about as much memory as so many elements without any."""
+"""Ten values, or 4 kB of text, take about as much memory as this many empty elements."""
 
 
 def weight_of(properties: dict[str, Value] | None) -> int:
-    """In elements without any."""
+    """Estimate the memory of ``properties``, in units of one empty element."""
     if not properties:
         return 0
     values, text = values_in(CreateNode((), properties)), property_text_bytes(properties)
@@ -39,17 +39,17 @@ def weight_of(properties: dict[str, Value] | None) -> int:
 
 
 def is_new(element: Element) -> bool:
-    """Whether it was created by a statement, and not found."""
+    """Return whether the element was created by the transaction rather than read."""
     return len(element.id) != ID_BYTES
 
 
 def identity_of(element: Element) -> bytes:
-    """What tells it from all others, faster than its own hash."""
+    """Return a unique key for the element that hashes faster than the element itself."""
     return element.id + element.source.id if type(element) is Relationship else element.id
 
 
 class Elements:
-    """See the module."""
+    """Creates and loads elements. With ``kept`` it holds them, up to ``query_held_max``."""
 
     def __init__(self, snapshot_reader: SnapshotReader, limits: LimitConfig, *, kept: bool) -> None:
         self._snapshot_reader = snapshot_reader
@@ -81,17 +81,17 @@ class Elements:
         return relationship
 
     def weigh(self, weight: int) -> None:
-        """So much more is kept. Raises TooLarge."""
+        """Account for more retained memory. Raises TooLarge."""
         self._weight += weight
         if self._weight > (most := self._limits.query_held_max):
             detail = (
-                f"a transaction that may write keeps all that it meets, up to {most} nodes and "
-                "relationships or fewer large ones; read less, or in one that only reads"
+                f"a write transaction can hold at most {most} nodes and relationships, "
+                "or fewer large ones; read less, or use a read-only transaction"
             )
             raise TooLarge.beyond("query_held_max", most, detail)
 
     def of(self, entity: Entity) -> Element:
-        """The one of which the snapshot has this record."""
+        """Return the element for a record of the snapshot."""
         element: Element
         if isinstance(entity, Vertex):
             element = self.node(id_of(entity.digest))
@@ -104,14 +104,14 @@ class Elements:
 
     def _read(self, element: Element, entity: Entity | None) -> None:
         if entity is None:
-            element.deleted = True  # it is of an earlier snapshot
+            element.deleted = True  # it comes from an earlier snapshot
             return
         if self._is_kept:
             self.weigh(weight_of(entity.properties))
-        give(element, entity)
+        load_record(element, entity)
 
     async def load(self, elements: Iterable[Element]) -> None:
-        """Read those that are unread; of a deleted one, what it was."""
+        """Load the unloaded elements. A deleted element gets its last record."""
         nodes: dict[bytes, list[Element]] = {}
         relationships: dict[bytes, list[Element]] = {}
         for number, some in enumerate(in_chunks(elements, CHUNK)):

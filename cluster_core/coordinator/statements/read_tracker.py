@@ -1,6 +1,7 @@
-"""Notes of what a writing statement reads, which become its premises (``graph/read_set.py``).
+"""Read tracking: builds the read set of a writing statement (``graph/read_set.py``).
 
-They are bounded: of what is too much to list, a sieve is noted that covers all of it.
+The read set is bounded. When there are too many individual reads, a predicate read that covers all
+of them takes their place.
 """
 
 from __future__ import annotations
@@ -28,31 +29,33 @@ from cluster_core.storage import keys
 __all__ = ["ReadTracker"]
 
 LISTED_MAX: Final = 20_000
-"""Vertices with unique keys, and as many edges, and as many lists: 4 µs each at their leaders."""
-SIEVES_MAX: Final = 16
-"""Each write is held against them, while they are held."""
-SIFTED_BY_MAX: Final = 3
-"""Labels of one sieve, and properties."""
-SIEVE_BYTES_MAX: Final = 16 << 10
-"""Of its ranges: it goes into the log of every partition."""
+"""Limit on each of vertices with unique keys, edges and adjacency lists. Validation costs 4 µs
+each.
+"""
+PREDICATES_MAX: Final = 16
+"""Limit on predicate reads. Every write is tested against them while they are locked."""
+PREDICATE_TERMS_MAX: Final = 3
+"""Limit on the labels, and on the properties, of one predicate read."""
+PREDICATE_BYTES_MAX: Final = 16 << 10
+"""Limit on the ranges of one predicate read, which enters the log of every partition."""
 
 _Shape = tuple[int, tuple[str, ...], tuple[str, ...]]
-"""Kind, labels and names of properties: sieves of one shape become one."""
+"""Kind, labels and property names. Predicate reads of the same shape are merged."""
 
 
 class ReadTracker:
-    """See the module."""
+    """Records the keys, adjacency lists and predicates that one transaction has read."""
 
     def __init__(self, partition_count: int) -> None:
         self._partition_count = partition_count
         self._entries: dict[int, dict[bytes, None]] = {VERTEX: {}, EDGE: {}}
         self._lists: dict[bytes, None] = {}
         self._list_labels: dict[str | None, None] = {}
-        """Of all lists that were read; None: one of all labels."""
-        self._sieves: dict[_Shape, dict[str, Ranges]] = {}
+        """The labels of all adjacency lists that were read. None stands for every label."""
+        self._predicates: dict[_Shape, dict[str, Ranges]] = {}
 
     def entities(self, kind: int, placed: Iterable[tuple[Name, Partition]]) -> None:
-        """They were read, or looked for there."""
+        """Record point reads, whether or not they found an entity."""
         self._enter(kind, (keys.entity(group_of(home), name) for name, home in placed))
 
     def unique_keys(self, wanted: Iterable[UniqueKey]) -> None:
@@ -62,11 +65,11 @@ class ReadTracker:
         )
 
     def _enter(self, kind: int, user_keys: Iterator[bytes]) -> None:
-        if not self._sifts_all(kind):
+        if not self._covers_all(kind):
             entries = self._entries[kind]
             entries.update(dict.fromkeys(user_keys))
             if len(entries) > LISTED_MAX:
-                self._sift_all(kind)
+                self._cover_all(kind)
 
     def edges_of(
         self, vertices: Iterable[Name], direction: Direction, labels: tuple[str, ...] | None
@@ -80,7 +83,7 @@ class ReadTracker:
         self._list(label, [keys.between(self._group(source), source, label, target)])
 
     def _list(self, label: str | None, prefixes: Iterable[bytes]) -> None:
-        if self._sifts_all(EDGE) or (EDGE, (label,), ()) in self._sieves:
+        if self._covers_all(EDGE) or (EDGE, (label,), ()) in self._predicates:
             return
         self._list_labels[label] = None
         self._lists.update(dict.fromkeys(islice(prefixes, LISTED_MAX + 1)))
@@ -88,29 +91,31 @@ class ReadTracker:
             self.widen()
 
     def widen(self) -> bool:
-        """Let sieves stand for all lists; False where there are none."""
+        """Replace all adjacency lists by predicate reads. Return False if there were none."""
         labels, self._list_labels, self._lists = self._list_labels, {}, {}
         for label in labels:
             self.search(EDGE, () if label is None else (label,), None)
         return bool(labels)
 
     def search(self, kind: int, labels: tuple[str, ...], where: Where | None) -> None:
-        """All entities that fit were looked for."""
-        if self._sifts_all(kind):
+        """Record a scan as a predicate read."""
+        if self._covers_all(kind):
             return
-        ranges = dict(islice(_ranges_of(where), SIFTED_BY_MAX))
-        known = self._sieves.setdefault((kind, labels[:SIFTED_BY_MAX], tuple(ranges)), {})
+        ranges = dict(islice(_ranges_of(where), PREDICATE_TERMS_MAX))
+        known = self._predicates.setdefault((kind, labels[:PREDICATE_TERMS_MAX], tuple(ranges)), {})
         for name, wanted in ranges.items():
             known[name] = covering([*known.get(name, ()), *wanted])
-        if len(self._sieves) > SIEVES_MAX or not (labels or ranges):
-            self._sift_all(kind)
+        if len(self._predicates) > PREDICATES_MAX or not (labels or ranges):
+            self._cover_all(kind)
 
-    def _sifts_all(self, kind: int) -> bool:
-        return (kind, (), ()) in self._sieves
+    def _covers_all(self, kind: int) -> bool:
+        return (kind, (), ()) in self._predicates
 
-    def _sift_all(self, kind: int) -> None:
-        self._sieves = {shape: one for shape, one in self._sieves.items() if shape[0] != kind}
-        self._sieves[kind, (), ()] = {}
+    def _cover_all(self, kind: int) -> None:
+        self._predicates = {
+            shape: one for shape, one in self._predicates.items() if shape[0] != kind
+        }
+        self._predicates[kind, (), ()] = {}
         self._entries[kind] = {}
         if kind == EDGE:
             self._lists, self._list_labels = {}, {}
@@ -119,19 +124,19 @@ class ReadTracker:
         return group_of(partition_of(vertex, self._partition_count))
 
     def read_set(self, since: Timestamp) -> list[tuple[Partition, ReadSet]]:
-        """Of each partition that was read; a sieve is of all."""
-        sieves = [
-            PredicateRead(kind, labels, ranges if _size_of(ranges) <= SIEVE_BYTES_MAX else {})
-            for (kind, labels, _), ranges in self._sieves.items()
+        """Return the read set of each partition. A predicate read applies to all partitions."""
+        predicates = [
+            PredicateRead(kind, labels, ranges if _size_of(ranges) <= PREDICATE_BYTES_MAX else {})
+            for (kind, labels, _), ranges in self._predicates.items()
         ]
         found: dict[Partition, ReadSet] = {}
 
         def of(partition: Partition) -> ReadSet:
             if partition not in found:
-                found[partition] = ReadSet(since, [], [], sieves)
+                found[partition] = ReadSet(since, [], [], predicates)
             return found[partition]
 
-        for partition in range(self._partition_count if sieves else 0):
+        for partition in range(self._partition_count if predicates else 0):
             of(partition)
         for user_key in (*self._entries[VERTEX], *self._entries[EDGE]):
             of(_partition_in(user_key)).entries.append(user_key)
@@ -150,8 +155,8 @@ def _size_of(ranges: dict[str, Ranges]) -> int:
 
 
 def _ranges_of(where: Where | None) -> Iterator[tuple[str, Ranges]]:
-    """The properties that ``where`` bounds, of the first few that it names."""
-    for name in list(dict.fromkeys(_names_in(where)))[: 2 * SIFTED_BY_MAX]:
+    """Yield the ranges to which ``where`` restricts the first few properties that it names."""
+    for name in list(dict.fromkeys(_names_in(where)))[: 2 * PREDICATE_TERMS_MAX]:
         ranges = bounds_of(where, name).ranges
         if ranges is not None:
             yield name, ranges

@@ -1,4 +1,4 @@
-"""The elements in the rows of an answer, and an answer as bytes: remembered, or compared."""
+"""Result rows: traversal of their elements, and encoding for idempotency records and replay."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ from cluster_core.graph.entities import Edge, Entity, Vertex
 from cluster_core.graph.values import encode_message, message_decoder
 
 __all__ = [
-    "as_remembered",
+    "decode_stored_result",
     "element_of",
     "elements_in",
-    "encode_answer",
-    "give",
-    "recalled",
+    "encode_observed",
+    "encode_stored_result",
+    "load_record",
     "stamp",
     "with_elements",
 ]
 
-REMEMBERED_BYTES_MAX: Final = 64 << 10
-"""Of an answer under an Idempotency-Key; a retry gets a larger one without its rows."""
+STORED_BYTES_MAX: Final = 64 << 10
+"""Limit on a response stored under an Idempotency-Key. A larger one is stored without its rows."""
 ROWS_MAX: Final = 1_000
-"""More are not even encoded, to see whether they fit."""
+"""A result with more rows is assumed to be too large, without being encoded."""
 
 _NESTED: Final = frozenset((list, dict, Node, Relationship, Path))
 _NODE, _RELATIONSHIP, _PATH = range(3)
-"""What stands for one of these is a map with that key, for those of Cypher have only strings."""
+"""Integer map keys that mark encoded elements. Cypher maps have only string keys."""
 
 
 def elements_in(value: Datum) -> Iterator[Element]:
-    """At any depth; some may come several times."""
+    """Yield the elements at any depth of ``value``, possibly with repeats."""
     open_ = [[value]]
     while open_:
         items = open_.pop()
@@ -57,7 +57,7 @@ def elements_in(value: Datum) -> Iterator[Element]:
 def with_elements(
     value: Datum, other: Callable[[Any], Datum], path: Callable[[Any, Any], Datum] = Path
 ) -> Datum:
-    """``value``, with what ``other`` gives in the place of each element."""
+    """Return ``value`` with each element replaced by the result of ``other``."""
     kind = type(value)
     if kind not in _NESTED:
         return value
@@ -73,7 +73,7 @@ def with_elements(
 
 
 def element_of(record: Entity) -> Element:
-    """One that belongs to no statement."""
+    """Return a detached element that belongs to no statement."""
     if isinstance(record, Vertex):
         node = Node(id_of(record.digest))
         node.read(record)
@@ -84,8 +84,8 @@ def element_of(record: Entity) -> Element:
     return relationship
 
 
-def give(element: Element, record: Entity) -> None:
-    """``record`` is of its kind."""
+def load_record(element: Element, record: Entity) -> None:
+    """Load ``record``, which must be of the same kind, into ``element``."""
     if isinstance(element, Node) and isinstance(record, Vertex):  # noqa: SIM114 (types)
         element.read(record)
     elif isinstance(element, Relationship) and isinstance(record, Edge):
@@ -93,33 +93,33 @@ def give(element: Element, record: Entity) -> None:
 
 
 def stamp(element: Element, timestamp: Timestamp) -> None:
-    """What had no time yet was committed at ``timestamp``."""
+    """Fill in the element's unknown times with the commit timestamp."""
     record = element.record
     if record is not None and not record.updated_at:
         created_at = record.created_at or timestamp
-        give(element, replace(record, created_at=created_at, updated_at=timestamp))
+        load_record(element, replace(record, created_at=created_at, updated_at=timestamp))
 
 
-class _Answer(msgspec.Struct, array_like=True, frozen=True):
+class _StoredResult(msgspec.Struct, array_like=True, frozen=True):
     columns: list[str]
     rows: Any
     effects: Effects
     bound: str | None = None
     read_at: Timestamp = 0
-    """Of a statement that wrote nothing: it happened then, and not when it was remembered."""
+    """The snapshot time of a statement that wrote nothing, which is its serialization point."""
 
 
-_decode: Final = message_decoder(_Answer)
+_decode: Final = message_decoder(_StoredResult)
 
 
-def encode_answer(result: CypherResult, read_at: Timestamp = 0) -> bytes | None:
-    """What a client can act upon; None where that is much."""
+def encode_observed(result: CypherResult, read_at: Timestamp = 0) -> bytes | None:
+    """Encode what a client can observe of ``result``. Return None if it is too large."""
     if len(result.rows) > ROWS_MAX:
         return None
     rows = with_elements(result.rows, _plain, lambda *steps: {_PATH: steps})
-    answer = _Answer(list(result.columns), rows, result.effects, result.bound, read_at)
+    answer = _StoredResult(list(result.columns), rows, result.effects, result.bound, read_at)
     encoded = encode_message(answer)
-    return encoded if len(encoded) <= REMEMBERED_BYTES_MAX else None
+    return encoded if len(encoded) <= STORED_BYTES_MAX else None
 
 
 def _plain(element: Element) -> Datum:
@@ -127,16 +127,16 @@ def _plain(element: Element) -> Datum:
     return {_NODE if type(element) is Node else _RELATIONSHIP: astuple(element.record)}
 
 
-def as_remembered(result: CypherResult, read_at: Timestamp = 0) -> bytes:
-    """All of ``result``, or else that it was done."""
-    without_rows = _Answer([], [], result.effects, "remembered", read_at)
-    return encode_answer(result, read_at) or encode_message(without_rows)
+def encode_stored_result(result: CypherResult, read_at: Timestamp = 0) -> bytes:
+    """Encode ``result`` for an idempotency record, without its rows if they are too large."""
+    without_rows = _StoredResult([], [], result.effects, "remembered", read_at)
+    return encode_observed(result, read_at) or encode_message(without_rows)
 
 
-def recalled(answer: bytes, timestamp: Timestamp) -> CypherResult:
-    """The result that was remembered at ``timestamp``."""
+def decode_stored_result(answer: bytes, timestamp: Timestamp) -> CypherResult:
+    """Decode the result of an idempotency record that was committed at ``timestamp``."""
     found = _decode(answer)
-    rows = _revived(found.rows)
+    rows = _decode_value(found.rows)
     for element in elements_in(rows):
         stamp(element, timestamp)
     return CypherResult(
@@ -149,9 +149,9 @@ def recalled(answer: bytes, timestamp: Timestamp) -> CypherResult:
     )
 
 
-def _revived(value: Any) -> Datum:
+def _decode_value(value: Any) -> Datum:
     if type(value) is list:
-        return list(map(_revived, value))
+        return list(map(_decode_value, value))
     if type(value) is not dict:
         return value
     if _NODE in value:
@@ -160,5 +160,5 @@ def _revived(value: Any) -> Datum:
     if _RELATIONSHIP in value:
         return element_of(Edge(*value[_RELATIONSHIP]))
     if _PATH in value:
-        return Path(*_revived(value[_PATH]))
-    return {key: _revived(item) for key, item in value.items()}
+        return Path(*_decode_value(value[_PATH]))
+    return {key: _decode_value(item) for key, item in value.items()}

@@ -1,4 +1,4 @@
-"""A run of a statement with one store, its commit, and the next run where that came to nothing."""
+"""Optimistic retry loop: runs a statement, commits it, and runs it again after a conflict."""
 
 from __future__ import annotations
 
@@ -12,7 +12,12 @@ from msgspec.structs import replace
 
 from cluster_core.common.hlc import wall_of
 from cluster_core.coordinator.statements.context import StatementContext
-from cluster_core.coordinator.statements.results import as_remembered, elements_in, recalled, stamp
+from cluster_core.coordinator.statements.results import (
+    decode_stored_result,
+    elements_in,
+    encode_stored_result,
+    stamp,
+)
 from cluster_core.coordinator.statements.store import SnapshotStore
 from cluster_core.coordinator.write.delivery import unknown
 from cluster_core.cypher.engine import prepare
@@ -42,9 +47,9 @@ __all__ = [
     "RetryLoop",
     "Statement",
     "committed",
+    "conflict",
     "in_time",
-    "lost",
-    "prepared_of",
+    "prepare_statement",
     "run_once",
     "writable",
 ]
@@ -53,13 +58,13 @@ T = TypeVar("T")
 U = TypeVar("U")
 
 PAUSE_S: Final = 0.002
-"""After the first run that lost, at most; twice as long after each further one."""
+"""The longest backoff after the first conflict. It doubles with each further conflict."""
 PAUSE_S_MAX: Final = 0.05
-"""Who pauses much longer than a run takes leaves the field to those who have just come."""
+"""A backoff much longer than an attempt would let newly arrived statements starve this one."""
 
 
 class Statement(NamedTuple):
-    """All that a run needs beside a store."""
+    """A prepared statement with its parameters."""
 
     text: str
     program: Program
@@ -74,22 +79,22 @@ async def in_time(deadline: float) -> AsyncIterator[None]:
         async with asyncio.timeout_at(deadline):
             yield
     except TimeoutError:
-        detail = "the statement's timeout_ms was over before it had run to its end"
+        detail = "the statement did not finish within its timeout_ms"
         raise OutcomeUnknown(detail, bound="timeout_ms") from None
 
 
-def lost() -> Conflict:
-    return Conflict("others changed what was read before it could be committed; try again")
+def conflict() -> Conflict:
+    return Conflict("a concurrent transaction changed data that this one had read; try again")
 
 
-async def prepared_of(
+async def prepare_statement(
     context: StatementContext,
     text: str,
     parameters: Mapping[str, Datum] | None,
     *,
     integer_ids: bool,
 ) -> Statement:
-    """Raises what is wrong with ``text``."""
+    """Parse and bind ``text``. Errors carry their position in it."""
     try:
         program = await prepare(text, context.limits)
     except CypherError as error:
@@ -101,13 +106,15 @@ async def prepared_of(
 async def run_once(
     context: StatementContext, statement: Statement, store: SnapshotStore
 ) -> CypherResult:
-    """Its answer, should it be committed; with the time of its snapshot."""
+    """Run the statement without committing. The result has the timestamp of its snapshot."""
     begin_s = context.reads.steady_s()
-    world = FunctionContext(
+    functions = FunctionContext(
         statement.now_ms, context.random, store.digest_of, statement.integer_ids
     )
     try:
-        table = await statement.program.run(store, statement.parameters, world, context.governor)
+        table = await statement.program.run(
+            store, statement.parameters, functions, context.governor
+        )
         effects = await store.finish()
         rows = await store.presented(table.rows)
     except CypherError as error:
@@ -128,15 +135,15 @@ async def run_once(
 
 
 class RetryLoop:
-    """Those of one transaction, until ``deadline``."""
+    """The attempts of one transaction, with backoff, until ``deadline``."""
 
     def __init__(self, context: StatementContext, deadline: float) -> None:
         self._context = context
         self.deadline = deadline
         self._pause_s = PAUSE_S
-        self._has_lost = False
-        self._is_unsure = False
-        """A commit under an Idempotency-Key went unanswered, and may still happen."""
+        self._had_conflict = False
+        self._is_in_doubt = False
+        """True if a commit under an Idempotency-Key got no response and may still take effect."""
 
     async def until_done(
         self,
@@ -146,9 +153,12 @@ class RetryLoop:
         *,
         is_present: bool = True,
     ) -> U:
-        """Do ``work`` with a new store and then its ``end``, which gets the operations to commit,
-        again until that counts. Nothing is told of a snapshot that does not stand; a commit needs
-        none that does, for its premises are compared with the present."""
+        """Run ``work`` on a new store and pass its operations to ``end``, until an attempt
+        succeeds.
+
+        No result or error is returned from an unconfirmed snapshot. A commit needs no confirmation,
+        because its read set is validated against the current state.
+        """
         try:
             while True:
                 store = make_store()
@@ -160,11 +170,13 @@ class RetryLoop:
                 except (Outdated, NameTaken):
                     await self.pause()
         except RetryError as error:
-            raise self.as_told(error) from None
+            raise self.client_error(error) from None
 
-    def as_told(self, error: RetryError) -> KotobaError:
-        """That the last try was not executed says nothing of one that went unanswered."""
-        return unknown() if self._is_unsure else error
+    def client_error(self, error: RetryError) -> KotobaError:
+        """Return the error for the client, which is OutcomeUnknown if an earlier attempt is in
+        doubt.
+        """
+        return unknown() if self._is_in_doubt else error
 
     async def _try(
         self, store: SnapshotStore, work: Callable[[SnapshotStore], Awaitable[T]], is_present: bool
@@ -173,20 +185,20 @@ class RetryLoop:
         try:
             async with in_time(self.deadline):
                 outcome = await work(store)
-                operations = await store.naming.operations()
+                operations = await store.cids.operations()
         except ReadAgain as again:
             self._context.clock.merge(again.timestamp)
         except (NoLeader, HistoryCollected) as error:
-            # A replica has moved, or the run took longer than history is kept.
+            # A replica has moved, or the snapshot has fallen below the GC threshold.
             is_final = isinstance(error, HistoryCollected) and not is_present
             if is_final or not self._context.router.may_try_again(self.deadline):
                 raise
             await asyncio.sleep(RETRY_DELAY_S)
         except OutcomeUnknown as error:
-            if self._has_lost:
-                raise lost() from None
-            # A schema command, which takes effect as it runs, has a store without notes.
-            if store.snapshot_reader.notes is None or self._is_unsure:
+            if self._had_conflict:
+                raise conflict() from None
+            # A schema command takes effect as it runs. Its store has no read tracker.
+            if store.snapshot_reader.read_tracker is None or self._is_in_doubt:
                 raise
             raise StatementTimedOut(error.detail, **error.extra) from None
         except KotobaError:
@@ -198,12 +210,12 @@ class RetryLoop:
         return None
 
     async def pause(self) -> None:
-        """After a run that lost. Raises Conflict where there is no time for another."""
-        self._has_lost = True
+        """Back off after a conflict. Raises Conflict if there is no time for another attempt."""
+        self._had_conflict = True
         await asyncio.sleep(self._context.random.uniform(0, self._pause_s))
         self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
         if not self._context.router.may_try_again(self.deadline):
-            raise lost()
+            raise conflict()
 
     async def commit(
         self,
@@ -211,43 +223,49 @@ class RetryLoop:
         operations: list[PlacedOperation],
         keyed: TransactionItem | None = None,
     ) -> TransactionResult:
-        """``keyed`` names the home, and has the answer to remember there. Raises Outdated."""
+        """Commit ``operations``. ``keyed`` gives the home partition and the response to store
+        there. Raises Outdated.
+        """
         item = keyed or TransactionItem(operations[0].partition, operations, answer=b"")
-        notes = store.snapshot_reader.notes
-        assert notes is not None
+        read_tracker = store.snapshot_reader.read_tracker
+        assert read_tracker is not None
         while True:
-            read_set = notes.read_set(store.snapshot_reader.timestamp) if operations else []
+            read_set = read_tracker.read_set(store.snapshot_reader.timestamp) if operations else []
             item = replace(item, operations=operations, read_set=read_set)
             try:
                 return await self._context.writes.statement(item, self.deadline)
             except RequestError as error:
-                self._is_unsure |= error.extra.pop("unsure", False)
-                error.extra.pop("index", None)  # of an operation that no client has seen
-                if not (error.extra.get("wide") and notes.widen()):
+                self._is_in_doubt |= error.extra.pop("unsure", False)
+                error.extra.pop("index", None)  # refers to an operation that the client never saw
+                if not (error.extra.get("wide") and read_tracker.widen()):
                     raise
 
 
 def writable(context: StatementContext, partition: int | None = None) -> SnapshotStore:
     return SnapshotStore(
-        context, context.snapshot_reader(noting=True), cache(partial(context.origin, partition))
+        context,
+        context.snapshot_reader(track_reads=True),
+        cache(partial(context.origin, partition)),
     )
 
 
 async def committed(
-    tries: RetryLoop,
+    attempts: RetryLoop,
     keyed: TransactionItem | None,
     store: SnapshotStore,
     result: CypherResult,
     operations: list[PlacedOperation],
 ) -> CypherResult:
-    """``result`` once it counts, or what was answered before under the same key."""
+    """Commit and return ``result``, or the response stored earlier under the same key."""
     if keyed is not None:
-        keyed = replace(keyed, answer=as_remembered(result, 0 if operations else result.timestamp))
+        keyed = replace(
+            keyed, answer=encode_stored_result(result, 0 if operations else result.timestamp)
+        )
     elif not operations:
         return result
-    done = await tries.commit(store, operations, keyed)
+    done = await attempts.commit(store, operations, keyed)
     if isinstance(done, StoredResponse):
-        return recalled(done.answer, done.timestamp)
+        return decode_stored_result(done.answer, done.timestamp)
     if not operations:
         return result
     for number, some in enumerate(in_chunks(elements_in(result.rows), CHUNK)):

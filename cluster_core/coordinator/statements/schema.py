@@ -1,4 +1,4 @@
-"""Indexes and constraints as Cypher knows them: by name, and a constraint holds once it is made."""
+"""Schema commands: named indexes and constraints. Creating a constraint waits until it holds."""
 
 from __future__ import annotations
 
@@ -20,26 +20,26 @@ from cluster_core.graph.values import invalid
 __all__ = ["Schema"]
 
 NAME_MAX: Final = 256
-"""Characters of a name: the log of every partition has it."""
-LOOK_EVERY_S: Final = 0.05
-LAST_LOOK_MS: Final = 250
-"""So long before its time is over, who waits for a constraint says how far it is."""
+"""The longest name, in characters. It enters the log of every partition."""
+POLL_INTERVAL_S: Final = 0.05
+LAST_POLL_MS: Final = 250
+"""A wait for a constraint ends this long before its deadline, to report the build's progress."""
 
 
 class Schema:
-    """See the module."""
+    """Adapts the cluster's index table to Cypher's view of indexes."""
 
     def __init__(self, table: IndexTable) -> None:
         self._table = table
 
     def ready(self) -> list[Index]:
-        """As this node knows them."""
-        return [_told(one) for one in self._table.known() if one.state is IndexState.READY]
+        """Return the ready indexes known to this server."""
+        return [_as_index(one) for one in self._table.known() if one.state is IndexState.READY]
 
     async def declared(self, deadline: float) -> list[Index]:
         found = await self._table.declared(deadline)
         alive = [(one, status) for one, status in found if one.state < IndexState.DROPPING]
-        return [_told(one)._replace(state=status.state) for one, status in alive]
+        return [_as_index(one)._replace(state=status.state) for one, status in alive]
 
     async def create(self, index: Index, deadline: float) -> Index | None:
         """Implements ``Store.create_index``."""
@@ -59,21 +59,21 @@ class Schema:
             first, second = map(cid_text, twins[0])
             cause = f"nodes {first} and {second} have the same {' and '.join(status.properties)}"
             raise SchemaError("ConstraintCreationFailed", f"Unable to create Constraint: {cause}")
-        return None if existing is None else _told(existing)
+        return None if existing is None else _as_index(existing)
 
     async def _built(self, status: IndexStatus, deadline: float) -> IndexStatus:
         while status.state == "building":
-            if left_ms(deadline) < LAST_LOOK_MS:
+            if left_ms(deadline) < LAST_POLL_MS:
                 done = f"{status.partitions_done} of {status.partition_count} partitions are done"
                 raise OutcomeUnknown(f"the constraint is declared, and still being built: {done}")
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             same = [
                 one
                 for one in await self._table.statuses(deadline)
                 if (one.label, one.properties) == (status.label, status.properties)
             ]
             if not same:
-                break  # it was dropped meanwhile
+                break  # it was dropped in the meantime
             status = same[-1]
         return status
 
@@ -84,7 +84,7 @@ class Schema:
         return False
 
 
-def _told(definition: IndexDefinition) -> Index:
+def _as_index(definition: IndexDefinition) -> Index:
     names, unique = definition.unique or (definition.property,), bool(definition.unique)
     index = Index(
         definition.label,

@@ -1,7 +1,7 @@
-"""What a statement sees of the cluster: one snapshot, as records and ids, never cut short.
+"""Snapshot reads for a statement: complete results from one cluster-wide MVCC snapshot.
 
-The snapshot is taken when it is first needed, so who only creates takes none. Where the statement
-writes, all that is asked for here is noted, whether it is found or not.
+The snapshot is taken on first use, so a statement that only creates takes none. In a writing
+statement every read enters the read set, whether or not it finds anything.
 """
 
 from __future__ import annotations
@@ -49,23 +49,25 @@ __all__ = ["KINDS", "SnapshotReader", "Take"]
 R = TypeVar("R")
 
 Take = Callable[[float], Awaitable[tuple[Snapshot, ServedConsistency]]]
-"""Gives a snapshot, until a deadline."""
+"""Takes a snapshot before a deadline."""
 
 KINDS: Final = {"nodes": VERTEX, "edges": EDGE}
 
 PAGE_MAX: Final = 2_000
-"""Entities of a scan at a time: they are sorted in one turn."""
+"""Entities per page of a scan. A page is sorted without yielding to the event loop."""
 RANGES_AT_ONCE: Final = 32
 """Concurrent range scans of a lookup by integer ids."""
-LOADED_ANSWERS: Final = 8
-"""Records that are asked for together may take as much as so many answers."""
+LOAD_SIZE_FACTOR: Final = 8
+"""Records that are loaded together may take this many times ``query_bytes_max``."""
 _MEASURED_BYTES_MIN: Final = 512
 """The strings of a smaller record are not measured: that would slow down ordinary reads."""
 
 
-class _Steadfast(ScatterGather):
-    """Stays with its snapshot where a transaction turns out to be committed above it: no leader
-    had acknowledged that one when it confirmed the snapshot."""
+class _FixedSnapshotGather(ScatterGather):
+    """Scatter-gather that keeps its snapshot when an intent turns out to be committed above it.
+
+    This is safe because no leader had acknowledged that transaction when it confirmed the snapshot.
+    """
 
     async def ask(
         self, node: NodeId, task: Task, kind: type[R], bytes_left: int = 0, scanned_max: int = 0
@@ -74,12 +76,15 @@ class _Steadfast(ScatterGather):
             try:
                 return await super().ask(node, task, kind, bytes_left, scanned_max)
             except ReadAgain:
-                continue  # it is decided now, and passed over
+                continue  # the intent is resolved now, and will be skipped
 
 
 class SnapshotReader:
-    """See the module. ``lasting``: what is read is told before all is read, so nothing can begin
-    again; the snapshot is verified before its first use."""
+    """Reads records and ids from one snapshot.
+
+    With ``lasting`` the snapshot is confirmed before its first use. That is needed when results
+    reach the client before all reads are done, so that the reads cannot restart.
+    """
 
     def __init__(
         self,
@@ -88,15 +93,15 @@ class SnapshotReader:
         limits: LimitConfig,
         take: Take,
         *,
-        noting: bool,
+        track_reads: bool,
         lasting: bool = False,
     ) -> None:
-        self.notes: Final = ReadTracker(reads.partition_count) if noting else None
+        self.read_tracker: Final = ReadTracker(reads.partition_count) if track_reads else None
         self.snapshot: Snapshot | None = None
         self.consistency: ServedConsistency = "strong"
         self.deadline = 0.0
         self.loaded_bytes = 0
-        """Of all records that were asked for by their names."""
+        """The total size of the records that were loaded by id."""
         self._reads = reads
         self._indexes = indexes
         self._limits = limits
@@ -106,12 +111,12 @@ class SnapshotReader:
         self._gather: ScatterGather | None = None
 
     def begin(self, deadline: float) -> None:
-        """Another statement reads, with budgets of its own."""
+        """Start the next statement, with its own deadline and budgets."""
         self.deadline, self._gather = deadline, None
 
     @property
     def timestamp(self) -> Timestamp:
-        """0 while nothing was read."""
+        """The snapshot's timestamp, or 0 before the first read."""
         return 0 if self.snapshot is None else self.snapshot.point.timestamp
 
     @property
@@ -119,7 +124,7 @@ class SnapshotReader:
         return 0 if self._gather is None else self._gather.scanned
 
     async def stands(self) -> bool:
-        """Whether what was read may be told."""
+        """Confirm the snapshot, so that what was read from it may be returned."""
         return self.snapshot is None or await self._reads.stands(self.snapshot, self.deadline)
 
     async def _reading(self) -> ScatterGather:
@@ -129,7 +134,7 @@ class SnapshotReader:
                     snapshot, self.consistency = await self._take(self.deadline)
                     if not self._lasting or await self._reads.stands(snapshot, self.deadline):
                         self.snapshot = snapshot
-            kind = _Steadfast if self._lasting else ScatterGather
+            kind = _FixedSnapshotGather if self._lasting else ScatterGather
             gather = kind(self._reads, self.snapshot.point, self._limits, self.deadline)
             self._gather = self._gather or gather
         self._require_whole(self._gather)
@@ -138,15 +143,15 @@ class SnapshotReader:
     def _require_whole(self, gather: ScatterGather, bound: str | None = None) -> None:
         if gather.exhausted or "scanned" in (bound, gather.bound):
             most = self._limits.query_scanned_max
-            detail = f"a statement may look at {most} stored entries; narrow it, or add an index"
+            detail = f"a statement may scan {most} stored entries; narrow it, or add an index"
             raise TooLarge.beyond("query_scanned_max", most, detail)
 
-    # Searches.
+    # Scans.
 
     async def pages(
         self, search: Search, first: int, order: OrderBy | None = None
     ) -> AsyncIterator[list[Entity]]:
-        """Some may be empty."""
+        """Yield the pages of a scan. Some may be empty."""
         gather = await self._searching(search)
         order_by = () if order is None else (order,)
         limit, cursor = max(1, min(first, PAGE_MAX)), None
@@ -187,12 +192,12 @@ class SnapshotReader:
         return cast("list[CountRow]", answer.rows)
 
     async def _searching(self, search: Search) -> ScatterGather:
-        if self.notes is not None:
-            self.notes.search(KINDS[search.of], search.labels, search.where)
+        if self.read_tracker is not None:
+            self.read_tracker.search(KINDS[search.of], search.labels, search.where)
         return await self._reading()
 
     async def indexes_on(self, labels: Sequence[str]) -> list[IndexDefinition]:
-        """Those that serve the snapshot."""
+        """Return the indexes on ``labels`` that were ready at the snapshot."""
         timestamp = (await self._reading()).point.timestamp
         return [
             one
@@ -201,12 +206,12 @@ class SnapshotReader:
         ]
 
     async def owners(self, index: IndexDefinition, wanted: list[list[Value]]) -> list[Vertex]:
-        """The vertices that have some of these values in a unique index."""
+        """Return the vertices that have one of these values in a unique index."""
         gather = await self._reading()
         found = (unique_key(index.id, values) for values in wanted)
         sought = list(dict.fromkeys(key for key in found if key is not None))
-        if self.notes is not None:
-            self.notes.unique_keys(sought)
+        if self.read_tracker is not None:
+            self.read_tracker.unique_keys(sought)
         owners = [one for one in await gather.owners(sought) if one is not None]
         vertices = await self.entities(VERTEX, owners, owners)
         return [one for one in vertices if isinstance(one, Vertex)]
@@ -220,16 +225,18 @@ class SnapshotReader:
     async def entities(
         self, kind: int, names: Sequence[Name], sources: Sequence[Name]
     ) -> list[Entity | None]:
-        """Each lives with its one of ``sources``: a vertex with itself."""
+        """Load entities by id. Each is in the partition of its source; a vertex is its own
+        source.
+        """
         if not names:
             return []
         gather = await self._reading()
         found: list[Entity | None] = []
-        most, before = LOADED_ANSWERS * self._limits.query_bytes_max, self.loaded_bytes
+        most, before = LOAD_SIZE_FACTOR * self._limits.query_bytes_max, self.loaded_bytes
         while (at := len(found)) < len(names):
             some, places = names[at : at + CHUNK], gather.homes(sources[at : at + CHUNK])
-            if self.notes is not None:
-                self.notes.entities(kind, zip(some, places, strict=True))
+            if self.read_tracker is not None:
+                self.read_tracker.entities(kind, zip(some, places, strict=True))
             records = await gather.records(some, kind=kind, partitions=places)
             decoded = await _decoded(records)
             self.loaded_bytes += sum(map(_loaded_bytes, records, decoded))
@@ -240,7 +247,7 @@ class SnapshotReader:
         return found
 
     async def edges(self, digests: Sequence[Digest]) -> list[Entity | None]:
-        """Nothing tells where an edge lives, so all partitions are asked."""
+        """Load edges by CID. A CID does not reveal an edge's partition, so all are queried."""
         gather = await self._reading()
         records: list[Stored | None] = []
         for digest in digests:
@@ -249,10 +256,10 @@ class SnapshotReader:
             stored = None if located is None else located.version
             is_it = stored is not None and _is_edge(stored, digest)
             records.append(stored if is_it else None)
-            if self.notes is not None:
+            if self.read_tracker is not None:
                 everywhere = range(self._reads.partition_count)
                 places = [located.partition] if located and is_it else everywhere
-                self.notes.entities(EDGE, ((digest, place) for place in places))
+                self.read_tracker.entities(EDGE, ((digest, place) for place in places))
         return await _decoded(records)
 
     async def by_integer_id(self, kind: int, ids: Sequence[int]) -> dict[int, list[Entity]]:
@@ -264,7 +271,7 @@ class SnapshotReader:
         ranges = (
             (number, home) for number in found for home in candidate_partitions(number, count)
         )
-        most, size = LOADED_ANSWERS * self._limits.query_bytes_max, 0
+        most, size = LOAD_SIZE_FACTOR * self._limits.query_bytes_max, 0
         for some in in_chunks(ranges, RANGES_AT_ONCE):
             scanned = await together(
                 [
@@ -280,10 +287,10 @@ class SnapshotReader:
             for (number, home), records in zip(some, scanned, strict=True):
                 entities = [it for it in await decode_rows(records) if integer_id_of(it) == number]
                 found[number] += entities
-                if self.notes is not None:
-                    self.notes.entities(kind, ((one.digest, home) for one in entities))
-        if self.notes is not None and not all(found.values()):
-            self.notes.search(kind, (), None)  # a read set cannot hold a range of ids
+                if self.read_tracker is not None:
+                    self.read_tracker.entities(kind, ((one.digest, home) for one in entities))
+        if self.read_tracker is not None and not all(found.values()):
+            self.read_tracker.search(kind, (), None)  # a read set cannot hold a range of ids
         return found
 
     # Edges.
@@ -292,9 +299,9 @@ class SnapshotReader:
         self, vertices: list[EntityId], hop: Hop, first: int
     ) -> AsyncIterator[Links]:
         gather = await self._reading()
-        if self.notes is not None:
+        if self.read_tracker is not None:
             for some in in_chunks(vertices, CHUNK):
-                self.notes.edges_of(some, hop.direction, hop.labels)
+                self.read_tracker.edges_of(some, hop.direction, hop.labels)
                 await gather.spend(len(some))
         pieces: list[Entries] = []
         expansion = Expansion(gather, vertices, hop, pieces.append, max(1, first))
@@ -315,10 +322,12 @@ class SnapshotReader:
                 )
 
     async def between(self, source: EntityId, label: str, target: EntityId) -> list[EntityId]:
-        """Entries are in the order of their far ends, so the reading begins at ``target``."""
+        """Return the edges between two vertices. Adjacency entries are sorted by far end, so the
+        scan starts at ``target``.
+        """
         gather = await self._reading()
-        if self.notes is not None:
-            self.notes.edges_between(source, label, target)
+        if self.read_tracker is not None:
+            self.read_tracker.edges_between(source, label, target)
         node, hop = gather.node_of(gather.home(source)), Hop(direction="out", labels=(label,))
         after = keys.OUT + label.encode() + b"\0" + target + bytes(ID_BYTES)
         found: list[EntityId] = []
@@ -334,7 +343,7 @@ class SnapshotReader:
 
 
 def _is_edge(stored: Stored, digest: Digest) -> bool:
-    """Not a later version with this CID, nor a deletion."""
+    """Return whether ``stored`` is a live edge whose own CID, not a version's, is ``digest``."""
     record = stored.record
     return bool(record) and (record_kind(record), record_entity(stored.id, record)) == (
         EDGE,
@@ -351,7 +360,7 @@ def _loaded_bytes(stored: Stored | None, entity: Entity | None) -> int:
 
 
 async def _decoded(records: list[Stored | None]) -> list[Entity | None]:
-    """A few take no turn of the loop."""
+    """Decode records, yielding to the event loop only between chunks."""
     found: list[Entity | None] = []
     for some in in_chunks(records, PAUSE_AFTER):
         if found:

@@ -1,11 +1,12 @@
-"""The way of a statement at the node that was asked.
+"""Execution of auto-commit Cypher statements on the coordinating server.
 
-One that reads runs on one snapshot. One that writes does so as well, and is committed as one
-transaction if its premises still hold; else it runs again, until its time is over.
+A statement runs on one snapshot. If it writes, it commits as one transaction provided that its read
+set is still valid. Otherwise it is retried until its deadline.
 
-Under an Idempotency-Key each run may come to other operations. So the key alone names the home of
-the transaction, where its answer is remembered with the commit; also that of a run that changed
-nothing or was refused, for an earlier one may be on its way still. The first to get there counts.
+Attempts under one Idempotency-Key may produce different operations. The key alone therefore
+determines the transaction's home partition, where the response is stored with the commit. The
+response of an attempt that changed nothing or failed is stored too, because an earlier attempt may
+still be in flight. The first to arrive wins.
 """
 
 from __future__ import annotations
@@ -21,12 +22,12 @@ from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.admission import Admission
 from cluster_core.coordinator.statements.batches import Batches
 from cluster_core.coordinator.statements.context import StatementContext
-from cluster_core.coordinator.statements.results import as_remembered, recalled
+from cluster_core.coordinator.statements.results import decode_stored_result, encode_stored_result
 from cluster_core.coordinator.statements.retry import (
     RetryLoop,
     Statement,
     committed,
-    prepared_of,
+    prepare_statement,
     run_once,
     writable,
 )
@@ -51,7 +52,7 @@ __all__ = ["Statements"]
 
 
 class Statements:
-    """See the module."""
+    """The entry point for Cypher: prepares and runs statements, and begins transactions."""
 
     def __init__(self, context: StatementContext) -> None:
         self._context = context
@@ -60,7 +61,7 @@ class Statements:
     async def prepare(
         self, text: str, parameters: Mapping[str, Datum] | None, *, integer_ids: bool = False
     ) -> Statement:
-        return await prepared_of(self._context, text, parameters, integer_ids=integer_ids)
+        return await prepare_statement(self._context, text, parameters, integer_ids=integer_ids)
 
     def begin(
         self,
@@ -112,7 +113,9 @@ class Statements:
 
         def make_store() -> SnapshotStore:
             return SnapshotStore(
-                context, context.snapshot_reader(freshness, as_of, noting=False), context.origin
+                context,
+                context.snapshot_reader(freshness, as_of, track_reads=False),
+                context.origin,
             )
 
         async def end(_store: SnapshotStore, result: CypherResult, _none: object) -> CypherResult:
@@ -126,29 +129,29 @@ class Statements:
     # Writing.
 
     async def _write(
-        self, statement: Statement, keyed: TransactionItem | None, tries: RetryLoop
+        self, statement: Statement, keyed: TransactionItem | None, attempts: RetryLoop
     ) -> CypherResult:
         if statement.program.in_transactions:
-            return await Batches(self._context, tries.deadline).run(statement)
+            return await Batches(self._context, attempts.deadline).run(statement)
         make_store = partial(writable, self._context, None if keyed is None else keyed.partition)
         work = partial(run_once, self._context, statement)
-        return await tries.until_done(make_store, work, partial(committed, tries, keyed))
+        return await attempts.until_done(make_store, work, partial(committed, attempts, keyed))
 
     async def _write_once(
-        self, statement: Statement, key: str, principal: str, tries: RetryLoop
+        self, statement: Statement, key: str, principal: str, attempts: RetryLoop
     ) -> CypherResult:
         keyed = self._keyed(statement, key, principal)
         try:
             if statement.program.in_transactions:
                 ending = self._keyed(statement, f"{key}\0end", principal)
-                return await self._write_batches_once(statement, keyed, ending, tries)
+                return await self._write_batches_once(statement, keyed, ending, attempts)
             return await self._or_refuse(
-                self._write(statement, keyed, tries), keyed, tries.deadline
+                self._write(statement, keyed, attempts), keyed, attempts.deadline
             )
         except RefusedBefore as before:
             raise before.refusal from None
         except RetryError as error:
-            raise tries.as_told(error) from None
+            raise attempts.client_error(error) from None
 
     def _keyed(self, statement: Statement, key: str, principal: str) -> TransactionItem:
         asked = encode_message(["statement", statement.text, dict(statement.parameters)])
@@ -158,7 +161,9 @@ class Statements:
     async def _or_refuse(
         self, writing: Awaitable[CypherResult], keyed: TransactionItem, deadline: float
     ) -> CypherResult:
-        """A refusal is remembered, unless an earlier try has got another answer."""
+        """Await ``writing``. Store its error under the key, unless an earlier attempt's response is
+        there.
+        """
         try:
             return await writing
         except (RefusedBefore, IdempotencyKeyReused):
@@ -168,33 +173,38 @@ class Statements:
             earlier = await self._context.writes.statement(refusal, deadline)
             if not isinstance(earlier, StoredResponse):
                 raise
-            return recalled(earlier.answer, earlier.timestamp)
+            return decode_stored_result(earlier.answer, earlier.timestamp)
 
     async def _write_batches_once(
         self,
         statement: Statement,
         keyed: TransactionItem,
         ending: TransactionItem,
-        tries: RetryLoop,
+        attempts: RetryLoop,
     ) -> CypherResult:
-        """Several commits cannot be remembered with one. So it is remembered who has begun, and
-        nobody else does; and under another name how it ended."""
+        """Run a batched statement at most once under a key.
+
+        Its commits cannot share one idempotency record. One record therefore claims the key for
+        this attempt, and a second one stores the outcome.
+        """
         deliver, mark = self._context.writes.statement, self._context.random.randbytes(16)
-        deadline = tries.deadline
+        deadline = attempts.deadline
         begun = await deliver(replace(keyed, answer=mark), deadline)
         if isinstance(begun, StoredResponse) and begun.answer != mark:
             ended = await deliver(replace(ending, asks=True), deadline)
             if not isinstance(ended, StoredResponse):
-                raise OutcomeUnknown("it was begun under this Idempotency-Key, and has not ended")
-            return recalled(ended.answer, ended.timestamp)
+                raise OutcomeUnknown(
+                    "a statement with this Idempotency-Key has started and not finished"
+                )
+            return decode_stored_result(ended.answer, ended.timestamp)
         try:
-            result = await self._or_refuse(self._write(statement, None, tries), ending, deadline)
+            result = await self._or_refuse(self._write(statement, None, attempts), ending, deadline)
         except RetryError as error:
             raise OutcomeUnknown(f"{error.detail}; it runs only once under a key") from None
         try:
-            await deliver(replace(ending, answer=as_remembered(result)), deadline)
+            await deliver(replace(ending, answer=encode_stored_result(result)), deadline)
         except KotobaError:
-            return result  # it is done all the same
+            return result  # the statement has committed regardless
         return result
 
 
@@ -204,6 +214,6 @@ def _require_present(freshness: Freshness, as_of: Timestamp | None) -> None:
         "as_of": as_of is not None,
         "max_staleness_ms": freshness.max_staleness_ms is not None,
     }
-    why = "is for statements that only read"
+    why = "applies only to read-only statements"
     if any(given.values()):
         raise invalid([{"where": name, "why": why} for name, is_given in given.items() if is_given])

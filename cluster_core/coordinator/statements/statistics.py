@@ -1,9 +1,9 @@
-"""What the optimizer knows of the data, at no cost to any write.
+"""Planner statistics by sampling, at no cost to writes.
 
-Ids are hashes, so the first entries of a label in a partition are a fair sample of it, and how far
-the last of them is along all ids tells how many there are (Bar-Yossef et al., Counting Distinct
-Elements in a Data Stream, 2002). Sixteen of each of 64 partitions are right within some percent.
-A node samples its own replicas when a statement asks, and believes that for a while.
+Ids are hashes, so the first entries of a label in a partition are a uniform sample, and the
+position of the last one in the id space estimates their number (Bar-Yossef et al., Counting
+Distinct Elements in a Data Stream, 2002). Sixteen entries from each of 64 partitions are accurate
+to a few percent. A server samples its own replicas on demand and caches the result briefly.
 """
 
 from __future__ import annotations
@@ -29,19 +29,21 @@ __all__ = ["Sample", "Sampler"]
 PER_PARTITION: Final = 16
 RECORDS_MAX: Final = 200
 RECORD_BYTES_MAX: Final = 128 << 10
-"""Of all records of one sample."""
+"""Limit on the total size of the records of one sample."""
 SAMPLES_MAX: Final = 256
-"""That are kept; a statement may ask for a quarter of them."""
+"""Limit on cached samples. One statement may use a quarter of them."""
 PARTITIONS_PER_TURN: Final = 16
 
-BELIEVED_S: Final = (1.0, 30.0)
-"""At least and at most: a second for each hundred entities, since few are soon twice as many."""
+SAMPLE_TTL_S: Final = (1.0, 30.0)
+"""Bounds on a sample's lifetime: one second per hundred entities, as small counts change
+quickly.
+"""
 
 _IDS: Final = 1 << 8 * ID_BYTES
 
 
 class Sample:
-    """A ``cypher.store.Population``: about so many, and the properties of some."""
+    """A ``cypher.store.Population``: an estimated count, and the properties of sampled entities."""
 
     def __init__(self, count: float, drawn: list[dict[str, Value]]) -> None:
         self.count: Final = count
@@ -55,7 +57,7 @@ class Sample:
         return self.count * (hits or 0.5) / len(self._drawn)
 
     def per_value(self, name: str) -> float:
-        """By how often two of the sample have the same."""
+        """Estimate the entities per value of a property, from the equal pairs in the sample."""
         if name not in self._per_value:
             values = Counter(order_key(one[name]) for one in self._drawn if name in one)
             if not values:
@@ -70,17 +72,17 @@ _UNKNOWN: Final = Sample(1_000.0, [])
 
 
 class Sampler:
-    """See the module."""
+    """Samples the local replicas and caches the samples."""
 
     def __init__(self, host: ReplicationHost, engine: Engine, partition_count: int) -> None:
         self._host = host
         self._engine = engine
         self._partition_count = partition_count
         self._known: dict[tuple[int, str | None], tuple[float, Sample]] = {}
-        """Each with the time of the loop until which it is believed."""
+        """Each sample with its expiry, in event loop time."""
 
     async def of_each(self, kind: int, labels: Iterable[str]) -> dict[str | None, Sample]:
-        """And under None of all, which are no fewer than any of them."""
+        """Return a sample per label, and under None the largest, which stands for all entities."""
         found: dict[str | None, Sample] = {}
         for label in dict.fromkeys((None, *labels)):
             is_asked = len(found) < SAMPLES_MAX // 4 and "\0" not in (label or "")
@@ -92,12 +94,12 @@ class Sampler:
         now = asyncio.get_running_loop().time()
         until, sample = self._known.get((kind, label), (now, None))
         if sample is None or until <= now:
-            if sample is not None:  # others go on with it meanwhile
-                self._known[kind, label] = (now + BELIEVED_S[0], sample)
+            if sample is not None:  # other statements use the old sample during the refresh
+                self._known[kind, label] = (now + SAMPLE_TTL_S[0], sample)
             sample = await self._draw(kind, label)
-            believed_s = min(max(BELIEVED_S[0], sample.count / 100), BELIEVED_S[1])
+            ttl_s = min(max(SAMPLE_TTL_S[0], sample.count / 100), SAMPLE_TTL_S[1])
             self._known.pop((kind, label), None)
-            self._known[kind, label] = (now + believed_s, sample)
+            self._known[kind, label] = (now + ttl_s, sample)
             if len(self._known) > SAMPLES_MAX:
                 del self._known[next(iter(self._known))]
         return sample
@@ -119,7 +121,7 @@ class Sampler:
         return Sample(count * self._partition_count / seen, self._properties(sorted(drawn)))
 
     def _first_of(self, group: GroupId, kind: int, label: str | None) -> tuple[float, list[bytes]]:
-        """How many a partition has, and the first of them."""
+        """Return a partition's estimated count and its first ids."""
         if label is None:
             prefix = keys.table_prefix(group, keys.ENTITY)
         else:

@@ -1,4 +1,4 @@
-"""The store of one transaction (``cypher.store.Store``), put together of its parts."""
+"""The ``cypher.store.Store`` of one transaction: a snapshot reader plus a write buffer."""
 
 from __future__ import annotations
 
@@ -29,50 +29,50 @@ from cluster_core.scan.plan import Direction, OrderBy
 from cluster_core.scan.scatter_gather import in_chunks
 from cluster_core.scan.task_context import PAUSE_AFTER
 
-__all__ = ["Apart", "SnapshotStore"]
+__all__ = ["InnerTransaction", "SnapshotStore"]
 
 T = TypeVar("T")
 
-Apart = Callable[[Callable[[Store], Awaitable[Any]]], Awaitable[Any]]
-"""Does some work in a transaction of its own."""
+InnerTransaction = Callable[[Callable[[Store], Awaitable[Any]]], Awaitable[Any]]
+"""Runs work in a separate transaction."""
 
 
 class SnapshotStore:
-    """It may be changed where its ``sight`` takes notes."""
+    """The graph as one transaction sees it. It is writable if its reader tracks reads."""
 
     def __init__(
         self,
         context: StatementContext,
         snapshot_reader: SnapshotReader,
         origin: Callable[[], Origin],
-        apart: Apart | None = None,
+        run_inner: InnerTransaction | None = None,
         *,
         eager_constraints: bool = False,
     ) -> None:
         self._context = context
         self._origin = origin
-        self._apart = apart
+        self._run_inner = run_inner
         self._schema = Schema(context.indexes)
         self._effects = Effects()
-        """Of the statement at work, beside those of its changes."""
+        """Effects of the current statement other than those in the write buffer."""
         self._scanned_before = 0
         self._undetached: list[EntityId] = []
-        self._show(snapshot_reader)
+        self._attach(snapshot_reader)
         self._uniqueness = (
             UniquenessCheck(snapshot_reader, self.changes, self.digest_of)
             if eager_constraints
             else None
         )
 
-    def _show(self, snapshot_reader: SnapshotReader) -> None:
-        limits, writes = self._context.limits, snapshot_reader.notes is not None
+    def _attach(self, snapshot_reader: SnapshotReader) -> None:
+        limits, writes = self._context.limits, snapshot_reader.read_tracker is not None
         self.snapshot_reader = snapshot_reader
         self._elements = Elements(snapshot_reader, limits, kept=writes)
         self.changes = WriteBuffer(self._elements, limits, allowed=writes)
-        self.naming = CidAssigner(
+        self.cids = CidAssigner(
             self.changes, self._origin, limits, self._context.reads.partition_count
         )
-        self._finding = WriteOverlay(
+        self._overlay = WriteOverlay(
             snapshot_reader, self._elements, self.changes, self._context.sampler, limits
         )
 
@@ -90,21 +90,21 @@ class SnapshotStore:
     def scan(
         self, search: Search, *, first: int = 1_000, order: OrderBy | None = None
     ) -> AsyncGenerator[Sequence[Element], None]:
-        return self._finding.scan(search, first, order)
+        return self._overlay.scan(search, first, order)
 
     async def count(self, search: Search) -> int:
-        return await self._finding.count(search)
+        return await self._overlay.count(search)
 
     async def count_by_label(self, of: Of) -> dict[str, int]:
-        return await self._finding.count_by_label(of)
+        return await self._overlay.count_by_label(of)
 
     async def seek(
         self, labels: tuple[str, ...], names: tuple[str, ...], wanted: Sequence[Sequence[Datum]]
     ) -> list[list[Node]]:
-        return await self._finding.seek(labels, names, wanted)
+        return await self._overlay.seek(labels, names, wanted)
 
     async def by_digest(self, of: Of, digests: Sequence[Digest]) -> list[Element | None]:
-        named = self.naming.named
+        named = self.cids.named
         known = {one: named[one] for one in digests if one in named}
         asked = [one for one in dict.fromkeys(digests) if one not in known]
         if of == "nodes":
@@ -119,7 +119,7 @@ class SnapshotStore:
     async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
         kind = Node if of == "nodes" else Relationship
         own = [
-            [one for one in self.naming.by_integer_id.get(number, ()) if type(one) is kind]
+            [one for one in self.cids.by_integer_id.get(number, ()) if type(one) is kind]
             for number in ids
         ]
         unknown = [number for number, new in zip(ids, own, strict=True) if not new]
@@ -139,12 +139,12 @@ class SnapshotStore:
         typed: bool = False,
         first: int = 8_192,
     ) -> AsyncGenerator[Links, None]:
-        return self._finding.expand(nodes, direction, types, typed, first)
+        return self._overlay.expand(nodes, direction, types, typed, first)
 
     async def between(
         self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
     ) -> list[list[Relationship]]:
-        return await self._finding.between(pairs, types)
+        return await self._overlay.between(pairs, types)
 
     def node(self, id: EntityId) -> Node:
         return self._elements.node(id)
@@ -156,9 +156,9 @@ class SnapshotStore:
         await self._elements.load(elements)
 
     def digest_of(self, element: Element) -> Digest:
-        return self.naming.digest_of(element)
+        return self.cids.digest_of(element)
 
-    # Changing.
+    # Writing.
 
     def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
         return self.changes.create_node(labels, properties)
@@ -192,24 +192,24 @@ class SnapshotStore:
             return
         for some_nodes in in_chunks(nodes, PAGE_MAX):
             async for links in self.expand(some_nodes, "both", None, typed=True, first=PAGE_MAX):
-                for relationship in self._finding.relationships_in(links):
+                for relationship in self._overlay.relationships_in(links):
                     self.changes.delete(relationship, detached=True)
 
     # CALL { … } IN TRANSACTIONS.
 
     async def in_transaction(self, work: Callable[[Store], Awaitable[T]]) -> T:
-        if self._apart is None:
+        if self._run_inner is None:
             raise NeedsImplicitTransaction
         if self.changes.touched:
             raise InvalidRequest("nothing may be written before CALL { … } IN TRANSACTIONS")
-        return cast("T", await self._apart(work))
+        return cast("T", await self._run_inner(work))
 
     def renew(self) -> None:
         assert not self.changes.touched
-        snapshot_reader = self._context.snapshot_reader(noting=True, lasting=True)
+        snapshot_reader = self._context.snapshot_reader(track_reads=True, lasting=True)
         snapshot_reader.begin(self.snapshot_reader.deadline)
         self._scanned_before = self.scanned
-        self._show(snapshot_reader)
+        self._attach(snapshot_reader)
 
     def adopt(self, value: Datum) -> Datum:
         return with_elements(value, self._adopted)
@@ -224,7 +224,7 @@ class SnapshotStore:
         return self.relationship(stored, element.type, source, target)
 
     def add(self, effects: Effects, scanned: int) -> None:
-        """What a transaction inside of the statement has done."""
+        """Add the counters of an inner transaction."""
         self._effects.add(effects)
         self._scanned_before += scanned
 
@@ -249,7 +249,7 @@ class SnapshotStore:
     # The end of a statement.
 
     async def finish(self) -> Effects:
-        """What it has changed. Raises StillConnected, and AlreadyExists with eager constraints."""
+        """End a statement and return its effects. Raises StillConnected or AlreadyExists."""
         deleted, self._undetached = list(dict.fromkeys(self._undetached)), []
         if deleted:
             async with aclosing(self.expand(deleted, "both", None, first=1)) as pieces:
@@ -257,14 +257,14 @@ class SnapshotStore:
                     raise StillConnected
         effects, self._effects = self._effects, Effects()
         if self.changes.touched:
-            await self.load(self.naming.unread_ends())
+            await self.load(self.cids.unread_ends())
             if self._uniqueness is not None:
                 await self._uniqueness.check_statement(self._context.indexes.known())
             effects.add(self.changes.take_effects())
         return effects
 
     async def presented(self, rows: list[list[Datum]]) -> list[list[Datum]]:
-        """``rows`` as a client gets them: what comes after changes nothing in them."""
+        """Return ``rows`` with their elements loaded, and isolated from later changes."""
         most, before = self._context.limits.query_bytes_max, self.snapshot_reader.loaded_bytes
         presented: list[list[Datum]] = []
         copies: dict[int, Element] = {}
@@ -273,18 +273,18 @@ class SnapshotStore:
                 await asyncio.sleep(0)
             await self.load(elements_in(some))
             if self.snapshot_reader.loaded_bytes - before > most:
-                detail = f"the nodes and relationships of an answer may take {most} bytes"
+                detail = f"the nodes and relationships of a result may take {most} bytes"
                 raise TooLarge.beyond("query_bytes_max", most, detail)
             await self._copy(elements_in(some), copies)
             presented += with_elements(some, lambda one: copies[id(one)]) if copies else some
         return presented
 
     async def _copy(self, elements: Iterable[Element], copies: dict[int, Element]) -> None:
-        """Where nothing can be changed, nothing is copied."""
+        """Copy the elements of a result. A read-only store needs no copies."""
         for number, element in enumerate(elements, 1):
-            if self.snapshot_reader.notes is None:
-                self.naming.digest_of(element)  # raises where it is gone
+            if self.snapshot_reader.read_tracker is None:
+                self.cids.digest_of(element)  # raises if it was deleted
             elif id(element) not in copies:
-                copies[id(element)] = element_of(self.naming.record_of(element))
+                copies[id(element)] = element_of(self.cids.record_of(element))
             if number % (CREATIONS_PER_TURN if is_new(element) else PAGE_MAX) == 0:
                 await asyncio.sleep(0)

@@ -1,9 +1,9 @@
-"""Transactions of several statements.
+"""Explicit Cypher transactions of several statements, with optimistic concurrency control.
 
-They are optimistic: the statements see one snapshot and their own changes, nothing is held while
-the client thinks, and at the end all is committed as one statement is. Where its premises are
-outdated by then, a small transaction is *replayed* on the present. If each statement gives the
-answer that the client has got, he would have sent the same, and that is committed instead.
+The statements see one snapshot and their own writes. No lock is held between statements, and the
+commit works like that of a single statement. If the read set is outdated by then, a small
+transaction is *replayed* on a new snapshot. If every statement returns the same result as before,
+the client would have sent the same statements, so the replay is committed instead.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from cluster_core.common.types import Timestamp
 from cluster_core.coordinator.read.follower_reads import Freshness
 from cluster_core.coordinator.statements.admission import Admission
 from cluster_core.coordinator.statements.context import StatementContext
-from cluster_core.coordinator.statements.results import encode_answer
+from cluster_core.coordinator.statements.results import encode_observed
 from cluster_core.coordinator.statements.retry import (
     RetryLoop,
     Statement,
+    conflict,
     in_time,
-    lost,
-    prepared_of,
+    prepare_statement,
     run_once,
 )
 from cluster_core.coordinator.statements.store import SnapshotStore
@@ -46,11 +46,11 @@ from cluster_core.graph.values import encode_message
 __all__ = ["OpenTransaction"]
 
 REPLAYED_BYTES_MAX: Final = 256 << 10
-"""Statements, parameters and answers that are kept for a replay."""
+"""Limit on the statements, parameters and results that are kept for a replay."""
 
 
 class OpenTransaction:
-    """A ``cypher.statements.CypherTransaction``; see the module."""
+    """An explicit transaction; implements ``cypher.statements.CypherTransaction``."""
 
     def __init__(
         self,
@@ -63,8 +63,11 @@ class OpenTransaction:
         eager_constraints: bool,
         integer_ids: bool,
     ) -> None:
-        """Without ``timeout_ms`` it has the most that a request may ask for, and each step as much
-        as a request has. Raises Overloaded."""
+        """Begin the transaction. Raises Overloaded.
+
+        Without ``timeout_ms``, the transaction has the maximum request timeout and each statement
+        has the default one.
+        """
         admission.open()
         self._context = context
         self._admission = admission
@@ -73,15 +76,15 @@ class OpenTransaction:
         self._session = freshness.session or 0
         self._origin = cache(context.origin)
         snapshot_reader = context.snapshot_reader(
-            freshness if read_only else Freshness(), noting=not read_only, lasting=True
+            freshness if read_only else Freshness(), track_reads=not read_only, lasting=True
         )
         self._store: SnapshotStore | None = SnapshotStore(
             context, snapshot_reader, self._origin, eager_constraints=eager_constraints
         )
-        """None once it has ended."""
-        self._said: list[tuple[Statement, bytes]] | None = None if read_only else []
-        """Each statement with its answer; None where they are too many."""
-        self._said_bytes = 0
+        """None once the transaction has ended."""
+        self._history: list[tuple[Statement, bytes]] | None = None if read_only else []
+        """Each statement with its encoded result, or None if a replay is not possible."""
+        self._history_bytes = 0
         self._whole_ms = timeout_ms or context.limits.timeout_ms_max
         self._step_ms = timeout_ms or context.limits.timeout_ms
         self._deadline = in_ms(self._whole_ms)
@@ -93,7 +96,7 @@ class OpenTransaction:
     ) -> CypherResult:
         store = self._require_open()
         try:
-            prepared = await prepared_of(
+            prepared = await prepare_statement(
                 self._context, statement, parameters, integer_ids=self._integer_ids
             )
             self._require_allowed(prepared)
@@ -108,31 +111,33 @@ class OpenTransaction:
         return replace(result, asked_session=self._session)
 
     async def commit(self) -> Timestamp:
-        store, said = self._require_open(), self._said
-        self.rollback()  # whatever comes of it, it is the end
+        store, history = self._require_open(), self._history
+        self.rollback()  # the transaction ends whatever the outcome
         if not store.changes.touched:
             return max(store.snapshot_reader.timestamp, self._session) or self._context.clock.latest
-        tries = RetryLoop(self._context, self._step())
+        attempts = RetryLoop(self._context, self._step())
 
         async def end(
             store: SnapshotStore, _: None, operations: list[PlacedOperation]
         ) -> Timestamp:
             if not operations:
                 return store.snapshot_reader.timestamp or self._context.clock.latest
-            return (await tries.commit(store, operations)).timestamp
+            return (await attempts.commit(store, operations)).timestamp
 
         with self._admission.statement():
             try:
-                return await end(store, None, await store.naming.operations())
+                return await end(store, None, await store.cids.operations())
             except (Outdated, NameTaken) as error:
-                if said is None or isinstance(error, NameTaken):
-                    raise lost() from None
-            await tries.pause()
-            return await tries.until_done(self._another, lambda new: self._replay(said, new), end)
+                if history is None or isinstance(error, NameTaken):
+                    raise conflict() from None
+            await attempts.pause()
+            return await attempts.until_done(
+                self._replay_store, lambda new: self._replay(history, new), end
+            )
 
     def rollback(self) -> None:
         if self._store is not None:
-            self._store = self._said = None
+            self._store = self._history = None
             self._timer.cancel()
             self._admission.close()
 
@@ -153,36 +158,36 @@ class OpenTransaction:
 
     def _require_allowed(self, statement: Statement) -> None:
         if self._is_read_only and statement.program.access != "read":
-            raise InvalidRequest("this transaction was begun as one that only reads")
+            raise InvalidRequest("a read-only transaction cannot write")
         if statement.program.in_transactions:
             raise NeedsImplicitTransaction
 
     # Replaying.
 
     def _keep(self, statement: Statement, result: CypherResult) -> None:
-        if self._said is None or statement.program.access == "schema":
+        if self._history is None or statement.program.access == "schema":
             return
-        answer = encode_answer(result)
-        self._said_bytes += len(
+        answer = encode_observed(result)
+        self._history_bytes += len(
             encode_message([statement.text, dict(statement.parameters), answer])
         )
-        if answer is None or self._said_bytes > REPLAYED_BYTES_MAX:
-            self._said = None
+        if answer is None or self._history_bytes > REPLAYED_BYTES_MAX:
+            self._history = None
         else:
-            self._said.append((statement, answer))
+            self._history.append((statement, answer))
 
-    def _another(self) -> SnapshotStore:
+    def _replay_store(self) -> SnapshotStore:
         return SnapshotStore(
-            self._context, self._context.snapshot_reader(noting=True), self._origin
+            self._context, self._context.snapshot_reader(track_reads=True), self._origin
         )
 
-    async def _replay(self, said: list[tuple[Statement, bytes]], store: SnapshotStore) -> None:
-        """Raises Conflict unless all is answered as before."""
-        for statement, answer in said:
+    async def _replay(self, history: list[tuple[Statement, bytes]], store: SnapshotStore) -> None:
+        """Run the statements again. Raises Conflict if any result differs."""
+        for statement, answer in history:
             store.snapshot_reader.begin(store.snapshot_reader.deadline)
             try:
                 result = await run_once(self._context, statement, store)
             except RequestError:
-                raise lost() from None
-            if encode_answer(result) != answer:
-                raise lost()
+                raise conflict() from None
+            if encode_observed(result) != answer:
+                raise conflict()

@@ -1,4 +1,4 @@
-"""What a transaction has changed so far, kept so that its reads can be mended by it."""
+"""Write buffer: a transaction's uncommitted changes, indexed so that it can read its own writes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _KEY_BYTES_PER_TURN: Final = 32 << 10
 
 
 def differences(before: Mapping[str, Value], after: Mapping[str, Value]) -> dict[str, Value]:
-    """What makes ``after`` of ``before``; None removes."""
+    """Return the update that turns ``before`` into ``after``. None removes a property."""
     if before is after:
         return {}
     found: dict[str, Value] = {name: None for name in before if name not in after}
@@ -35,19 +35,19 @@ def differences(before: Mapping[str, Value], after: Mapping[str, Value]) -> dict
 
 
 def _is_same(one: Value, other: Value) -> bool:
-    """As blocks are, since Python takes 1, 1.0 and True for equal."""
+    """Compare values as they are stored. Python's ``==`` would equate 1, 1.0 and True."""
     if one is other or type(one) is not type(other):
         return one is other
     return one == other if type(one) in _PLAIN else encode_content(one) == encode_content(other)
 
 
 def values_key(properties: Mapping[str, Value], names: Sequence[str]) -> bytes:
-    """The same for equal values of these properties."""
+    """Return a key that is equal for equal values of these properties."""
     return b"".join([order_key(properties.get(name)) for name in names])
 
 
 class _State(NamedTuple):
-    """Of an element that exists."""
+    """The labels and properties of an existing element."""
 
     labels: tuple[str, ...]
     properties: dict[str, Value]
@@ -62,8 +62,10 @@ def _state_of(element: Element) -> _State:
 
 
 class _ValueIndex:
-    """Changed nodes by the values of some properties: ``MERGE`` asks once for each of its rows. It
-    follows the log of changes."""
+    """Index of changed nodes by property values, which ``MERGE`` queries once per row.
+
+    It is updated lazily from the log of changes.
+    """
 
     def __init__(self, names: tuple[str, ...]) -> None:
         self._names = names
@@ -95,27 +97,29 @@ class _ValueIndex:
 
 
 class WriteBuffer:
-    """See the module. Without ``allowed`` there are none, and all are refused."""
+    """The uncommitted changes of one transaction. Without ``allowed`` it rejects every change."""
 
     def __init__(self, elements: Elements, limits: LimitConfig, *, allowed: bool) -> None:
         self.touched: Final[dict[bytes, Element]] = {}
-        """What was created, changed or deleted, by its identity, in that order."""
+        """Created, changed and deleted elements by identity, in order of their first change."""
         self.detached: Final[dict[bytes, Relationship]] = {}
-        """Those of them that go with one of their ends, and need no operation."""
+        """Relationships that are deleted with an endpoint, and need no operation of their own."""
         self._elements = elements
         self._limits = limits
         self._is_allowed = allowed
         self._before: dict[bytes, _State | None] = {}
-        """What the statement at work has touched, as it was before; None: it was not."""
+        """The state of each element before the current statement changed it, or None if it is
+        new.
+        """
         self._log: list[Node] = []
         self._by_value: dict[tuple[str, ...], _ValueIndex] = {}
         self._from: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
-        """New relationships by source and target; and the other way around."""
+        """New relationships by source and target. ``_to`` is the reverse."""
         self._to: dict[EntityId, dict[EntityId, list[Relationship]]] = {}
         self._gone: set[bytes] = set()
-        """Relationships of the snapshot that are deleted."""
+        """Deleted relationships of the snapshot."""
 
-    # Changing.
+    # Writing.
 
     def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node:
         node = Node(self._new_id(), *self._checked(labels, properties))
@@ -160,7 +164,7 @@ class WriteBuffer:
         element.deleted = True
 
     def _new_id(self) -> EntityId:
-        """Of another length than the ids of entities."""
+        """Return a temporary id, which differs in length from a stored entity's id."""
         return len(self.touched).to_bytes(4, "big")
 
     def _checked(self, labels: Iterable[str], properties: Mapping[str, Value]) -> _State:
@@ -192,11 +196,10 @@ class WriteBuffer:
         detail = f"This transaction {what.format(most)}. Use CALL {{ … }} IN TRANSACTIONS."
         return TooLarge.beyond(name, most, detail)
 
-    # What reads have to know.
+    # Reading own writes.
 
     async def nodes_by(self, names: tuple[str, ...]) -> Callable[[bytes], Iterable[Node]]:
-        """What finds the nodes that were touched by their :func:`values_key`, until the next
-        change."""
+        """Return a lookup of changed nodes by :func:`values_key`, valid until the next change."""
         if not self._by_value:
             self._log = [one for one in self.touched.values() if isinstance(one, Node)]
         if names not in self._by_value:
@@ -210,7 +213,7 @@ class WriteBuffer:
     def new_links(
         self, nodes: Sequence[EntityId], direction: Direction, types: tuple[str, ...] | None
     ) -> list[Links]:
-        """The new relationships of ``nodes``, as :meth:`Store.expand` tells them."""
+        """Return the new relationships of ``nodes`` in the form of :meth:`Store.expand`."""
         if not self._from:
             return []
         sides = [False] * (direction != "out") + [True] * (direction != "in")
@@ -238,7 +241,7 @@ class WriteBuffer:
         return Links(linked, counts, outward, fars, edges, [one.type for _, one in found])
 
     def without_deleted(self, links: Links) -> Links:
-        """What is left of a piece of the snapshot."""
+        """Remove deleted relationships from a batch of the snapshot's links."""
         if not self._gone:
             return links
         counts: list[int] = []
@@ -266,7 +269,7 @@ class WriteBuffer:
         return [one for one in changed if isinstance(one, Node) and not one.deleted]
 
     def take_effects(self) -> Effects:
-        """Of what was changed since this was last asked."""
+        """Return the effects of the changes since the last call."""
         effects = Effects()
         for identity, before in self._before.items():
             _count(effects, self.touched[identity], before)

@@ -1,4 +1,4 @@
-"""What a statement finds: what its snapshot has, as its own changes leave it."""
+"""Read-your-writes overlay: merges a transaction's write buffer into its snapshot reads."""
 
 from __future__ import annotations
 
@@ -38,22 +38,22 @@ from cluster_core.scan.task_context import PAUSE_AFTER
 
 __all__ = ["WriteOverlay"]
 
-SOUGHT_MAX: Final = 2_000
-"""Values that are sought by one scan, or by one look for unique keys."""
+SEEK_VALUES_MAX: Final = 2_000
+"""Values per scan, or per lookup of unique keys."""
 RECORDS_PER_SEEK: Final = 50
-"""To look for a value in the indexes of 64 partitions takes as long as to read so many records."""
+"""An index lookup in 64 partitions takes as long as reading this many records."""
 PAIRS_AT_ONCE: Final = 32
 _KEY_BYTES: Final = 512
-"""Of what was sought: they take as much memory as an element."""
+"""Cached lookup keys of this total size count as one element of memory."""
 
 _Fits = Callable[[Sequence[str], Mapping[str, Value]], bool]
 _Wanted = dict[bytes, dict[str, Value]]
-"""Properties that are sought, by their :func:`values_key`."""
+"""Property values to look up, by their :func:`values_key`."""
 _Pair = tuple[EntityId, EntityId, tuple[str, ...] | None]
 
 
 class WriteOverlay:
-    """The reading half of ``cypher.store.Store``, which says what the methods do."""
+    """Implements the read methods of ``cypher.store.Store``."""
 
     def __init__(
         self,
@@ -68,12 +68,12 @@ class WriteOverlay:
         self._changes = changes
         self._sampler = sampler
         self._limits = limits
-        self._remembers = snapshot_reader.notes is not None
+        self._caches = snapshot_reader.read_tracker is not None
         self._sought: dict[tuple[tuple[str, ...], ...], dict[bytes, list[Node]]] = {}
         self._paired: dict[_Pair, list[Relationship]] = {}
 
     def _is_label(self, label: str) -> bool:
-        """Whether anything can have it."""
+        """Return whether ``label`` is valid. No entity has an invalid one."""
         is_text = "\0" not in label and problem_of_text(label) is None
         return is_text and 0 < len(label) <= self._limits.label_bytes_max
 
@@ -81,7 +81,7 @@ class WriteOverlay:
         check_query(FindNodes(where=search.where), self._limits)
         return all(map(self._is_label, search.labels))
 
-    # Searches.
+    # Scans.
 
     async def scan(
         self, search: Search, first: int, order: OrderBy | None
@@ -106,7 +106,7 @@ class WriteOverlay:
     async def _pages(
         self, search: Search, first: int, order: OrderBy | None
     ) -> AsyncGenerator[list[Element], None]:
-        """Of the snapshot."""
+        """Yield pages of the snapshot alone."""
         index = await self._unique_for(search)
         if index is None:
             async for page in self._snapshot_reader.pages(search, first, order):
@@ -117,7 +117,7 @@ class WriteOverlay:
         yield [self._elements.of(one) for one in owners if fits(one.labels, one.properties)]
 
     async def _unique_for(self, search: Search) -> IndexDefinition | None:
-        """One in which it names a key."""
+        """Return a unique index whose whole key the search specifies."""
         equal = _equalities(search.where) if search.of == "nodes" else {}
         return (
             _unique_among(await self._snapshot_reader.indexes_on(search.labels), equal)
@@ -130,7 +130,7 @@ class WriteOverlay:
         return [one for one in self._changes.touched.values() if type(one) is kind]
 
     async def _changed(self, search: Search) -> list[Element]:
-        """Of what was touched, what fits now."""
+        """Return the changed elements that now match the search."""
         found: list[Element] = []
         if self._changes.touched:
             fits = _fitting(search)
@@ -141,7 +141,7 @@ class WriteOverlay:
         return found
 
     async def _replaced(self, of: Of) -> list[Entity]:
-        """What the snapshot has of what was touched."""
+        """Return the snapshot's records of the changed elements."""
         touched = self._touched(of)
         await self._elements.load(touched)
         return [one.record for one in touched if one.record is not None]
@@ -167,14 +167,14 @@ class WriteOverlay:
             counts.update(_labels_of(element))
         return dict(+counts)
 
-    # Nodes by their values.
+    # Node lookups by value.
 
     async def seek(
         self, labels: tuple[str, ...], names: tuple[str, ...], wanted: Sequence[Sequence[Datum]]
     ) -> list[list[Node]]:
         if not all(map(self._is_label, labels)):
             return [[] for _ in wanted]
-        known = self._sought.setdefault((labels, names), {}) if self._remembers else {}
+        known = self._sought.setdefault((labels, names), {}) if self._caches else {}
         keys: list[bytes | None] = []
         missing: _Wanted = {}
         for number, values in enumerate(wanted, 1):
@@ -184,28 +184,32 @@ class WriteOverlay:
                 missing[key] = properties
             if number % PAUSE_AFTER == 0:
                 await asyncio.sleep(0)
-        if missing and self._remembers:
+        if missing and self._caches:
             self._elements.weigh(len(missing) + sum(map(len, missing)) // _KEY_BYTES)
         if missing:
             known |= await self._seek(labels, names, missing)
-        # Each key once: a thousand rows may want the same million.
+        # Compute each key once: a thousand rows may match the same million nodes.
         left = {key: [] if key is None else known[key] for key in keys}
         if self._changes.touched:
             own = await self._changes.nodes_by(names)
             left |= {
-                key: self._as_left(labels, left[key], own(key)) for key in left if key is not None
+                key: self._with_own_writes(labels, left[key], own(key))
+                for key in left
+                if key is not None
             }
         return [left[key] for key in keys]
 
     async def _seek(
         self, labels: tuple[str, ...], names: tuple[str, ...], wanted: _Wanted
     ) -> dict[bytes, list[Node]]:
-        """In the snapshot. What one round finds may be what another is for."""
+        """Look up values in the snapshot. A round may also return candidates of other rounds."""
         found: dict[bytes, list[Node]] = {key: [] for key in wanted}
         held = 0
         indexes = await self._snapshot_reader.indexes_on(labels)
         unique = _unique_among(indexes, names)
-        size = SOUGHT_MAX if unique else await self._values_per_scan(indexes, names, len(wanted))
+        size = (
+            SEEK_VALUES_MAX if unique else await self._values_per_scan(indexes, names, len(wanted))
+        )
         for some in map(dict, in_chunks(wanted.items(), size)):
             async for page in self._candidates(labels, names, list(some.values()), unique):
                 for vertex in page:
@@ -223,13 +227,15 @@ class WriteOverlay:
     async def _values_per_scan(
         self, indexes: list[IndexDefinition], names: tuple[str, ...], count: int
     ) -> int:
-        """As many as an index looks up one by one, unless to read all is less."""
+        """Return as many values as an index looks up individually, unless a full scan is
+        cheaper.
+        """
         index = next((one for one in indexes if not one.unique and one.property in names), None)
         if index is None or count <= RANGES_MAX:
-            return SOUGHT_MAX
+            return SEEK_VALUES_MAX
         population = await self._sampler.of(VERTEX, index.label)
-        is_less = population.count < min(count, SOUGHT_MAX) * RECORDS_PER_SEEK
-        return SOUGHT_MAX if is_less else RANGES_MAX
+        is_less = population.count < min(count, SEEK_VALUES_MAX) * RECORDS_PER_SEEK
+        return SEEK_VALUES_MAX if is_less else RANGES_MAX
 
     async def _candidates(
         self,
@@ -242,7 +248,7 @@ class WriteOverlay:
             values = [[one[name] for name in unique.unique] for one in wanted]
             yield await self._snapshot_reader.owners(unique, values)
             return
-        # The list of an ``in`` may have lists here: it is not checked as a client's would be.
+        # Unlike in a client's query, the operand of ``in`` may contain lists here.
         among = [
             Comparison(name, "in", cast("Value", [one[name] for one in wanted])) for name in names
         ]
@@ -251,7 +257,7 @@ class WriteOverlay:
         ):
             yield cast("list[Vertex]", page)
 
-    def _as_left(
+    def _with_own_writes(
         self, labels: tuple[str, ...], stored: list[Node], own: Iterable[Node]
     ) -> list[Node]:
         return [node for node in stored if node.id not in self._changes.touched] + [
@@ -284,7 +290,7 @@ class WriteOverlay:
             yield links
 
     def relationships_in(self, links: Links) -> list[Relationship]:
-        """``links`` has types."""
+        """Return the relationships of ``links``, which must have types."""
         node, found = self._elements.node, []
         for near, far, edge, label in _each_of(links):
             source, target = (near, far) if links.outward else (far, near)
@@ -294,13 +300,13 @@ class WriteOverlay:
     async def between(
         self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
     ) -> list[list[Relationship]]:
-        known = self._paired if self._remembers else {}
+        known = self._paired if self._caches else {}
         missing = {
             (source.id, target.id, types): (source, target)
             for source, target in pairs
             if not (is_new(source) or is_new(target) or (source.id, target.id, types) in known)
         }
-        if self._remembers:
+        if self._caches:
             self._elements.weigh(len(missing))
         if types is None:
             known |= await self._of_any_type(missing)
@@ -345,13 +351,13 @@ class WriteOverlay:
 
 
 def _each_of(links: Links) -> Iterator[tuple[EntityId, EntityId, EntityId, str]]:
-    """Node, far end, edge and type."""
+    """Yield node, far end, edge and type."""
     nears = (near for near, n in zip(links.nodes, links.counts, strict=False) for _ in range(n))
     return zip(nears, links.fars, links.edges, links.types, strict=True)
 
 
 def _can_equal(values: Sequence[Datum]) -> bool:
-    """Whether properties can."""
+    """Return whether stored properties can be equal to these values."""
     return all(
         one is not None and problem_of(one) is None and not (type(one) is list and None in one)
         for one in values
@@ -375,7 +381,7 @@ def _fitting(search: Search) -> _Fits:
 
 
 def _equalities(where: Where | None) -> dict[str, Value]:
-    """Values that all have which satisfy ``where``."""
+    """Return the property values that ``where`` fixes."""
     if isinstance(where, Comparison) and where.op == "eq" and _can_equal([where.value]):
         return {where.property: where.value}
     inner = where.conditions if isinstance(where, AllOf) else ()
@@ -383,6 +389,6 @@ def _equalities(where: Where | None) -> dict[str, Value]:
 
 
 def _unique_among(indexes: list[IndexDefinition], names: Iterable[str]) -> IndexDefinition | None:
-    """A unique one that needs no other properties."""
+    """Return a unique index whose properties are all among ``names``."""
     given = set(names)
     return next((one for one in indexes if one.unique and given.issuperset(one.unique)), None)

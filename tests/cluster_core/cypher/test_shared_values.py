@@ -51,7 +51,7 @@ async def test_what_fits_no_node_is_not_sent_to_the_store(node: KotobaCluster) -
 async def test_what_many_rows_find_is_put_together_once(node: KotobaCluster) -> None:
     statement = """UNWIND range(1, 20) AS i CREATE (:A {k: 1})
         WITH i / i AS k MATCH (n:A {k: k}) RETURN count(*)"""
-    with spy(WriteOverlay, "_as_left") as asked:
+    with spy(WriteOverlay, "_with_own_writes") as asked:
         assert await value_of(node, statement) == 400
     assert asked.call_count == 1
 

@@ -131,7 +131,7 @@ def holds_premises_in_memory(patch: pytest.MonkeyPatch) -> None:
 
 def replays_whatever_comes(patch: pytest.MonkeyPatch) -> None:
     """A transaction that is replayed is committed, whatever its statements answer now."""
-    patch.setattr(transactions, "encode_answer", lambda _: b"")
+    patch.setattr(transactions, "encode_observed", lambda _: b"")
 
 
 def remembers_where_it_writes(patch: pytest.MonkeyPatch) -> None:

@@ -81,8 +81,8 @@ async def test_edges_with_a_label_go_and_nodes_stay(node: KotobaCluster) -> None
 async def test_a_hub_goes_in_small_pieces(
     node: KotobaCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(delete_all, "UNDER_WAY", 10)
-    monkeypatch.setattr(delete_all, "AT_ONCE", 4)
+    monkeypatch.setattr(delete_all, "DELETIONS_IN_FLIGHT", 10)
+    monkeypatch.setattr(delete_all, "DELETIONS_PER_TRANSACTION", 4)
     hub, *rest = await people(node, 50)
     await execute(node, [CreateEdge("KNOWS", one, hub) for one in rest])
     steps = await clear(node, "Person", limit=100)
