@@ -41,7 +41,7 @@ BEYOND_SCHEMAS: Final = (
     "; say of: edges",  # a count of nodes by source or target
     "is not known; it is the name of a property",  # a count by another name with an @
     "needs either label=<label> or all=true",
-    "is for statements that only read",
+    "applies only to read-only statements",
     "goes with every_s",
     "goes without full and every_s",
     "must not be above upto",

@@ -288,7 +288,7 @@ class FastPath:
         if kind == "read":  # clients send one with every statement, for they cannot tell
             idempotency_key = None
         elif request.session is not None:
-            raise invalid("session", "is for statements that only read")
+            raise invalid("session", "applies only to read-only statements")
         with self._access.stating(scope, kind):
             running = self._database.execute_cypher(
                 request.statement,

@@ -73,7 +73,7 @@ async def test_many_parameters_are_read_in_pauses() -> None:
     asked = {"statement": "CREATE", "parameters": {"a": [0] * 10_000}, "session": "1.00000"}
     async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
         answer = await while_others_run(client.post(PATH, json=asked))
-    assert answer.json()["detail"] == "session: is for statements that only read"
+    assert answer.json()["detail"] == "session: applies only to read-only statements"
 
 
 async def test_a_mistake_in_the_statement_says_where_it_is(

@@ -104,7 +104,7 @@ async def test_a_constraint_holds_once_it_is_made(cluster: KotobaCluster) -> Non
     "how", [{"consistency": "eventual"}, {"as_of": 1}, {"max_staleness_ms": 9}]
 )
 async def test_who_writes_cannot_choose_a_snapshot(cluster: KotobaCluster, how: Any) -> None:
-    with pytest.raises(InvalidRequest, match="only read"):
+    with pytest.raises(InvalidRequest, match="read-only"):
         await rows(cluster, "CREATE ()", **how)
 
 
@@ -181,7 +181,7 @@ async def test_an_error_ends_a_transaction(cluster: KotobaCluster) -> None:
         await transaction.run("RETURN 1 / 0")
     with pytest.raises(InvalidRequest, match="has ended"):
         await transaction.commit()
-    with pytest.raises(InvalidRequest, match="only reads"):
+    with pytest.raises(InvalidRequest, match="read-only"):
         await cluster.begin_cypher(read_only=True).run("CREATE ()")
     assert await count(cluster) == 0
 
