@@ -1,1 +1,17 @@
-"""Cypher: from the text of a statement to its rows, and to the operations that it wants done."""
+"""Cypher query engine: turns the text of a statement into result rows and graph changes.
+
+A statement passes through four stages::
+
+    text -> parser -> syntax tree -> binder -> bound tree -> planner -> plan -> runtime -> rows
+
+- ``parser/`` tokenizes the text and builds the abstract syntax tree.
+- ``binder/`` resolves variables to row slots, infers types and reports semantic errors.
+- ``planner/`` chooses access paths and a join order from cardinality estimation, applies predicate
+  pushdown, and emits a pipeline of operators.
+- ``runtime/`` executes the operators on batches of rows, within time and memory limits.
+
+``engine.py`` is the entry point: it drives the stages and caches prepared statements. The engine
+reads and writes the graph only through the interface in ``store.py``, which
+:mod:`cluster_core.coordinator.statements` implements with snapshots and transactions.
+``functions/`` and ``procedures.py`` hold the built-in functions and procedures.
+"""

@@ -1,7 +1,7 @@
-"""``+ - * / % ^``, and the text of a value, which ``+`` joins to a string.
+"""Arithmetic operators (``+ - * / % ^``), and the conversion to text that concatenation uses.
 
 Integers have 64 bits and overflow with an error; their ``/`` truncates and ``%`` has the sign of
-the dividend. Floats are those of IEEE 754, which has an answer where Python raises.
+the dividend. Floats follow IEEE 754, which gives NaN or an infinity where Python raises.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _TIME_OF_DAY: Final = re.compile(r"(\d\d:\d\d)(:\d\d)?(\.\d+)?")
 
 
 def integer(value: int) -> int:
-    """``value``, if 64 bits hold it."""
+    """Return ``value``, or raise an overflow error if it needs more than 64 bits."""
     if INT_MIN <= value <= INT_MAX:
         return value
     raise arithmetic_error("the result is beyond the 64 bits of an integer")
@@ -150,7 +150,7 @@ def _by_zero() -> CypherError:
 
 
 def _no_result(symbol: str, *operands: Datum) -> Datum:
-    """Null where an operand is; else they are of the wrong types."""
+    """Return null if an operand is null; otherwise raise a type error."""
     if any(operand is None for operand in operands):
         return None
     kinds = " and ".join(str(kind_of(operand)) for operand in operands)
@@ -158,7 +158,7 @@ def _no_result(symbol: str, *operands: Datum) -> Datum:
 
 
 def text_of(value: Datum) -> str:
-    """Of a string, a boolean, a number, a link or a temporal value."""
+    """Format a string, boolean, number, link or temporal value as ``toString`` does."""
     if type(value) is bool:
         return "true" if value else "false"
     if isinstance(value, Temporal):
@@ -172,7 +172,7 @@ def _time_text(time: re.Match[str]) -> str:
 
 
 def _float_text(value: float) -> str:
-    """As Neo4j writes it: ``0.001`` and ``1234567.0``, but ``1.0E-4`` and ``1.2345678E7``."""
+    """Format as Neo4j does: ``0.001`` and ``1234567.0``, but ``1.0E-4`` and ``1.2345678E7``."""
     if not math.isfinite(value):
         return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
     if not value or 1e-3 <= abs(value) < 1e7:

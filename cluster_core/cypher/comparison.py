@@ -1,13 +1,13 @@
-"""The four ways in which Cypher holds two values against each other (CIP2016-06-14).
+"""Value comparison: equality, comparability, equivalence and orderability (CIP2016-06-14).
 
-=============  ==========================  =====================================================
-equality       ``=``, ``<>``, ``IN``       null is unknown, NaN equals nothing
-comparability  ``<``, ``<=``, ``>``, ``>=``  unknown between types; lists as in a dictionary
-equivalence    ``DISTINCT``, grouping      null is null, NaN is NaN
-orderability   ``ORDER BY``, min, max      one order over all values
-=============  ==========================  =====================================================
+=============  ============================  =================================================
+equality       ``=``, ``<>``, ``IN``         null is unknown, NaN equals nothing
+comparability  ``<``, ``<=``, ``>``, ``>=``  unknown across types; lists are lexicographic
+equivalence    ``DISTINCT``, grouping        null is null, NaN is NaN
+orderability   ``ORDER BY``, min, max        a total order over all values
+=============  ============================  =================================================
 
-In all four 1 is 1.0, and is not true, as it is for Python.
+In all four, 1 is the same as 1.0. Unlike in Python, it is not the same as true.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ def is_in(value: Datum, items: Datum) -> bool | None:
         return None if items else False
     kind = type(value)
     if kind is not list and kind is not dict:
-        # Among those of its own type Python's equality is ours, and ten times as fast.
+        # Within one type, Python's equality agrees with Cypher's and is ten times as fast.
         kinds = _NUMBERS if kind in _NUMBERS else {kind}
         alike = compress(items, map(kinds.__contains__, map(type, items)))
         if equal(value, value) and value in alike:
@@ -116,7 +116,7 @@ def _comparison(holds: Callable[[Any, Any], bool]) -> Callable[[Datum, Datum], b
 
 
 def _difference(left: list[Datum], right: list[Datum]) -> tuple[Datum, Datum] | None:
-    """The first two items that are not known to be equal, else the lengths where they differ."""
+    """Return the first pair of items not known to be equal, or else the lengths if unequal."""
     for one, other in zip(left, right, strict=False):
         if type(one) is list and type(other) is list:
             if found := _difference(one, other):
@@ -142,7 +142,7 @@ _OWN_KEY: Final = frozenset((NoneType, int, str, Node, Relationship))
 
 
 def equivalence_key(value: Datum) -> Hashable:
-    """Equal for Python exactly where the values are equivalent. A row is a list."""
+    """Return a key that is equal exactly for equivalent values. Pass a row as a list."""
     kind = type(value)
     if kind in _OWN_KEY:
         return value  # type: ignore[no-any-return]
@@ -180,8 +180,10 @@ _SORTED_BY: Final[dict[type, tuple[int, Callable[[Any], Any]]]] = {
 
 
 def sort_key(value: Datum) -> tuple[Any, ...]:
-    """Sorts for Python as ``value`` does for ``ORDER BY``. It is flat however deep the value is:
-    Python compares tuples within tuples anew at each level."""
+    """Return a key that sorts as ``value`` does in ``ORDER BY``.
+
+    The key is flat, because Python compares nested tuples again at each level.
+    """
     kind = type(value)
     if kind in _NUMBERS:
         return (_NUMBER, value) if value == value else (_NAN_RANK,)  # noqa: PLR0124
@@ -192,7 +194,7 @@ def sort_key(value: Datum) -> tuple[Any, ...]:
 
 
 def _flattened(value: Datum, key: list[Any]) -> list[Any]:
-    """``key``, with that of ``value`` behind it. Maps go by size, then by keys, then by values."""
+    """Append the sort key of ``value`` to ``key``. Maps sort by size, then keys, then values."""
     if type(value) is dict:
         names = sorted(value)
         key += (_MAP, len(names), *names)

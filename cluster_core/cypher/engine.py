@@ -1,4 +1,8 @@
-"""A text becomes a program: parsed and checked once, planned again as the data changes."""
+"""Entry point of the Cypher engine: statement preparation and the plan cache.
+
+A statement is parsed and bound once, cached by its text, and planned again when the statistics
+change.
+"""
 
 from __future__ import annotations
 
@@ -35,19 +39,19 @@ T = TypeVar("T")
 
 STATEMENT_CHARACTERS_MAX: Final = 1 << 20
 LONG_CHARACTERS: Final = 2_000
-"""A text takes some 5 µs a character; a longer one is worked on in a thread, beside the loop."""
+"""Preparation takes about 5 µs per character. Longer statements are prepared in a thread."""
 _CHARACTERS_PER_PAIR: Final = 8
-"""Of nodes, that the optimizer weighs: it takes as long as for so many characters."""
+"""The optimizer's time for one pair of pattern nodes, expressed in characters."""
 _THREAD: Final = ThreadPoolExecutor(1, "cypher")
-"""One, so that the loop has half of the interpreter however many send long texts."""
+"""A single thread, so the event loop keeps half of the interpreter under any load."""
 _REMEMBERED_CHARACTERS_MAX: Final = 1 << 18
-"""Of all programs that are kept: some hundred times as many bytes."""
+"""Total text length of the cached programs. They take about a hundred bytes per character."""
 _CHARACTERS_MIN: Final = 250
-"""As which a short text counts."""
+"""The least size that a cached program is counted with."""
 
 
 async def prepare(text: str, limits: LimitConfig) -> Program:
-    """Raises CypherError and TooLarge."""
+    """Return the program for ``text``, cached if possible. Raises CypherError and TooLarge."""
     program = _programs.find(text, limits)
     if program is None:
         if len(text) > STATEMENT_CHARACTERS_MAX:
@@ -73,6 +77,8 @@ async def _beside_the_loop_if_long(characters: int, work: Callable[[], T]) -> T:
 
 
 class _QueryProgram:
+    """A prepared query: its bound tree and its latest plan."""
+
     def __init__(self, text: str, query: Query, mode: str, limits: LimitConfig) -> None:
         self.text = text
         self.limits = limits
@@ -134,7 +140,7 @@ class _QueryProgram:
                 )
 
     async def _plan(self, store: Store) -> Plan:
-        """It follows from the text and the census alone, whoever asked before."""
+        """Return the plan. It depends only on the text and the statistics, not on earlier runs."""
         graph_stats = None
         if self._findings.has_choices or self._mode != "run":
             graph_stats = await store.graph_stats(self._labels, self._types)
@@ -147,7 +153,7 @@ class _QueryProgram:
 
 
 class _Programs:
-    """Those that were used last, by their text."""
+    """LRU cache of programs, keyed by statement text."""
 
     def __init__(self) -> None:
         self._by_text: OrderedDict[str, _QueryProgram] = OrderedDict()

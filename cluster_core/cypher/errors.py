@@ -1,9 +1,9 @@
-"""What is wrong with a statement, in the words of the openCypher TCK.
+"""Cypher errors, classified as in the openCypher TCK.
 
-An error has a *type* (``SyntaxError``), a *phase*, and a *detail* (``UndefinedVariable``), which is
-called ``reason`` here because the detail of every error of ours is its sentence. Who finds a fault
-seldom knows where in the text it is: the expression around says so with :meth:`CypherError.at`, and
-who has the text makes a line and a column of that with :meth:`CypherError.locate`.
+An error has a *type* (``SyntaxError``), a *phase*, and a *detail* (``UndefinedVariable``). The last
+is called ``reason`` here, because ``detail`` is the message of every KotobaError. The code that
+raises an error seldom knows its position: the enclosing expression adds the offset with
+:meth:`CypherError.at`, and :meth:`CypherError.locate` converts that to a line and a column.
 """
 
 from __future__ import annotations
@@ -48,7 +48,11 @@ ErrorType = Literal[
 
 
 class CypherError(InvalidRequest):
-    """``cypher``: ``{"type", "phase", "detail"}``, and ``"line"`` and ``"column"`` where known."""
+    """An error in a Cypher statement.
+
+    The ``cypher`` member has ``type``, ``phase`` and ``detail``, and ``line`` and ``column`` if
+    known.
+    """
 
     title = "The statement is not valid"
 
@@ -66,16 +70,16 @@ class CypherError(InvalidRequest):
         self.reason: Final = reason
         self.phase: Final = phase
         self.offset = offset
-        """In characters from the beginning of the statement."""
+        """The position in the statement, in characters."""
 
     def at(self, offset: int) -> Self:
-        """This error, at ``offset`` unless something further inside has given it a place."""
+        """Set the offset, unless an inner expression has already set it, and return this error."""
         if self.offset is None:
             self.offset = offset
         return self
 
     def locate(self, statement: str) -> Self:
-        """This error, with the line and the column of its place; both count from 1."""
+        """Add the line and column of the offset, both counted from 1, and return this error."""
         if self.offset is not None:
             self.extra["cypher"]["line"] = statement.count("\n", 0, self.offset) + 1
             self.extra["cypher"]["column"] = self.offset - statement.rfind("\n", 0, self.offset)
@@ -83,7 +87,7 @@ class CypherError(InvalidRequest):
 
 
 class StillConnected(CypherError):
-    """``DELETE`` of a node whose relationships stay."""
+    """``DELETE`` of a node that still has relationships."""
 
     code = HasEdges.code
     status = HasEdges.status
@@ -132,20 +136,20 @@ class StatementTimedOut(OutcomeUnknown):
 
 
 def syntax_error(reason: str, sentence: str, offset: int | None = None) -> CypherError:
-    """Found in the text alone, before anything ran."""
+    """Build a compile-time error, found from the text alone."""
     return CypherError("SyntaxError", reason, sentence, phase=COMPILE_TIME, offset=offset)
 
 
 def type_error(sentence: str, reason: str = "InvalidArgumentType") -> CypherError:
-    """A value met an operator or a function that is not for its type."""
+    """Build the error for an operand or argument of the wrong type."""
     return CypherError("TypeError", reason, sentence)
 
 
 def argument_error(sentence: str, reason: str = "InvalidArgumentValue") -> CypherError:
-    """A value of the right type, with which nothing can be done."""
+    """Build the error for an argument that has the right type but an invalid value."""
     return CypherError("ArgumentError", reason, sentence)
 
 
 def arithmetic_error(sentence: str, reason: str = "IntegerOverflow") -> CypherError:
-    """A calculation that has no result."""
+    """Build the error for a calculation without a result, such as an overflow."""
     return CypherError("ArithmeticError", reason, sentence)

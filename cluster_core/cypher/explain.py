@@ -1,4 +1,4 @@
-"""A plan as ``EXPLAIN`` and ``PROFILE`` answer it: a tree whose root gives the result."""
+"""``EXPLAIN`` and ``PROFILE`` output: a plan as a tree of operators, rooted at the result."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster_core.cypher.statements import PlanStep
 __all__ = ["explained"]
 
 DEPTH_MAX: Final = 100
-"""Whoever shows a tree walks it recursively: the beginning of a longer pipeline is left out."""
+"""Clients walk the tree recursively, so the first operators of a longer pipeline are omitted."""
 _DETAILS_MAX: Final = 300
 
 
@@ -22,7 +22,7 @@ def explained(
     profile: Mapping[object, ResourceUsage] | None = None,
     rows: int | None = None,
 ) -> PlanStep:
-    """The first child of a step feeds it; the others are what it runs for its rows."""
+    """Build the plan tree. The first child of a step is its input; the others are its subplans."""
     below = _tree(pipeline, profile, DEPTH_MAX)
     return PlanStep(
         name="Result",

@@ -1,12 +1,14 @@
-"""What the statements of a node share: its event loop, and its memory.
+"""Resource governor: shares event-loop time and memory among a server's concurrent statements.
 
-Each pauses by itself, after a piece of work. But a hundred of them, each with a piece in the same
-turn of the loop, would hold up heartbeats for as long as all pieces take together, and one piece
-can take tenths of a second (``cypher/runtime/context.py``). So the work of all is counted here. When a turn is
-used up, nobody begins a piece until the loop has had a rest, and then in the order of their coming.
+Each statement yields after a slice of work, but one slice can take tenths of a second
+(``runtime/context.py``), and a hundred slices in one iteration of the event loop would delay Raft
+heartbeats by their sum. The scheduler therefore counts the work of all statements. When the budget
+of an iteration is used up, no slice starts until the loop has had an idle period; statements then
+resume in FIFO order.
 
-Each is bounded in memory, too, but a hundred of the largest would be the end of the process. So
-what one holds beyond a little, it claims of a sum for all, until it ends.
+Each statement has a memory limit, but a hundred statements at that limit would exhaust the
+process. Beyond a small allowance, a statement therefore claims its memory from a shared budget,
+and holds the claim until it ends.
 """
 
 from __future__ import annotations
@@ -21,17 +23,17 @@ from cluster_core.errors import Overloaded
 __all__ = ["CLAIM_BYTES", "ResourceGovernor", "Turns"]
 
 TURN_WORK: Final = 20_000
-"""In about microseconds, as all work."""
+"""The work budget of one event-loop iteration. A unit of work is about a microsecond."""
 REST_SHARE: Final = 0.5
-"""Of the time of the work before it: a write takes a dozen turns, so one would not do."""
+"""Idle time as a share of the preceding work. A write needs a dozen iterations, not just one."""
 CLAIM_BYTES: Final = 1 << 20
-"""Memory is claimed in steps of this; a statement has the first without asking."""
+"""Memory is claimed in steps of this size. The first step needs no claim."""
 LARGEST_AT_ONCE: Final = 4
-"""All statements together hold as much as so many of the largest."""
+"""The shared memory budget, as a multiple of the limit for one statement."""
 
 
 class Turns:
-    """Of the event loop; see the module."""
+    """Limits the work of all statements per event-loop iteration, and resumes them in order."""
 
     def __init__(self) -> None:
         self.is_used_up = False
@@ -46,7 +48,7 @@ class Turns:
         self.is_used_up = self._work > TURN_WORK
 
     async def next(self) -> None:
-        """Return when a new piece may begin."""
+        """Yield, and return when the caller may start its next slice."""
         await asyncio.sleep(0)
         async with self._queue:
             while self.is_used_up:
@@ -66,13 +68,13 @@ class Turns:
 
 @dataclass(slots=True)
 class ResourceGovernor:
-    """See the module."""
+    """The scheduler and the memory budget that all statements on a server share."""
 
     turns: Turns = field(default_factory=Turns)
     claimed_bytes: int = 0
 
     def claim(self, size_bytes: int, limits: LimitConfig) -> None:
-        """Raises Overloaded."""
+        """Claim memory from the shared budget. Raises Overloaded if it does not fit."""
         bound, name = LARGEST_AT_ONCE * limits.cypher_memory_bytes_max, "cypher_memory_bytes_max"
         if self.claimed_bytes + size_bytes > bound:
             detail = f"the statements at this node hold {LARGEST_AT_ONCE} times {name} together"

@@ -1,6 +1,7 @@
-"""What the operators of expressions do with values. Null is *unknown*, and mostly gives null.
+"""Expression operators on values: logic, string predicates, property access and subscripts.
 
-Comparisons are in :mod:`cluster_core.cypher.comparison`.
+Null means *unknown*, and usually gives null. Comparisons are in
+:mod:`cluster_core.cypher.comparison`.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ __all__ = [
 
 
 def truth(value: Datum) -> bool | None:
-    """``value``, where a condition is wanted."""
+    """Return ``value`` if it is a boolean or null; otherwise raise a type error."""
     if value is None or type(value) is bool:
         return value
     raise type_error(f"a condition is true, false or null, not {kind_of(value)}")
@@ -72,7 +73,7 @@ def contains(text: Datum, part: Datum) -> bool | None:
     return part in text if type(text) is str and type(part) is str else None
 
 
-# Looking into values
+# Property access and subscripts
 
 
 def property_of(value: Datum, key: str) -> Datum:
@@ -93,7 +94,7 @@ def property_of(value: Datum, key: str) -> Datum:
 
 
 def item_of(value: Datum, index: Datum) -> Datum:
-    """``value[index]``: from the end where it is negative, null where there is none."""
+    """``value[index]``. A negative index counts from the end; a missing item is null."""
     if value is None or index is None:
         return None
     if type(value) is list:
@@ -120,7 +121,7 @@ def slice_of(value: Datum, begin: Datum, end: Datum) -> Datum:
 
 
 def stored(value: Datum) -> Value:
-    """``value``, if a property can hold it."""
+    """Return ``value`` if a property can store it; otherwise raise a type error."""
     if problem_of(value) is None:
         return value  # type: ignore[no-any-return]
     items = value if type(value) is list else [value]

@@ -1,4 +1,7 @@
-"""What can be called with ``CALL``, and what ``SHOW`` shows. Whoever embeds a node may add more."""
+"""Procedure registry for ``CALL``, the built-in procedures, and the ``SHOW`` commands.
+
+An application that embeds a server can add procedures with :func:`register`.
+"""
 
 from __future__ import annotations
 
@@ -24,20 +27,24 @@ _AWAIT_POLL_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True)
 class Procedure:
+    """A procedure for ``CALL``, with its named arguments (``takes``) and outputs (``gives``)."""
+
     name: str
     takes: Mapping[str, Kind]
     gives: Mapping[str, Kind]
     body: Callable[..., Awaitable[Records]]
-    """Is given the store and the arguments, and answers with a value for each of ``gives``, any
-    number of times. It runs in the event loop, and again where its statement does."""
+    """Takes the store and the arguments, and returns records with a value for each of ``gives``.
+
+    It runs on the event loop, and runs again when its statement is retried.
+    """
     description: str = ""
     writes: bool = False
     optional: int = 0
-    """So many of the last arguments may be left out."""
+    """The number of trailing arguments that may be omitted."""
 
     @property
     def accepted(self) -> list[Kind]:
-        """What its arguments may be: an integer will do for a float."""
+        """The accepted argument types. An integer is accepted for a float."""
         return [kind | Kind.INTEGER if kind & Kind.FLOAT else kind for kind in self.takes.values()]
 
     @property
@@ -52,7 +59,7 @@ PROCEDURES: Final[dict[str, Procedure]] = {}
 
 
 def register(procedure: Procedure) -> None:
-    """For all nodes of this process; it takes the place of one of the same name."""
+    """Register a procedure for all servers in this process, replacing one of the same name."""
     PROCEDURES[procedure.name] = procedure
 
 
@@ -61,7 +68,7 @@ def unregister(name: str) -> None:
 
 
 def name_of(index: Index) -> str:
-    """One that was declared without a name is called by what it is on."""
+    """Return the index's name. An unnamed index is named after its label and properties."""
     kind = "unique" if index.unique else "index"
     return index.name or "_".join((kind, index.label, *sorted(index.properties)))
 
@@ -143,7 +150,7 @@ async def _functions(store: Store) -> Records:
 
 
 COMPATIBLE_VERSION: Final = "5.26.0"
-"""Libraries ask ``dbms.components()`` which dialect to speak."""
+"""The Neo4j version in ``dbms.components()``, from which libraries choose their dialect."""
 
 _TEXT: Final = Kind.STRING
 _ON: Final = {

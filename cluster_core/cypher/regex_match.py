@@ -1,4 +1,4 @@
-"""``=~``: regular expressions that cannot stall a node.
+"""Regular expression matching (``=~``) in bounded time, so that it cannot stall a server.
 
 Patterns are Java's, translated for RE2 (``regex/``). RE2 never backtracks: a match takes at most
 the length of the text times the size of the pattern, and that product is bounded. Constructs that
@@ -21,7 +21,7 @@ PATTERN_LENGTH_MAX: Final = 4_096
 STEPS_MAX: Final = 32 << 20
 """Bytes of the text times instructions of the pattern; a step takes 10 ns at worst."""
 _MEMORY_BYTES_MAX: Final = 2 << 20
-"""Of one compiled pattern."""
+"""The memory limit of one compiled pattern."""
 _CACHED_MAX: Final = 32
 _REFUSAL_WORK: Final = 20_000
 _PADDING_WORK: Final = 1
@@ -29,8 +29,7 @@ _PADDING_WORK: Final = 1
 
 
 def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
-    """Whether all of ``text`` matches. ``charge`` is told before how many microseconds that may
-    take."""
+    """Return True if all of ``text`` matches. ``charge`` first gets the cost in microseconds."""
     if isinstance(found := _translated(pattern), str):
         raise argument_error(found)
     translation, compiled = found
@@ -49,7 +48,7 @@ def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
 
 
 def compiling_work(pattern: str) -> int:
-    """Microseconds at worst, for a pattern that is not remembered."""
+    """Return the worst-case microseconds to compile the pattern when it is not cached."""
     if isinstance(found := _translated(pattern), str):
         return _REFUSAL_WORK
     translation, compiled = found

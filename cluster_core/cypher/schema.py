@@ -1,4 +1,4 @@
-"""``CREATE`` and ``DROP`` of an index or a constraint."""
+"""Schema commands: execution of ``CREATE`` and ``DROP`` for indexes and constraints."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ __all__ = ["SchemaProgram"]
 
 
 class SchemaProgram:
+    """A prepared schema command."""
+
     in_transactions = False
 
     def __init__(self, command: CreateIndex | DropIndex, mode: str) -> None:

@@ -1,8 +1,8 @@
-"""How large a value may be.
+"""Size accounting and limits for values.
 
-Whatever is done with one value is done in one turn of the event loop, and a short statement can
-double one sixty times. A list that holds another twice takes no memory for that, but takes twice as
-long to compare or to send: so a value weighs what it would if nothing in it were shared.
+An operation on one value cannot yield to the event loop, and a short statement can double a value
+sixty times. A list that contains another list twice takes no extra memory, but takes twice as long
+to compare or send. The *weight* of a value is therefore its size as if nothing in it were shared.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ __all__ = [
 ]
 
 ITEM_BYTES: Final = 32
-"""What each item of a list or a map counts; a string also counts its bytes in memory."""
+"""The weight of each item of a list or map. A string also counts its bytes in memory."""
 _INNER_BYTES: Final = 96
-"""What a list or a map within another counts beside that: it takes as long as three items."""
+"""The extra weight of a nested list or map, which takes as long to process as three items."""
 VALUE_BYTES_MAX: Final = 32 << 20
-"""As much as an answer: a list of a million numbers, and a few more."""
+"""The same as the limit of a response: a list of just over a million numbers."""
 DEPTH_MAX: Final = 64
-"""Lists and maps within each other: what walks them is recursive."""
+"""Maximum nesting depth of lists and maps, which are traversed recursively."""
 
 _TEXTS: Final = frozenset((str, bytes))
 _NESTING: Final = frozenset((list, dict, Path))
@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 
 def require_room(size_bytes: int) -> None:
-    """Raise TooLarge unless a value may weigh so much. To be asked before it is made."""
+    """Raise TooLarge if a value of this weight is not allowed. Call it before building one."""
     if size_bytes > VALUE_BYTES_MAX:
         raise TooLarge(
             f"a value may have {VALUE_BYTES_MAX // ITEM_BYTES} items or {VALUE_BYTES_MAX} "
@@ -94,14 +94,16 @@ def property_text_bytes(properties: Mapping[str, Datum]) -> int:
 
 
 def bounded(value: T) -> T:
-    """``value``, unless it is too large or too deep."""
+    """Return ``value``, or raise TooLarge if it is too large or too deeply nested."""
     require_room(weight(value) - ITEM_BYTES)
     return value
 
 
 def weight(value: Datum) -> int:
-    """About the bytes of ``value``. Raises TooLarge as soon as they are too many, so it never takes
-    longer than a look at the largest value."""
+    """Return the approximate size of ``value`` in bytes.
+
+    Raises TooLarge as soon as the limit is passed, which also bounds the time this takes.
+    """
     kind = type(value)
     if kind not in _NESTING:
         return ITEM_BYTES + text_bytes(value) if kind in _TEXTS else ITEM_BYTES

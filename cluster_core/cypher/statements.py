@@ -1,4 +1,4 @@
-"""A statement as those see it who do not look inside: what it may do, and what it answers."""
+"""Statement interfaces and results: prepared programs, plans, counters and transactions."""
 
 from __future__ import annotations
 
@@ -17,43 +17,43 @@ from cluster_core.scan.results import ServedConsistency
 __all__ = ["Access", "CypherResult", "CypherTransaction", "Effects", "PlanStep", "Program", "Table"]
 
 Access = Literal["read", "write", "schema"]
-"""What a statement may do, by its text: for a reader, a writer, an admin."""
+"""The access that a statement's text requires: that of a reader, a writer or an admin."""
 
 
 class PlanStep(msgspec.Struct, frozen=True, kw_only=True):
-    """An operator and those that feed it: what ``EXPLAIN`` and ``PROFILE`` answer."""
+    """An operator and its inputs in the plan tree that ``EXPLAIN`` and ``PROFILE`` return."""
 
     name: str
     details: str = ""
     variables: Sequence[str] = ()
     estimated_rows: float | None = None
     rows: int | None = None
-    """That it gave; like ``scanned``, of ``PROFILE`` only."""
+    """The rows produced. Like ``scanned``, it is set only by ``PROFILE``."""
     scanned: int | None = None
     children: Sequence[PlanStep] = ()
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
-    """What a program yields. Elements in its rows may be unread."""
+    """The output of a program. Elements in its rows may be unloaded."""
 
     columns: Sequence[str]
     rows: list[list[Datum]]
     bound: str | None = None
-    """The limit that cut the rows of a statement that only reads."""
+    """The limit that truncated the rows of a read-only statement."""
     plan: PlanStep | None = None
     explained_access: Access | None = None
     """For ``EXPLAIN``, which only reads: the access of the statement that it explains."""
 
 
 class Program(Protocol):
-    """A statement that was understood. It keeps nothing of a run, so many may share it."""
+    """A prepared statement. It keeps no execution state, so concurrent runs can share it."""
 
     @property
     def access(self) -> Access: ...
 
     @property
     def in_transactions(self) -> bool:
-        """Whether it has ``CALL { … } IN TRANSACTIONS``, and so commits by itself."""
+        """True if it has ``CALL { … } IN TRANSACTIONS``, and so commits by itself."""
         ...
 
     async def run(
@@ -63,20 +63,22 @@ class Program(Protocol):
         world: FunctionContext,
         governor: ResourceGovernor,
     ) -> Table:
-        """Raises CypherError, TooLarge, and what the store raises; is cancelled when its time is
-        over."""
+        """Execute the statement. The caller cancels it on timeout.
+
+        Raises CypherError, TooLarge and the errors of the store.
+        """
         ...
 
 
 class Effects(msgspec.Struct, kw_only=True):
-    """What a statement changed in the end: what it made and deleted again does not count."""
+    """Counters of a statement's net changes. An element created and deleted is not counted."""
 
     nodes_created: int = 0
     nodes_deleted: int = 0
     relationships_created: int = 0
     relationships_deleted: int = 0
     properties_set: int = 0
-    """Given, changed or removed, of what is not deleted."""
+    """Properties added, changed or removed on elements that are not deleted."""
     labels_added: int = 0
     labels_removed: int = 0
     indexes_added: int = 0
@@ -90,17 +92,17 @@ class Effects(msgspec.Struct, kw_only=True):
 
 
 class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to a statement.
+    """The result of a statement.
 
-    Every element in ``rows`` has a ``record`` with what the statement left of it, a deleted one
-    with what it was. The ends of a relationship may be unread: its record names them.
+    Every element in ``rows`` has a ``record`` with its state after the statement; a deleted element
+    has its earlier state. The ends of a relationship may be unloaded; its record identifies them.
     """
 
     columns: Sequence[str]
     rows: list[list[Datum]]
     access: Access
     timestamp: Timestamp
-    """Of the commit, or else of the snapshot."""
+    """The commit timestamp, or the snapshot's if nothing was committed."""
     effects: Effects = msgspec.field(default_factory=Effects)
     bound: str | None = None
     plan: PlanStep | None = None
@@ -117,26 +119,34 @@ class CypherResult(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def session(self) -> Timestamp:
-        """What the client's next read has to see."""
+        """The timestamp that the client's next read must observe."""
         return max(self.timestamp, self.asked_session)
 
 
 class CypherTransaction(Protocol):
-    """Several statements as one: they see one snapshot and their own changes, and hold nothing
-    until the commit. Any error ends it, and so does its time. One call at a time."""
+    """An explicit transaction of several statements, with optimistic concurrency control.
+
+    Its statements see one snapshot and their own changes, and hold no locks before the commit. Any
+    error or a timeout ends it. Calls must not overlap.
+    """
 
     async def run(
         self, statement: str, parameters: Mapping[str, Datum] | None = None
     ) -> CypherResult:
-        """A new element has the CID that it keeps, and no times yet. An index or a constraint is
-        changed at once, whatever becomes of the rest."""
+        """Run a statement. A new element has its final CID, but no timestamps yet.
+
+        Index and constraint changes take effect at once, even if the transaction is rolled back.
+        """
         ...
 
     async def commit(self) -> Timestamp:
-        """Raises a RetryError where it is certainly not committed and may be another time: Conflict
-        where what it read has changed. After OutcomeUnknown nobody knows."""
+        """Commit the transaction.
+
+        A RetryError means that it did not commit and can be retried; Conflict means that its read
+        set has changed. After OutcomeUnknown it may or may not have committed.
+        """
         ...
 
     def rollback(self) -> None:
-        """Give it up, unless it has ended."""
+        """Abort the transaction, unless it has already ended."""
         ...

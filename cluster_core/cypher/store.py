@@ -1,13 +1,12 @@
-"""The port through which a statement reads and changes the graph.
+"""Storage interface: the port through which a statement reads and changes the graph.
 
-A store shows one snapshot, and over it what was changed through it. Nothing reaches the cluster
-before the statement, or its transaction, has ended: then the net effect is committed, if all that
-was read is still so. Else the statement runs again with another store, so it must leave no trace
-but in this one.
+A store shows one snapshot, overlaid with the changes made through it. Writes are buffered until the
+statement or its transaction ends, and their net effect commits if the read set is still valid.
+Otherwise the statement runs again with a new store, so it must have no other side effects.
 
-Whatever reads takes many things at a time, pauses by itself, and raises TooLarge rather than tell
-less than there is. An iterator shows the changes that were made before its first item was asked
-for. Elements may be *unread*; in a statement that writes each has one object, changed in place.
+Reads are batched, yield to the event loop, and raise TooLarge rather than return a partial result.
+An iterator sees the changes made before its first item was requested. Elements may be *unloaded*.
+In a statement that writes, each element has one object, which is changed in place.
 """
 
 from __future__ import annotations
@@ -28,9 +27,11 @@ Of = Literal["nodes", "edges"]
 
 
 class Search(NamedTuple):
-    """All nodes with ``labels``, or relationships with that one type, that satisfy ``where`` as
-    :mod:`cluster_core.scan.plan` means it. The narrower it is, the fewer writers are in the way
-    of a statement that writes."""
+    """A scan request: nodes with ``labels``, or relationships of one type, matching ``where``.
+
+    ``where`` has the semantics of :mod:`cluster_core.scan.plan`. A narrower search makes a
+    statement that writes conflict with fewer other writers.
+    """
 
     of: Of
     labels: tuple[str, ...] = ()
@@ -38,18 +39,21 @@ class Search(NamedTuple):
 
 
 class Links(NamedTuple):
-    """Relationships as columns of ids: the first ``counts[0]`` are those of ``nodes[0]``, and so
-    on. A node may be in several pieces, and ``counts`` may end before ``nodes``."""
+    """A chunk of adjacency lists, as columns of ids.
+
+    The first ``counts[0]`` relationships belong to ``nodes[0]``, and so on. A node may occur in
+    several chunks, and ``counts`` may be shorter than ``nodes``.
+    """
 
     nodes: Sequence[EntityId]
     counts: Sequence[int]
     outward: bool
-    """The nodes are the sources; else the targets."""
+    """True if ``nodes`` are the sources, False if they are the targets."""
     fars: Sequence[EntityId]
     edges: Sequence[EntityId]
-    """Such an id tells one relationship from another only together with that of its source."""
+    """A relationship's id is unique only together with the id of its source."""
     types: Sequence[str]
-    """Empty unless they were asked for."""
+    """Empty unless requested."""
 
 
 class Index(NamedTuple):
@@ -66,77 +70,86 @@ class Index(NamedTuple):
 
 
 class Cardinality(Protocol):
-    """About what there is with one label, or of all: guessed from a sample, and some seconds old.
-    Good for choosing a plan, never for an answer."""
+    """Estimated counts for one label or for all elements, from a sample some seconds old.
+
+    They are suitable for choosing a plan, never for a result.
+    """
 
     @property
     def count(self) -> float: ...
 
     def matching(self, where: Where) -> float:
-        """How many satisfy ``where``."""
+        """Estimate the number of elements that satisfy ``where``."""
         ...
 
     def per_value(self, name: str) -> float:
-        """How many have any one value of this property, on average."""
+        """Estimate the average number of elements per value of this property."""
         ...
 
 
 class GraphStatistics(NamedTuple):
-    """What the optimizer knows. The key None stands for all nodes, or all relationships."""
+    """The optimizer's statistics. The key None stands for all nodes or all relationships."""
 
     nodes: Mapping[str | None, Cardinality]
     edges: Mapping[str | None, Cardinality]
     indexes: Sequence[Index]
-    """Those that are ready."""
+    """The indexes that are ready."""
 
 
 class Store(Protocol):
-    """See the module."""
+    """A snapshot of the graph with a write buffer, as one statement or transaction sees it."""
 
     @property
     def scanned(self) -> int:
-        """How many stored entries this statement has looked at so far."""
+        """The number of stored entries that this statement has read so far."""
         ...
 
     async def graph_stats(self, labels: Iterable[str], types: Iterable[str]) -> GraphStatistics:
-        """Of these, and of all. Mostly at hand; else some milliseconds for each."""
+        """Return statistics for these labels and types, and for all elements.
+
+        They are usually cached; sampling takes some milliseconds for each.
+        """
         ...
 
-    # Finding. What is found is read.
+    # Lookups. The elements returned are loaded.
 
     def scan(
         self, search: Search, *, first: int = 1_000, order: OrderBy | None = None
     ) -> AsyncGenerator[Sequence[Element], None]:
-        """Page by page, none of them empty; the first has about ``first`` and later ones grow.
-        Uses the index that fits, a unique one too. ``order`` is the store's, not Cypher's."""
+        """Yield non-empty pages of growing size, starting with about ``first`` elements.
+
+        Uses a matching index, including a unique one. ``order`` is the store's order, not Cypher's.
+        """
         ...
 
     async def count(self, search: Search) -> int:
-        """Without reading records, where an index can tell."""
+        """Count the matches, without reading records if an index suffices."""
         ...
 
     async def count_by_label(self, of: Of) -> dict[str, int]:
-        """The labels, or the types, that something has."""
+        """Count the elements of each label or type in use."""
         ...
 
     async def seek(
         self, labels: tuple[str, ...], names: tuple[str, ...], wanted: Sequence[Sequence[Datum]]
     ) -> list[list[Node]]:
-        """For each of ``wanted``, the nodes with ``labels`` whose properties ``names`` equal its
-        values: by unique keys, else by one scan for many. A statement that writes remembers what
-        the snapshot answered: ``MERGE`` asks for all its rows first, then for each in its turn.
-        The lists may be shared, and are not to be changed."""
+        """For each tuple in ``wanted``, find the nodes with ``labels`` and those property values.
+
+        Uses unique keys if possible, and otherwise one scan for many tuples. A statement that
+        writes caches the snapshot's results: ``MERGE`` prefetches for all rows, then seeks row by
+        row. The returned lists may be shared and must not be changed.
+        """
         ...
 
     async def by_digest(self, of: Of, digests: Sequence[Digest]) -> list[Element | None]:
-        """Those that have these CIDs."""
+        """Look up elements by their CIDs."""
         ...
 
     async def by_integer_id(self, of: Of, ids: Sequence[int]) -> list[list[Element]]:
         """For each integer id (:mod:`cluster_core.cypher.ids`), the elements that have it."""
         ...
 
-    # Following relationships.
+    # Expansion.
 
     def expand(
         self,
@@ -147,49 +160,56 @@ class Store(Protocol):
         typed: bool = False,
         first: int = 8_192,
     ) -> AsyncGenerator[Links, None]:
-        """The relationships of ``nodes``, which must differ, piece by piece in any order; no record
-        is read and no object made. With "both" a loop comes once. ``typed``: tell their types."""
+        """Yield the relationships of ``nodes``, which must be distinct, in unordered chunks.
+
+        Reads no records and creates no elements. With "both", a self-loop occurs once. With
+        ``typed``, the chunks include the relationship types.
+        """
         ...
 
     async def between(
         self, pairs: Sequence[tuple[Node, Node]], types: tuple[str, ...] | None
     ) -> list[list[Relationship]]:
-        """For each pair those from its first node to its second, unread. With types no hub is read
-        through. Remembered as :meth:`seek` is."""
+        """For each pair, return the unloaded relationships from its first node to its second.
+
+        With ``types``, a hub's adjacency list is not read in full. Cached like :meth:`seek`.
+        """
         ...
 
     def node(self, id: EntityId) -> Node:
-        """The node that :class:`Links` names; it may be unread."""
+        """Return the node for an id in :class:`Links`. It may be unloaded."""
         ...
 
     def relationship(self, id: EntityId, type: str, source: Node, target: Node) -> Relationship:
-        """As :meth:`node`."""
+        """Return the relationship for an id in :class:`Links`. It may be unloaded."""
         ...
 
     async def load(self, elements: Iterable[Element]) -> None:
-        """Read those that are unread."""
+        """Read the records of the unloaded elements."""
         ...
 
     def digest_of(self, element: Element) -> Digest:
-        """Its CID; raises Unread. That of a new one is the hash of what it has now, and stays
-        whatever is changed afterwards."""
+        """Return the digest of the element's CID. May raise NotLoaded.
+
+        For a new element it is the hash of the current content, and later changes do not alter it.
+        """
         ...
 
-    # Changing. Values must be such as can be stored; None removes, or is nothing. All raise
-    # EntityNotFound for what is deleted, Unread, and TooLarge for too many changes.
+    # Writes. Values must be storable; None removes or omits a property. All raise EntityNotFound
+    # for a deleted element, NotLoaded, and TooLarge for too many changes.
 
     def create_node(self, labels: Iterable[str], properties: Mapping[str, Value]) -> Node: ...
 
     def create_relationship(
         self, type: str, source: Node, target: Node, properties: Mapping[str, Value]
     ) -> Relationship:
-        """Its ends may be unread."""
+        """Create a relationship. Its ends may be unloaded."""
         ...
 
     def set_properties(
         self, element: Element, properties: Mapping[str, Value], *, replace: bool = False
     ) -> None:
-        """``replace``: all others are removed."""
+        """Set properties. With ``replace``, remove all others."""
         ...
 
     def set_labels(
@@ -197,30 +217,37 @@ class Store(Protocol):
     ) -> None: ...
 
     async def delete(self, elements: Iterable[Element], *, detach: bool = False) -> None:
-        """They may be unread, or deleted already. Without ``detach`` the statement fails at its end
-        where a deleted node still has relationships."""
+        """Delete elements, which may be unloaded or already deleted.
+
+        Without ``detach``, the statement fails at its end if a deleted node still has
+        relationships.
+        """
         ...
 
     # CALL { … } IN TRANSACTIONS.
 
     async def in_transaction(self, work: Callable[[Store], Awaitable[T]]) -> T:
-        """Run ``work`` with a store of its own and commit that, again where it loses against
-        others. This store goes on showing its snapshot, and must have no changes."""
+        """Run ``work`` with a new store and commit it, retrying on conflict.
+
+        This store keeps its snapshot, and must have no changes.
+        """
         ...
 
     def renew(self) -> None:
-        """Show the present from now on. Elements from before have to be adopted."""
+        """Move to a current snapshot. Elements from the old one must be adopted."""
         ...
 
     def adopt(self, value: Datum) -> Datum:
-        """``value``, with this store's elements in the place of another's; they may be unread, and
-        turn out to be deleted."""
+        """Return ``value`` with another store's elements replaced by this store's.
+
+        They may be unloaded, and may turn out to be deleted.
+        """
         ...
 
     # Indexes and constraints; they take effect at once.
 
     async def indexes(self) -> list[Index]:
-        """All that are declared."""
+        """Return all declared indexes."""
         ...
 
     async def create_index(self, index: Index) -> Index | None:
@@ -229,5 +256,5 @@ class Store(Protocol):
         ...
 
     async def drop_index(self, index: Index) -> bool:
-        """One of :meth:`indexes`; False where it is gone."""
+        """Drop one of :meth:`indexes`. Returns False if it no longer exists."""
         ...

@@ -1,8 +1,8 @@
-"""What an expression can be worth.
+"""Cypher values and types: nodes, relationships, paths, and their Python representation.
 
-Null, booleans, numbers, strings, bytes, lists and maps are Python's own, of exactly those types and
-never changed once made. Links and temporal values are those of properties. Nodes, relationships and
-paths are here. Python's ``==`` is not Cypher's ``=``: see :mod:`cluster_core.cypher.comparison`.
+Null, booleans, numbers, strings, bytes, lists and maps are exactly Python's built-in types, and are
+never mutated. Links and temporal values use the classes of stored properties. Python's ``==`` is
+not Cypher's ``=``: see :mod:`cluster_core.cypher.comparison`.
 """
 
 from __future__ import annotations
@@ -30,12 +30,14 @@ __all__ = [
 ]
 
 Datum: TypeAlias = Any
-"""Any value of Cypher. Its type is known at run time only, and looked at with ``type(x) is``."""
+"""Any Cypher value. Its type is known only at run time, and is tested with ``type(x) is``."""
 
 
 class NotLoaded(Exception):
-    """The record of ``element`` is needed and was not read: who evaluates reads it, and tries
-    again. No fault of the statement, and never an answer."""
+    """Signals that the record of ``element`` is needed but not loaded.
+
+    The evaluator loads it and retries. This is control flow, and never reaches a client.
+    """
 
     def __init__(self, element: Element) -> None:
         super().__init__(element)
@@ -45,23 +47,23 @@ class NotLoaded(Exception):
 class Element:
     """A node or a relationship as one statement sees it.
 
-    What the statement changes is changed here, so one that writes keeps one object for each.
+    Changes are made in place, so a statement that writes keeps one object per element.
     """
 
     __slots__ = ("deleted", "id", "properties")
 
     record: Vertex | Edge | None
-    """As the snapshot has it. None while it is unread, and for a new one until it is committed."""
+    """The snapshot's record. None while the element is unloaded, or new and not yet committed."""
 
     def __init__(self, id: EntityId, properties: dict[str, Value] | None) -> None:
         self.id: Final = id
-        """What names it in keys; for a new one anything of another length, given only once."""
+        """The id in storage keys. A new element has a unique temporary id of another length."""
         self.properties = properties
-        """As they are now, without nulls; None while it is unread. Replaced, never changed."""
+        """The current properties, without nulls; None if unloaded. Replaced, never mutated."""
         self.deleted = False
 
     def current_properties(self) -> dict[str, Value]:
-        """Raises :class:`NotLoaded`, and EntityNotFound for one that this statement has deleted."""
+        """Raises :class:`NotLoaded`, or EntityNotFound if this statement deleted the element."""
         if self.deleted:
             raise self._gone()
         if self.properties is None:
@@ -74,7 +76,7 @@ class Element:
 
 
 class Node(Element):
-    """``Node(id)`` is unread; ``Node(id, labels, properties)`` is new."""
+    """A graph node. ``Node(id)`` is unloaded; ``Node(id, labels, properties)`` is new."""
 
     __slots__ = ("labels", "record")
 
@@ -91,7 +93,7 @@ class Node(Element):
         self.record = None
 
     def read(self, record: Vertex) -> None:
-        """Take what the snapshot has."""
+        """Load the node from the snapshot's record."""
         self.record, self.labels, self.properties = record, record.labels, record.properties
 
     def current_labels(self) -> tuple[str, ...]:
@@ -113,7 +115,7 @@ class Node(Element):
 
 
 class Relationship(Element):
-    """Type and ends are known without its record, and after its deletion."""
+    """A relationship. Its type and ends are known even if it is unloaded or deleted."""
 
     __slots__ = ("record", "source", "target", "type")
 
@@ -134,11 +136,11 @@ class Relationship(Element):
         self.record = None
 
     def read(self, record: Edge) -> None:
-        """Take what the snapshot has."""
+        """Load the relationship from the snapshot's record."""
         self.record, self.properties = record, record.properties
 
     def __eq__(self, other: object) -> bool:
-        # An id names an edge only in the partition of its source.
+        # An edge id is unique only within the partition of its source.
         return type(other) is Relationship and self.id == other.id and self.source == other.source
 
     def __hash__(self) -> int:
@@ -149,7 +151,7 @@ class Relationship(Element):
 
 
 class Path:
-    """In the order walked: relationship *i* joins nodes *i* and *i* + 1, in either direction."""
+    """A path in traversal order. Relationship *i* joins nodes *i* and *i* + 1, either way."""
 
     __slots__ = ("nodes", "relationships")
 
@@ -169,7 +171,7 @@ class Path:
         return hash((self.nodes[0], *self.relationships))
 
     def __len__(self) -> int:
-        """Nodes and relationships together."""
+        """Return the number of nodes plus the number of relationships."""
         return len(self.nodes) + len(self.relationships)
 
     def __repr__(self) -> str:
@@ -177,8 +179,10 @@ class Path:
 
 
 class Kind(Flag):
-    """A set of types: what an expression may be, or a function takes. Null goes for any of them,
-    so two fit unless ``not one & other``."""
+    """A set of Cypher types: those that an expression may have or a function accepts.
+
+    Null belongs to every type. Two sets are compatible if they intersect.
+    """
 
     BOOLEAN = auto()
     INTEGER = auto()
@@ -205,7 +209,7 @@ class Kind(Flag):
     ANY = BOOLEAN | NUMBER | STRING | BYTES | LINK | LIST | MAP | ELEMENT | PATH | TEMPORAL
 
     def __str__(self) -> str:
-        """For a sentence: ``an integer or a float``."""
+        """Format for a message: ``an integer or a float``."""
         if self is Kind.ANY:
             return "any value"
         *others, last = (_NOUNS.get(kind) or f"a {kind.name}".lower() for kind in self)
@@ -237,5 +241,5 @@ KINDS: Final[dict[type, Kind]] = {
 
 
 def kind_of(value: Datum) -> Kind:
-    """The type of ``value``; null is of any."""
+    """Return the type of ``value``; for null, ``Kind.ANY``."""
     return KINDS[type(value)]

@@ -1,7 +1,8 @@
-"""A statement that was checked: what it asks for, without a word on how.
+"""Bound tree: the binder's output, a logical description of a statement.
 
-Variables have become slots of the row. Each has its own in the whole statement and is given a value
-once, so nothing is shadowed or renamed any more. Patterns have become graphs with conditions.
+Variables are replaced by row slots. Each variable has its own slot in the whole statement and is
+assigned once, so later stages see no shadowing or renaming. Patterns are query graphs with
+predicates.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ Assignment = tuple[int, Expression]
 
 @dataclass(slots=True)
 class Link:
-    """A relationship of a pattern, or with a ``length`` a list of them, from left to right."""
+    """A relationship of a pattern, from left to right; with a ``length``, a list of them."""
 
     slot: int
     left: int
@@ -27,10 +28,10 @@ class Link:
     types: tuple[str, ...] | None
     length: tuple[int, int | None] | None = None
     each: list[Assignment] = field(default_factory=list)
-    """With a length: conditions for every relationship, and the slots in which they expect it."""
+    """Predicates on each relationship of a variable-length link, with the slot that each reads."""
     shortest: Literal["one", "all"] | None = None
     clause: int = 0
-    """No two links of one clause share a relationship."""
+    """Identifies the clause. Two links of one clause never match the same relationship."""
     selector: bool = False
     """``shortest`` is a path selector, which also matches a cycle back to the start node."""
 
@@ -44,15 +45,15 @@ class NamedPath:
 
 @dataclass(slots=True)
 class Graph:
-    """The patterns of one ``MATCH``, with its ``WHERE``."""
+    """Query graph: the patterns of one ``MATCH``, with its ``WHERE``."""
 
     nodes: list[int] = field(default_factory=list)
     links: list[Link] = field(default_factory=list)
     paths: list[NamedPath] = field(default_factory=list)
     conditions: list[Expression] = field(default_factory=list)
-    """All must be true. Labels and properties of the patterns are among them."""
+    """A conjunction, which includes the labels and properties written in the patterns."""
     declares: set[int] = field(default_factory=set)
-    """All other slots have their values from before."""
+    """The slots that this graph binds. Earlier clauses have bound all others."""
     post_filters: list[Expression] = field(default_factory=list)
     """The ``conditions`` that apply only after a path selector has chosen its paths."""
 
@@ -89,14 +90,14 @@ class Query:
 
 @dataclass(slots=True)
 class Nested(Expression):
-    """A query inside an expression; of its rows there is the first column, or only their number."""
+    """A subquery expression. It uses only the first column of the rows, or their number."""
 
     PARTS = ("imports",)
     kind: str
     """``EXISTS``, ``COUNT``, ``COLLECT``, or ``FIRST``, which is null without a row."""
     query: Query
     imports: list[Expression]
-    """The slots from outside that it uses."""
+    """The slots of the enclosing query that the subquery reads."""
 
 
 @dataclass(slots=True)
@@ -125,13 +126,13 @@ class Unwind(Clause):
 
 @dataclass(slots=True)
 class Projection(Clause):
-    """Its steps, in their order."""
+    """``WITH`` or ``RETURN``. The fields are in evaluation order."""
 
     values: list[Assignment] = field(default_factory=list)
-    """With aggregates these are the keys of the groups."""
+    """The projected values; with aggregates, the grouping keys."""
     aggregates: list[tuple[int, Call]] = field(default_factory=list)
     results: list[Assignment] = field(default_factory=list)
-    """What is computed from keys and aggregates."""
+    """Values computed from the grouping keys and aggregates."""
     distinct: bool = False
     order: list[SortKey] = field(default_factory=list)
     skip: Expression | None = None
@@ -183,6 +184,6 @@ class CallProcedure(Clause):
     procedure: Procedure
     arguments: list[Expression]
     yields: list[tuple[int, int]]
-    """A slot, and which of the procedure's outputs goes there."""
+    """Pairs of a slot and the index of the procedure output that it receives."""
     where: Expression | None
     optional: bool

@@ -1,4 +1,4 @@
-"""The call of a procedure is checked."""
+"""Binding of procedure calls: name resolution, arguments and ``YIELD``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ __all__ = ["check_call"]
 def check_call(
     call: CallProcedure, scope: Scope, *, alone: bool, procedure: Procedure | None = None
 ) -> bound_tree.CallProcedure:
-    """``alone``: it is the whole statement, and may leave out arguments and ``YIELD``."""
+    """A call that is ``alone`` is the whole statement, and may omit arguments and ``YIELD``."""
     if procedure is None:
         scope.findings.procedures.append(procedure := _procedure(call))
     arguments = _arguments(call, procedure, scope, alone=alone)

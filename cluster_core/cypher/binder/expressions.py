@@ -1,4 +1,4 @@
-"""An expression is checked, and its variables become slots."""
+"""Binding of expressions: resolves variables to slots, and checks calls and operand types."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cluster_core.cypher.values import Kind
 __all__ = ["check", "check_condition", "conjuncts", "is_aggregate", "is_random", "slots_of"]
 
 Lift = Callable[[Call], Expression]
-"""Is given each aggregate, and says what stands for it. Where there is none, none is allowed."""
+"""Receives each aggregate call and returns its replacement. Without one, aggregates are errors."""
 
 
 def check(expression: Expression, scope: Scope, lift: Lift | None = None) -> Expression:
@@ -32,7 +32,7 @@ def check(expression: Expression, scope: Scope, lift: Lift | None = None) -> Exp
 
 
 def check_condition(expression: Expression, scope: Scope, lift: Lift | None = None) -> Expression:
-    """Where true or false is asked for; only there a pattern may stand by itself."""
+    """Bind a boolean expression. Only in this position is a bare pattern allowed."""
     if isinstance(expression, expressions.PatternPredicate):
         return scope.findings.nested(expression, scope)
     return require(check(expression, scope, lift), Kind.BOOLEAN, scope.findings, "a condition")
@@ -146,7 +146,7 @@ def _local(variable: Expression, kind: Kind, scope: Scope) -> Slot:
 
 
 def is_aggregate(expression: Expression) -> bool:
-    """Whether there is one in it."""
+    """Return True if the expression contains an aggregate call."""
     return any(isinstance(it, Call) and it.name in AGGREGATES for it in expression.walk())
 
 
@@ -158,7 +158,7 @@ def is_random(expression: Expression) -> bool:
 
 
 def slots_of(expression: Expression) -> set[int]:
-    """Those that it needs to be given: not the variables of its own loops."""
+    """Return the free slots: those that the expression reads, without its own loop variables."""
     used: set[int] = set()
     own: list[Expression] = []
     for part in expression.walk():

@@ -1,4 +1,4 @@
-"""Patterns are checked: those to be found become a graph, those to be made a list of elements."""
+"""Binding of patterns: query graphs for matching, and lists of new elements for creation."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ from cluster_core.cypher.values import Kind
 __all__ = ["PATTERN_NODES_MAX", "check_creation", "check_graph", "check_merge"]
 
 PATTERN_NODES_MAX: Final = 100
-"""In the patterns of one clause that searches; a statement has room for five such clauses."""
+"""Node patterns in one matching clause. A statement may have five clauses of this size."""
 _PAIRS_MAX: Final = 5 * PATTERN_NODES_MAX**2
 
 
 def check_graph(patterns: list[PathPattern], where: Expression | None, scope: Scope) -> Graph:
-    """Its new variables are added to ``scope``."""
+    """Build the query graph of ``patterns``, and add its new variables to ``scope``."""
     return _GraphChecker(scope).check(patterns, where)
 
 
@@ -58,7 +58,7 @@ class _GraphChecker:
             self._path(pattern)
         graph = self.graph
         graph.declares = set(range(first, len(self.findings.names)))
-        # Only now, for a property of one element may name another that stands behind it.
+        # Predicates are bound last, because a property may refer to a later element.
         for element, slot, link in self.elements:
             self._conditions(element, slot, link)
         if where is not None:
@@ -115,7 +115,7 @@ class _GraphChecker:
 
     def _conditions(self, element: ElementPattern, slot: int, link: Link | None) -> None:
         scope = self.scope
-        if link is not None and link.length is not None:  # in here, its name means each of them
+        if link is not None and link.length is not None:  # the name means each relationship here
             scope = scope.inner()
             slot = self.findings.slot(Kind.RELATIONSHIP)
             if element.variable is not None:
@@ -141,7 +141,7 @@ def _post_filters(graph: Graph, where: list[Expression]) -> list[Expression]:
 
 
 def _has_one_beginning(graph: Graph) -> bool:
-    """A single node, or one hop from a CID: no census could tell a better way."""
+    """Return True for a single node or one hop from a CID: statistics cannot improve that plan."""
     if len(graph.nodes) == 1 and not graph.links:
         return all(
             slots_of(it) <= graph.declares
@@ -205,7 +205,7 @@ def check_creation(patterns: list[PathPattern], scope: Scope) -> Create:
 
 
 def check_merge(pattern: PathPattern, scope: Scope) -> tuple[Graph, Create]:
-    """How it is found, and how it is made: into the same slots."""
+    """Return the graph to match and the elements to create. Both bind the same slots."""
     _refuse_what_is_not_made(pattern, scope, merging=True)
     before = Scope(scope.findings, scope.own, scope.outer)
     checker = _GraphChecker(scope)

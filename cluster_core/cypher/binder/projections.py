@@ -1,4 +1,4 @@
-"""``WITH`` and ``RETURN`` are checked: columns, groups (CIP2021-07-07), order and limits."""
+"""Binding of ``WITH`` and ``RETURN``: columns, grouping (CIP2021-07-07), order and limits."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ from cluster_core.cypher.values import Kind
 __all__ = ["check_amount", "check_projection"]
 
 MENTIONS_MAX: Final = 50_000
-"""Of variables in a statement. A text has no more words; but each ``*`` mentions them all."""
+"""Variable references in a statement. The token limit does not bound them, since ``*`` expands."""
 
 
 def check_projection(clause: Projection, scope: Scope) -> tuple[bound_tree.Projection, Scope]:
-    """Also the scope behind it, whose own variables are the columns in their order."""
+    """Return the bound projection and the next scope, whose variables are the columns in order."""
     checker = _ProjectionChecker(clause, scope)
     return checker.check(), Scope(scope.findings, checker.columns, scope.outer)
 
 
 def check_amount(amount: Expression | None, scope: Scope, who: str) -> Expression | None:
-    """A number of rows."""
+    """Bind a row count, such as that of ``SKIP`` or ``LIMIT``."""
     if amount is None:
         return None
     amount = check(amount, scope)
@@ -56,7 +56,9 @@ class _ProjectionChecker:
         self.computed: dict[str, int] = {}
         """The slots of keys and aggregates, by the ``repr`` of their expressions."""
         self.whole: list[tuple[Expression, int]] = []
-        """Those of items that are known again only as typed: they aggregate, or have variables."""
+        """Items that aggregate or declare variables, which can only be recognized by their
+        syntax.
+        """
 
     def check(self) -> bound_tree.Projection:
         clause, result = self.clause, self.checked
@@ -114,7 +116,7 @@ class _ProjectionChecker:
         return Slot(self.computed[text], start=call.start)
 
     def _find(self, call: Call) -> Expression:
-        """An aggregate in ``ORDER BY`` must be one of the columns'."""
+        """Resolve an aggregate in ``ORDER BY``, which must also occur in a column."""
         if (slot := self.computed.get(repr(call))) is not None:
             return Slot(slot, start=call.start)
         if self.checked.aggregates and (stray := self._dropped(call)):
@@ -131,7 +133,7 @@ class _ProjectionChecker:
         )
 
     def _behind(self, value: Expression, *, aggregates: bool) -> Expression:
-        """After ``DISTINCT`` or an aggregate there is only what was projected."""
+        """Restrict ``value`` to the projected columns if there is ``DISTINCT`` or an aggregate."""
         if not (self.checked.distinct or self.checked.aggregates):
             return value
         value = self._replaced(value, only_simple=aggregates)
@@ -141,7 +143,7 @@ class _ProjectionChecker:
         return value
 
     def _replaced(self, value: Expression, *, only_simple: bool) -> Expression:
-        """With their slots in the place of keys; beside an aggregate only ``a.name`` counts."""
+        """Replace grouping keys by their slots. Next to an aggregate, only ``a.name`` qualifies."""
         if not only_simple or isinstance(value, Property):
             slot = self.computed.get(repr(value))
             if slot is not None:
@@ -149,7 +151,7 @@ class _ProjectionChecker:
         return value.rebuilt(lambda part: self._replaced(part, only_simple=only_simple))
 
     def _dropped(self, value: Expression) -> Slot | None:
-        """A variable from before in it, that is no key."""
+        """Return a variable in ``value`` that precedes the projection and is not a grouping key."""
         dropped = set(self.scope.own.values()).difference(slot for slot, _ in self.checked.values)
         if self.scope.outer is not None:
             dropped.difference_update(self.scope.outer.visible().values())

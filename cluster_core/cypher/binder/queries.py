@@ -1,4 +1,4 @@
-"""A query is checked, clause by clause."""
+"""Binding of queries: clause order, ``UNION``, subqueries and updating clauses."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _WRITING: Final = (tree.Create, tree.Merge, tree.Update, tree.Delete, tree.Forea
 
 
 def check_statement(query: tree.Query) -> tuple[bound_tree.Query, Findings]:
-    """Raises the first fault as a CypherError that has its offset."""
+    """Bind a statement. Raises the first error as a CypherError with its offset."""
     findings = Findings(_nested)
     result = _query(query, Scope(findings), "statement")
     if 0 < findings.writes_in_transactions < findings.writes:
@@ -39,7 +39,7 @@ def check_statement(query: tree.Query) -> tuple[bound_tree.Query, Findings]:
 def _query(
     query: tree.Query, scope: Scope, place: Place, importable: Scope | None = None
 ) -> bound_tree.Query:
-    """``importable``: what a ``WITH`` at the beginning of a branch sees."""
+    """``importable`` is the scope that a leading ``WITH`` of a branch can import from."""
     findings = scope.findings
     writes_before = findings.writes
     branches = []
@@ -72,7 +72,7 @@ def _common_columns(branches: list[_Branch], findings: Findings) -> dict[str, in
 
 
 class _Branch:
-    """Checks its clauses when it is made."""
+    """One branch of a ``UNION``, or the only one. The constructor binds its clauses."""
 
     def __init__(self, scope: Scope, place: Place, clauses: list[tree.Clause]) -> None:
         self.scope = scope
@@ -243,14 +243,14 @@ def _nested(expression: Expression, scope: Scope) -> Expression:
 
 
 def _as_query(expression: Expression, scope: Scope) -> tuple[str, tree.Query]:
-    """Patterns in expressions are short for subqueries."""
+    """Desugar a pattern expression to a subquery, and return its kind and query."""
     match expression:
         case expressions.Subquery():
             return expression.kind, expression.query
         case expressions.PatternPredicate(pattern):
             for element in (*pattern.nodes, *pattern.relationships):
                 if element.variable is not None:
-                    scope.use(element.variable)  # it cannot bring new ones
+                    scope.use(element.variable)  # a pattern predicate cannot declare variables
             return "EXISTS", tree.Query([[tree.Match([pattern], None)]])
         case expressions.PatternComprehension(pattern, condition, result):
             if is_aggregate(result):
@@ -258,7 +258,7 @@ def _as_query(expression: Expression, scope: Scope) -> tuple[str, tree.Query]:
                 raise syntax_error("InvalidAggregation", sentence, result.start)
             return "COLLECT", _returning(tree.Match([pattern], condition), result)
     assert isinstance(expression, expressions.ShortestPath)
-    path = Variable("")  # a name that nobody can type
+    path = Variable("")  # cannot clash with a user's variable
     match = tree.Match([replace(expression.pattern, variable=path)], None)
     return "FIRST" if expression.pattern.shortest == "one" else "COLLECT", _returning(match, path)
 

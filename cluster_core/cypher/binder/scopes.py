@@ -1,4 +1,4 @@
-"""Which names mean what at a place in the text, and what is learned of a statement on the way."""
+"""Variable scopes, and the facts that the binder collects about a statement."""
 
 from __future__ import annotations
 
@@ -19,27 +19,29 @@ _SUGGESTED_LENGTH_MAX: Final = 50
 
 @dataclass(slots=True)
 class Findings:
-    """Of the whole statement."""
+    """Facts about the whole statement, collected during binding and used by the planner."""
 
     nested: Callable[[Expression, Scope], Expression]
-    """Checks an expression that has clauses or patterns in it."""
+    """Binds an expression that contains clauses or patterns."""
     names: list[str] = field(default_factory=list)
-    """Of each slot; empty where it has none."""
+    """The variable name of each slot; empty for an anonymous one."""
     kinds: list[Kind] = field(default_factory=list)
     uses: list[int] = field(default_factory=list)
-    """The slot of each variable that was mentioned after it was declared, in turn."""
+    """The slot of every variable reference, in order of binding."""
     parameters: dict[str, int] = field(default_factory=dict)
-    """With the offset of each."""
+    """The offset in the text of each parameter."""
     labels: set[str] = field(default_factory=set)
     types: set[str] = field(default_factory=set)
     procedures: list[Procedure] = field(default_factory=list)
     has_choices: bool = False
-    """Whether some pattern can be searched in several ways."""
+    """True if some pattern has several possible plans, so the planner needs statistics."""
     graphs: int = 0
     pairs: int = 0
-    """Of nodes in one clause, in all clauses: the optimizer weighs each against each."""
+    """Pairs of nodes within a clause, summed over all clauses: a measure of the optimizer's
+    work.
+    """
     writes: int = 0
-    """How many clauses do."""
+    """The number of updating clauses."""
     writes_in_transactions: int = 0
     depth: int = 0
 
@@ -50,6 +52,8 @@ class Findings:
 
 
 class Scope:
+    """Maps the variable names that are visible at one point of a statement to their slots."""
+
     __slots__ = ("findings", "outer", "own")
 
     def __init__(
@@ -61,7 +65,7 @@ class Scope:
         self.findings = findings
         self.own = dict(own or {})
         self.outer = outer
-        """What is around a subquery or a comprehension: no ``WITH`` in there drops it."""
+        """The scope around a subquery or comprehension. An inner ``WITH`` does not hide it."""
 
     def inner(self) -> Scope:
         return Scope(self.findings, outer=self)
@@ -85,7 +89,7 @@ class Scope:
         return Slot(index, start=variable.start, end=variable.end)
 
     def shadow(self, variable: Variable, kind: Kind) -> int:
-        """A new variable, whether or not the name has a meaning already."""
+        """Declare a variable, even if its name is already bound."""
         slot = self.own[variable.name] = self.findings.slot(kind, variable.name)
         return slot
 
@@ -102,6 +106,6 @@ class Scope:
 
 
 def suggestion(name: str, known: list[str]) -> str:
-    """The end of a sentence about a name that nobody knows."""
+    """Return a "did you mean" suffix for the message about an unknown name, or nothing."""
     close = get_close_matches(name[:_SUGGESTED_LENGTH_MAX], known[:1000], 1, 0.75)
     return f": did you mean `{close[0]}`?" if close else ""

@@ -1,6 +1,7 @@
-"""What type an expression has as far as the text tells, and where that cannot be right.
+"""Static type inference and type checking of expressions.
 
-Only what is wrong for every value is refused here; the rest is found when it runs.
+An expression is rejected here only if it is wrong for every possible value. Other type errors are
+raised at run time.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ _ALWAYS: Final[dict[type, Kind]] = {
 
 
 def kind(expression: Expression, findings: Findings) -> Kind:
-    """Of one that was checked."""
+    """Return the possible types of a bound expression."""
     match expression:
         case expressions.Slot():
             return findings.kinds[expression.index]

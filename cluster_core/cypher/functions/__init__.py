@@ -1,6 +1,7 @@
-"""The functions of the language, by their names in lower case (``duration.between``).
+"""Registry of built-in functions and aggregates, by lower-case name (``duration.between``).
 
-A new one is a line in the table of its subject, and its name in ``docs/cypher-values.md``.
+To add a function, add a row to the ``TABLE`` of its module and list it in
+``docs/cypher-values.md``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Functions of many rows. All pass over null."""
+"""Aggregate functions and their accumulators. All of them ignore null."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class _Count:
 
 
 class _Sum:
-    """Of numbers or of durations. Only the end has to fit into 64 bits: rows come in any order."""
+    """Sums numbers or durations. Only the total must fit 64 bits, since row order is arbitrary."""
 
     __slots__ = ("_count", "_total")
 
@@ -106,11 +106,11 @@ class _Collect:
             self._nests |= type(value) is list or type(value) is dict
 
     def result(self) -> list[Datum]:
-        return bounded(self._items) if self._nests else self._items  # it is deeper than its items
+        return bounded(self._items) if self._nests else self._items  # adds a nesting level
 
 
 class _Deviation:
-    """By Welford's method, which loses nothing to large means."""
+    """Standard deviation by Welford's method, which is numerically stable for large means."""
 
     __slots__ = ("_count", "_lost_degrees", "_mean", "_squares")
 

@@ -1,7 +1,7 @@
-"""From one type to another. A string that spells no such value gives null.
+"""Type conversion functions. A string that cannot be parsed converts to null.
 
-Each comes three times: ``toInteger`` refuses a type that it is not for, ``toIntegerOrNull`` gives
-null for it, and ``toIntegerList`` does that for each item.
+Each has three forms: ``toInteger`` raises for an unsupported type, ``toIntegerOrNull`` returns
+null instead, and ``toIntegerList`` applies the latter to each item.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from cluster_core.errors import TooLarge
 __all__ = ["TABLE"]
 
 _ITEMS_MAX: Final = 100_000
-"""At up to 3 µs each, and without a pause."""
+"""Items in one list conversion. Each takes up to 3 µs, and the conversion cannot yield."""
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,100}")
 _FLOAT: Final = re.compile(
     r"[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?|Infinity)|NaN"
@@ -73,7 +73,7 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
 
 
 def _value_type(value: Datum) -> str:
-    """In the words of Neo4j; of a list those of its items, one level deep."""
+    """Return Neo4j's name for the type, including a list's item types one level deep."""
     if value is None:
         return "NULL"
     if type(value) is not list:

@@ -1,4 +1,4 @@
-"""Functions of nodes, relationships, paths and maps."""
+"""Graph functions: the ids, labels and properties of nodes, relationships, paths and maps."""
 
 from __future__ import annotations
 

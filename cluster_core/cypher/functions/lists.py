@@ -1,4 +1,4 @@
-"""Functions of lists, and of what may be null."""
+"""List functions, and the null-handling functions ``coalesce`` and ``nullIf``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ["TABLE", "integers"]
 
 
 def integers(first: Datum, last: Datum, step: Datum = 1) -> range | None:
-    """What ``range()`` lists, ``last`` included, without making the list."""
+    """Return the values of ``range()``, including ``last``, without building a list."""
     if first is None or last is None or step is None:
         return None
     if not type(first) is type(last) is type(step) is int:
@@ -47,7 +47,7 @@ TABLE: Final = (
     Function("head", (Kind.LIST,), Kind.ANY, body=lambda items: items[0] if items else None),
     Function("last", (Kind.LIST,), Kind.ANY, body=lambda items: items[-1] if items else None),
     Function("tail", (Kind.LIST,), Kind.LIST, body=lambda items: items[1:]),
-    # The TCK wants arguments of other types refused at run time, and as an ArgumentError.
+    # The TCK requires an ArgumentError at run time for arguments of other types.
     Function("range", (Kind.ANY,) * 3, Kind.LIST, optional=1, body=_range),
     Function("coalesce", (Kind.ANY,), Kind.ANY, variadic=True, body=_coalesce, takes_null=True),
     Function(

@@ -1,4 +1,4 @@
-"""Functions of numbers. Where mathematics has no answer they give NaN or an infinity."""
+"""Mathematical functions. An undefined result is NaN or an infinity, not an error."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ __all__ = ["TABLE"]
 
 _MODES: Final = ("UP", "DOWN", "CEILING", "FLOOR", "HALF_UP", "HALF_DOWN", "HALF_EVEN")
 _PLACES_MAX: Final = 400
-"""No float has a digit so far from the point."""
+"""No float has a digit this far from the decimal point."""
 
 
 def _real(name: str, calculate: Callable[[float], float]) -> Function:
@@ -33,8 +33,10 @@ def _real(name: str, calculate: Callable[[float], float]) -> Function:
 
 
 def _round(number: float, places: int = 0, mode: str | None = None) -> float:
-    """The number as it is written is rounded, so 1.005 to 1.01. Ties go away from zero; to whole
-    numbers they go up, as in Neo4j."""
+    """Round the decimal representation, so 1.005 becomes 1.01.
+
+    By default ties round away from zero, but up when rounding to a whole number, as in Neo4j.
+    """
     if mode is None:
         mode = "HALF_DOWN" if number < 0 and not places else "HALF_UP"
     if mode not in _MODES:
@@ -49,7 +51,7 @@ def _round(number: float, places: int = 0, mode: str | None = None) -> float:
 
 
 def _similarity(name: str, of: Callable[[list[float], list[float]], float]) -> Function:
-    """From 0 to 1, which is that of a vector with itself."""
+    """Build a vector similarity function. Results range from 0 to 1; identical vectors give 1."""
 
     def similarity(one: list[Datum], other: list[Datum]) -> float:
         if not one or len(one) != len(other) or not {int, float}.issuperset(map(type, one + other)):

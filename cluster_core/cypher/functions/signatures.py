@@ -1,4 +1,4 @@
-"""What is known of a function before it is called, and the checks that follow from it."""
+"""Function signatures, argument checking, and the interfaces of functions and aggregates."""
 
 from __future__ import annotations
 
@@ -17,14 +17,16 @@ __all__ = ["Accumulator", "Aggregate", "Function", "FunctionContext", "Signature
 
 @dataclass(frozen=True, slots=True)
 class FunctionContext:
-    """What a function may know beside its arguments. It comes from the ports, so that a simulation
-    replays."""
+    """The inputs of a function other than its arguments.
+
+    Time and randomness come from the ports, so that simulation runs are reproducible.
+    """
 
     now_ms: int
-    """Since the Unix epoch; one for the whole statement."""
+    """Milliseconds since the Unix epoch, constant during the statement."""
     random: Random
     digest_of: Callable[[Element], Digest]
-    """Only the store can tell that of a new one."""
+    """Returns an element's CID digest. Only the store can compute that of a new element."""
     integer_ids: bool = False
     """``id()`` returns an integer instead of the CID. Plans are shared by both modes."""
 
@@ -32,22 +34,22 @@ class FunctionContext:
 @dataclass(frozen=True)
 class Signature:
     name: str
-    """As it is written; looked up in lower case."""
+    """The display name. Lookup uses its lower-case form."""
     takes: tuple[Kind, ...]
     gives: Kind
     optional: int = 0
-    """So many of the last arguments may be left out."""
+    """The number of trailing arguments that may be omitted."""
     variadic: bool = False
     """The last argument may be repeated."""
     by_item: bool = False
-    """It takes about a microsecond for each item of a list, as a comparison does."""
+    """The function costs about a microsecond per list item, like a comparison."""
 
     def accepts_count(self, count: int) -> bool:
         least = len(self.takes) - self.optional
         return least <= count and (self.variadic or count <= len(self.takes))
 
     def kind_at(self, index: int) -> Kind:
-        """What the argument at ``index`` may be."""
+        """Return the types accepted for the argument at ``index``."""
         return self.takes[min(index, len(self.takes) - 1)]
 
     def refusal(self, index: int, value: Datum) -> CypherError:
@@ -58,19 +60,19 @@ class Signature:
 @dataclass(frozen=True, kw_only=True)
 class Function(Signature):
     body: Callable[..., Datum]
-    """Is given only what it takes."""
+    """The implementation. It receives only arguments of the accepted types."""
     takes_null: bool = False
-    """Else it is null where any argument is."""
+    """If False, the result is null when any argument is null."""
     needs_world: bool = False
-    """Its first argument is a :class:`FunctionContext`, which ``takes`` does not count. No constant."""
+    """The body takes a :class:`FunctionContext` before ``takes``, so its result is not constant."""
     random: bool = False
-    """Two calls in one statement differ."""
+    """Two calls in one statement can return different values."""
     reads_records: bool = False
-    """It looks at labels, properties or the CID of an argument, and so may raise ``Unread``."""
+    """The body reads an argument's labels, properties or CID, and so may raise ``NotLoaded``."""
 
     @cached_property
     def call(self) -> Callable[..., Datum]:
-        """The function itself: ``call(*arguments)``, or ``call(world, *arguments)``."""
+        """The body with argument checks: ``call(*arguments)`` or ``call(context, *arguments)``."""
         body, takes_null, first = self.body, self.takes_null, int(self.needs_world)
         if self.variadic:
             assert takes_null
@@ -90,10 +92,10 @@ class Function(Signature):
 
 
 class Accumulator(Protocol):
-    """One aggregate of one group."""
+    """The state of one aggregate for one group."""
 
     def add(self, value: Datum, /, *others: Datum) -> None:
-        """The arguments for one row. A row whose first is null is passed over."""
+        """Add the arguments of one row. The row is ignored if ``value`` is null."""
         ...
 
     def result(self) -> Datum: ...
@@ -103,4 +105,4 @@ class Accumulator(Protocol):
 class Aggregate(Signature):
     start: Callable[[], Accumulator]
     holds_values: bool = False
-    """Its memory grows with the rows, as that of any does with ``DISTINCT``."""
+    """Its memory grows with the number of rows, as for any aggregate with ``DISTINCT``."""

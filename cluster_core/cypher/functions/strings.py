@@ -1,4 +1,4 @@
-"""Functions of strings. A character is a code point."""
+"""String functions. A character is a Unicode code point."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from cluster_core.errors import TooLarge
 __all__ = ["TABLE"]
 
 FEW_MAX: Final = 64
-"""Delimiters of ``split()`` and characters of ``trim()``: each is held against all of the text."""
+"""Delimiters of ``split()`` or characters of ``trim()``. Each is compared with the whole text."""
 
 
 def _natural(number: int) -> int:

@@ -1,4 +1,4 @@
-"""Functions that make temporal values. *Now* is one moment for the whole statement."""
+"""Temporal functions. The current time is constant during a statement."""
 
 from __future__ import annotations
 

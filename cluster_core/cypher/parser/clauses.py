@@ -1,4 +1,4 @@
-"""The tree of a statement: queries, their clauses, and the commands about the schema."""
+"""Abstract syntax tree of statements: queries, clauses, subqueries and schema commands."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ class Unwind(Clause):
 class Item(Placed):
     expression: Expression
     name: str
-    """The alias; without one the variable's name, or what was typed."""
+    """The alias; without one, the variable's name or the source text."""
     named: bool
-    """Whether it has an alias or is a variable."""
+    """True if the item has an alias or is a variable."""
 
 
 @dataclass(slots=True)
@@ -130,17 +130,17 @@ class Foreach(Clause):
 class CallSubquery(Clause):
     query: Query
     imports: list[Variable] | Literal["*"] | None
-    """What stands in ``CALL (…) {``; without parentheses a first ``WITH`` imports."""
+    """The variables in ``CALL (…) {``. None without parentheses: a leading ``WITH`` imports."""
     optional: bool
     rows_per_transaction: Expression | None
-    """Of ``IN TRANSACTIONS``."""
+    """The batch size of ``IN TRANSACTIONS``."""
 
 
 @dataclass(slots=True)
 class CallProcedure(Clause):
     name: str
     arguments: list[Expression] | None
-    """None without parentheses: they are the parameters of the same names."""
+    """None without parentheses: the arguments are then the parameters of the same names."""
     yields: list[tuple[str, Variable]] | Literal["*"] | None
     where: Expression | None
     optional: bool = False
@@ -148,7 +148,7 @@ class CallProcedure(Clause):
 
 @dataclass(slots=True)
 class Show(Clause):
-    """``SHOW INDEXES`` and the like: a table, which the clauses behind it may go on with."""
+    """A ``SHOW`` command. It produces rows that later clauses can process."""
 
     subject: str
 

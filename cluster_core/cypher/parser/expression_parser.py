@@ -1,4 +1,4 @@
-"""Expressions are read, by precedence climbing. The levels are those of CIP2021-08-10."""
+"""Expression parser, by precedence climbing. The levels are those of CIP2021-08-10."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ _FLOATS: Final = {"NaN": math.nan, "Infinity": math.inf, "Inf": math.inf}
 
 class ExpressionParser(PatternParser):
     chains = 0
-    """Of comparisons, so far."""
+    """The number of chained comparisons parsed so far."""
 
     @abstractmethod
     def query(self) -> Query: ...
 
     def expression(self, above: int = 0) -> Expression:
-        """With all operators that bind more tightly than the level ``above``."""
+        """Parse an expression whose operators bind more tightly than the level ``above``."""
         self.descend()
         start = self.token.start
         left = self._prefixed()
@@ -82,7 +82,7 @@ class ExpressionParser(PatternParser):
         while _LEVELS.get(self.key) == _COMPARISON:
             if self.key == "!=":
                 raise self.refusal("unequal is written `<>`")
-            if chain and self.chains > chains_before:  # each would double the work of the next
+            if chain and self.chains > chains_before:  # each nested chain would double the work
                 raise self.unsupported("a < b < c cannot stand inside of another: write AND")
             operator, right = self.take().key, self.expression(_COMPARISON)
             chain.append(self.placed(expressions.Binary(operator, left, right), left.start))
@@ -172,7 +172,7 @@ class ExpressionParser(PatternParser):
         return expressions.Call(name, self.until(")", self.expression), distinct)
 
     def _special_form(self, key: str) -> Expression | None:
-        """What looks like the call of a function, and is none."""
+        """Parse a construct that only looks like a function call, or return None."""
         if key in SHORTEST:
             return expressions.ShortestPath(self.path())
         if key not in ("ALL", "ANY", "NONE", "SINGLE", "REDUCE", "EXISTS"):
@@ -211,7 +211,10 @@ class ExpressionParser(PatternParser):
         return expressions.Reduce(accumulator, initial, variable, source, self.expression())
 
     def _reserve_bar(self, opening: int) -> None:
-        """The first ``|``; but a ``WHERE`` before it has all except the last for its labels."""
+        """Mark the ``|`` of a comprehension: the first one, or the last if ``WHERE`` precedes it.
+
+        Any others in that ``WHERE`` belong to label expressions.
+        """
         signs = [at for at in self.directly_inside(opening) if self.keys[at] in ("|", "WHERE")]
         if signs:
             self.bars.add(signs[0] if self.keys[signs[0]] == "|" else signs[-1])

@@ -1,7 +1,7 @@
-"""The tree of an expression, and of the patterns that may stand in one.
+"""Abstract syntax tree of expressions and patterns.
 
-Two trees are equal when they say the same, wherever they stand in the text. The checker gives back
-trees of the same classes, in which every :class:`Variable` has become a :class:`Slot`.
+Equality of trees is structural and ignores source positions. The binder returns trees of the same
+classes, with every :class:`Variable` replaced by a :class:`Slot`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ E = TypeVar("E", bound="Expression")
 
 @dataclass(slots=True)
 class Placed:
-    """What has a place in the text: ``text[start:end]``."""
+    """A syntax element with a source span, ``text[start:end]``."""
 
     start: int = field(default=0, compare=False, repr=False, kw_only=True)
     end: int = field(default=0, compare=False, repr=False, kw_only=True)
@@ -28,7 +28,7 @@ class Placed:
 @dataclass(slots=True)
 class Expression(Placed):
     PARTS: ClassVar[tuple[str, ...]] = ()
-    """The fields that hold expressions: one, none, or a list of them."""
+    """The fields with subexpressions. Each holds one, None or a list."""
 
     def parts(self) -> Iterator[Expression]:
         for name in self.PARTS:
@@ -39,7 +39,7 @@ class Expression(Placed):
                 yield part
 
     def walk(self) -> Iterator[Expression]:
-        """This expression and all inside of it, but for the clauses of subqueries."""
+        """Yield this expression and all subexpressions, without entering subqueries."""
         waiting: list[Expression] = [self]
         while waiting:
             yield (expression := waiting.pop())
@@ -47,7 +47,7 @@ class Expression(Placed):
                 waiting.extend(expression.parts())
 
     def rebuilt(self: E, change: Callable[[Expression], Expression]) -> E:
-        """A copy with each part changed."""
+        """Return a copy with ``change`` applied to each direct subexpression."""
         changed: dict[str, Any] = {}
         for name in self.PARTS:
             part = getattr(self, name)
@@ -63,7 +63,7 @@ class Constant(Expression):
     value: bool | int | float | str | None
 
     def __eq__(self, other: object) -> bool:
-        # Python takes true, 1 and 1.0 for the same.
+        # In Python, True, 1 and 1.0 are equal.
         return isinstance(other, Constant) and repr(self.value) == repr(other.value)
 
     __hash__ = None  # type: ignore[assignment]
@@ -81,7 +81,7 @@ class Variable(Expression):
 
 @dataclass(slots=True)
 class Slot(Expression):
-    """A place in the row."""
+    """A resolved variable: an index into the row."""
 
     index: int
 
@@ -134,14 +134,13 @@ class Slice(Expression):
 
 @dataclass(slots=True)
 class Labels:
-    """A label expression: all or any of its terms, or none of them. Without terms ``any`` is
-    ``%``: whatever has a label."""
+    """A label expression: all, any or none of its terms. ``any`` without terms is ``%``."""
 
     operator: Literal["all", "any", "none"]
     terms: list[Labels | str]
 
     def names(self, operator: str) -> list[str] | None:
-        """The labels, if this is nothing but labels that are joined by ``operator``."""
+        """Return the labels if this consists only of labels joined by ``operator``."""
         names = [term for term in self.terms if isinstance(term, str)]
         joined = self.operator == operator or (len(names) == 1 and self.operator != "none")
         return names if names and joined and len(names) == len(self.terms) else None
@@ -172,7 +171,7 @@ class Binary(Expression):
 
 @dataclass(slots=True)
 class Connective(Expression):
-    """``AND``, ``OR`` or ``XOR`` of any number of operands: a long chain is no deep tree."""
+    """``AND``, ``OR`` or ``XOR`` with any number of operands, so a long chain stays flat."""
 
     PARTS = ("operands",)
     operator: str
@@ -181,7 +180,7 @@ class Connective(Expression):
 
 @dataclass(slots=True)
 class Call(Expression):
-    """``count(*)`` is the call of ``count`` without arguments."""
+    """A function or aggregate call. ``count(*)`` is ``count`` without arguments."""
 
     PARTS = ("arguments",)
     name: str
@@ -248,7 +247,7 @@ class NodePattern(ElementPattern):
 class RelationshipPattern(ElementPattern):
     direction: Direction
     length: tuple[int, int | None] | None
-    """Least and most, of a pattern of variable length."""
+    """The minimum and maximum length of a variable-length pattern."""
 
 
 @dataclass(slots=True)

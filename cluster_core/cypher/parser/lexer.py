@@ -1,4 +1,4 @@
-"""A text is cut into tokens."""
+"""Lexer: splits the text of a statement into tokens."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster_core.errors import TooLarge
 __all__ = ["END", "NUMBER", "PARAMETER", "QUOTED", "STRING", "TOKENS_MAX", "Token", "tokens_of"]
 
 TOKENS_MAX: Final = 50_000
-"""Enough to create some 4,000 entities by literals; more data belongs into parameters."""
+"""Enough to create about 4,000 entities from literals. More data belongs in parameters."""
 
 NUMBER: Final = "a number"
 STRING: Final = "a string"
@@ -22,9 +22,9 @@ END: Final = "the end"
 
 class Token(NamedTuple):
     key: str
-    """A word in upper case, a sign, or one of the constants above."""
+    """A word in upper case, a punctuation symbol, or one of the constants above."""
     text: str
-    """As it was typed; of a string, a parameter or a quoted name what it stands for."""
+    """The source text; for a string, parameter or quoted name, its decoded value."""
     is_name: bool
     start: int
     end: int
@@ -48,7 +48,7 @@ _UNCLOSED: Final = {"'": "string", '"': "string", "`": "name", "/": "comment"}
 
 
 def tokens_of(text: str) -> list[Token]:
-    """The last one is :data:`END`."""
+    """Tokenize ``text``. The last token is :data:`END`."""
     tokens: list[Token] = []
     position = 0
     while len(tokens) <= TOKENS_MAX:
@@ -94,7 +94,7 @@ def _unescaped(body: str, start: int) -> str:
     if "\\" not in body:
         return body
     try:
-        # Two escapes may be the halves of one character.
+        # Two escapes may form a surrogate pair.
         return _ESCAPE.sub(_escaped, body).encode("utf-16", "surrogatepass").decode("utf-16")
     except ValueError:
         sentence = "a \\u in this string is not followed by the hexadecimal digits of a character"
@@ -105,7 +105,7 @@ def _escaped(found: re.Match[str]) -> str:
     code = found[1]
     if code[0] == "u" or len(code) > 1:
         return chr(min(int(code[1:], 16), 0x110000))
-    return _ESCAPED.get(code, found[0])  # as in '\d', which is meant for a regular expression
+    return _ESCAPED.get(code, found[0])  # keeps '\d' for regular expressions
 
 
 def _stray(character: str, start: int) -> CypherError:

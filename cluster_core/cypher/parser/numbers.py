@@ -1,4 +1,4 @@
-"""What the text of a number is worth."""
+"""Numeric literals: validation and conversion."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _INTEGER_CHARACTERS_MAX: Final = 100
 
 
 def number_of(token: Token, *, negative: bool = False) -> int | float:
-    """The sign belongs to it, for the least integer has no positive twin."""
+    """Convert a literal together with its sign, since -2**63 has no positive counterpart."""
     text = f"-{token.text}" if negative else token.text
     if _INTEGER.fullmatch(token.text):
         if len(text) > _INTEGER_CHARACTERS_MAX or not -(2**63) <= int(text, 0) < 2**63:

@@ -1,6 +1,6 @@
-"""A statement is read: clauses, and commands about the schema.
+"""Statement parser: queries, their clauses, and schema commands.
 
-The grammar is openCypher's, with what users of Neo4j type beside it: ``FOREACH``, subqueries, label
+The grammar is openCypher's, plus common Neo4j extensions: ``FOREACH``, subqueries, label
 expressions, indexes and constraints.
 """
 
@@ -28,7 +28,7 @@ from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 __all__ = ["ROWS_PER_TRANSACTION", "parse"]
 
 ROWS_PER_TRANSACTION: Final = 1000
-"""Where ``IN TRANSACTIONS`` does not say."""
+"""The default batch size of ``IN TRANSACTIONS``."""
 
 _UNSUPPORTED: Final = {
     "LOAD": "LOAD CSV is not supported: use `kotoba import`, or UNWIND a parameter",
@@ -37,7 +37,7 @@ _UNSUPPORTED: Final = {
 
 
 def parse(text: str) -> Statement:
-    """Raises a SyntaxError that has its offset, and TooLarge."""
+    """Parse a statement. Raises a CypherError with its offset, or TooLarge."""
     return _Parser(text).statement()
 
 
@@ -56,7 +56,7 @@ class _Parser(ExpressionParser):
         return Statement(body, mode)
 
     def _version(self) -> None:
-        """``CYPHER 5``, which some libraries put first, changes nothing."""
+        """Skip the ``CYPHER 5`` prefix that some libraries send."""
         self.accept("CYPHER", NUMBER)
 
     def query(self) -> Query:
@@ -236,7 +236,7 @@ class _Parser(ExpressionParser):
         return tree.Show(shown(self))
 
     def _behind_show(self) -> list[Clause]:
-        """``YIELD`` is a ``WITH`` here, and ``RETURN *`` goes without saying."""
+        """Parse what follows ``SHOW``. ``YIELD`` acts as ``WITH``, and ``RETURN *`` is implied."""
         start = self.token.start
         if self.key == "YIELD":
             chosen = self._projection_clause()

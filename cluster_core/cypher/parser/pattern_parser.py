@@ -1,4 +1,4 @@
-"""Patterns and label expressions are read."""
+"""Parser of graph patterns and label expressions."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class PatternParser(TokenStream, ABC):
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self.bars: set[int] = set()
-        """Where a ``|`` belongs to a comprehension, and so to no label expression."""
+        """Positions of the ``|`` tokens that belong to a comprehension, not a label expression."""
 
     @abstractmethod
     def expression(self) -> Expression: ...
@@ -43,7 +43,7 @@ class PatternParser(TokenStream, ABC):
         return self.expression() if self.accept("WHERE") else None
 
     def begins_pattern(self, at: int) -> bool:
-        """Whether a node, a relationship and another ``(`` begin there, and no arithmetic."""
+        """Return True if a pattern starts at ``at``, rather than arithmetic in parentheses."""
         keys = self.keys
         if keys[at] != "(" or at not in self.closing:
             return False
@@ -145,7 +145,7 @@ class PatternParser(TokenStream, ABC):
         return 1 if least is None else least, most
 
     def _repetition(self) -> tuple[int, int | None] | None:
-        """``+``, ``*`` or ``{1,3}`` behind the arrow."""
+        """Parse a quantifier after the arrow: ``+``, ``*`` or ``{1,3}``."""
         if self.key in ("+", "*"):
             return int(self.take().key == "+"), None
         if not self.accept("{"):
@@ -164,7 +164,7 @@ class PatternParser(TokenStream, ABC):
         return bound
 
     def labels(self) -> Labels:
-        """From the first colon on."""
+        """Parse a label expression, starting at its first colon."""
         self.expect(":")
         found = _joined("all", self.separated(self._alternatives, ":"))
         return Labels("all", [found]) if isinstance(found, str) else found

@@ -1,4 +1,4 @@
-"""The commands about indexes and constraints are read."""
+"""Parser of schema commands: ``CREATE``, ``DROP`` and ``SHOW`` of indexes and constraints."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _SHOWN: Final = {
 
 
 def schema_command(parser: PatternParser) -> CreateIndex | DropIndex | None:
-    """None, and nothing is read, where something else comes."""
+    """Parse a schema command, or return None without consuming a token."""
     start = parser.token.start
     if parser.accept("DROP"):
         return parser.placed(_drop(parser), start)
@@ -45,7 +45,7 @@ def schema_command(parser: PatternParser) -> CreateIndex | DropIndex | None:
 
 
 def shown(parser: PatternParser) -> str:
-    """What follows ``SHOW``."""
+    """Parse the subject of ``SHOW``."""
     if parser.key == "ALL" or any(parser.sees(*kind) for kind in _ONLY_KINDS):
         parser.take()
     if parser.key not in _SHOWN:
@@ -79,7 +79,7 @@ def _create(parser: PatternParser, *, unique: bool) -> CreateIndex:
 
 
 def _subject(parser: PatternParser, *, unique: bool) -> tuple[str, str, bool]:
-    """The variable and the label of ``(n:Label)`` or ``()-[r:TYPE]-()``; True for the latter."""
+    """Parse ``(n:Label)`` or ``()-[r:TYPE]-()``: variable, label, and True for the latter."""
     path = parser.path()
     if path.relationships and unique:
         raise parser.unsupported("constraints are for nodes, not for relationships")

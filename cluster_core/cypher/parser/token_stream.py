@@ -1,7 +1,7 @@
-"""A place in the tokens, and the small steps of which all parsing consists.
+"""Token stream: a cursor over the tokens, with the primitives of recursive-descent parsing.
 
-The parser never goes back, so no text takes more than linear time. Where a bracket may begin two
-things, it looks at what follows the bracket that closes it.
+The parser never backtracks, so it takes linear time. Where an opening bracket is ambiguous, it
+looks at the token after the matching closing bracket.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from cluster_core.cypher.parser.unsupported import advice_at
 __all__ = ["NESTING_MAX", "TokenStream", "too_deep"]
 
 NESTING_MAX: Final = 100
-"""Expressions in each other; a level takes up to six of Python's thousand frames."""
+"""Maximum nesting depth of expressions. A level uses up to six of Python's 1,000 stack frames."""
 SUBQUERY_NESTING: Final = 5
-"""As how many levels a subquery counts."""
+"""The number of nesting levels that a subquery counts as."""
 _LOOKAHEAD: Final = 4
 
 T = TypeVar("T")
@@ -40,7 +40,7 @@ class TokenStream:
         self.position = 0
         self.depth = 0
         self.closing = _closing(self.keys)
-        """For the position of each opening bracket, that of its partner."""
+        """Maps the position of each opening bracket to that of its closing bracket."""
 
     @property
     def key(self) -> str:
@@ -58,7 +58,7 @@ class TokenStream:
         return tuple(self.keys[self.position : self.position + len(keys)]) == keys
 
     def accept(self, key: str, *more: str) -> bool:
-        """Pass these tokens, if all of them come next."""
+        """Consume these tokens if all of them come next."""
         if self.keys[self.position] != key or (more and not self.sees(key, *more)):
             return False
         self.position += 1 + len(more)
@@ -79,21 +79,21 @@ class TokenStream:
         return Variable(self.name("a variable"), start=token.start, end=token.end)
 
     def separated(self, read: Callable[[], T], by: str = ",") -> list[T]:
-        """One or more."""
+        """Parse one or more items separated by ``by``."""
         found = [read()]
         while self.accept(by):
             found.append(read())
         return found
 
     def until(self, closing: str, read: Callable[[], T]) -> list[T]:
-        """None or more with commas between them, and the bracket behind them."""
+        """Parse zero or more comma-separated items and the closing bracket."""
         found = [] if self.key == closing else self.separated(read)
         if not self.accept(closing):
             raise self.unexpected(f"`,` or `{closing}`")
         return found
 
     def placed(self, tree: P, start: int) -> P:
-        """``tree``, which was read from ``start`` to here."""
+        """Set the source span of ``tree``, from ``start`` to the last consumed token."""
         tree.start, tree.end = start, self.tokens[self.position - 1].end
         return tree
 
@@ -103,7 +103,7 @@ class TokenStream:
             raise too_deep(self.token.start)
 
     def directly_inside(self, opening: int) -> Iterator[int]:
-        """The positions between a bracket and its partner that are in no other brackets."""
+        """Yield the positions inside a pair of brackets, skipping the contents of nested ones."""
         position, end = opening + 1, self.closing.get(opening, opening)
         while position < end:
             yield position

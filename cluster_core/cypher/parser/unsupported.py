@@ -1,6 +1,7 @@
-"""What people bring along from Neo4j and SQL and is not here, and what they can do instead.
+"""Hints for unsupported Neo4j and SQL syntax, functions and procedures.
 
-It is asked only where a statement is refused anyway, and gives the end of that sentence.
+The tables are consulted only for a statement that is already rejected. A hint is appended to the
+error message.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ _NAMES: Final = {
 
 
 def advice_at(keys: Sequence[str], position: int) -> str:
-    """For the token at ``position``, by the one before or behind it."""
+    """Return the hint for the token at ``position``, paired with the previous or next token."""
     before = keys[position - 1] if position else _BEGINNING
     advice = _BY_KEYS.get((before, keys[position])) or _BY_KEYS.get(
         (keys[position], keys[position + 1])
@@ -78,5 +79,5 @@ def advice_at(keys: Sequence[str], position: int) -> str:
 
 
 def advice_on(name: str) -> str:
-    """For a function or a procedure, by what its name begins with."""
+    """Return the hint for an unknown function or procedure, by the prefix of its name."""
     return next((f": {advice}" for begin, advice in _NAMES.items() if name.startswith(begin)), "")

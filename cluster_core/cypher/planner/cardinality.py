@@ -1,4 +1,4 @@
-"""How many there are of something, as far as the census tells. A wrong guess costs time only."""
+"""Cardinality estimation from sampled statistics. A wrong estimate affects only speed."""
 
 from __future__ import annotations
 
@@ -15,22 +15,24 @@ from cluster_core.scan.plan import Comparison
 __all__ = ["LIST_ITEMS", "ROWS_MAX", "SHARE_UNKNOWN", "Estimates"]
 
 SHARE_UNKNOWN: Final = 0.5
-"""Of the rows, that pass a condition of which nothing is known."""
+"""The selectivity of a predicate about which nothing is known."""
 LIST_ITEMS: Final = 10
 ROWS_MAX: Final = 1e18
 _SHARES: Final = {"starts_with": 0.05, "contains": 0.1, "exists": 0.9}
 _SHARE_OF_RANGE: Final = 0.3
 _HOPS_MAX: Final = 6
-"""A longer trail is taken to be so long."""
+"""Longer variable-length patterns are estimated as if they had this length."""
 _WITHOUT_GRAPH_STATS: Final = 1_000.0
 
 
 class Estimates:
+    """Cardinality and selectivity estimator, with defaults for missing statistics."""
+
     def __init__(self, graph_stats: GraphStatistics | None) -> None:
         self._graph_stats = graph_stats or GraphStatistics({}, {}, ())
 
     def _population(self, of: Of, labels: Iterable[str]) -> Cardinality | None:
-        """Of the rarest of the labels."""
+        """Return the statistics of the rarest label, or of all elements if none is known."""
         known = self._graph_stats.nodes if of == "nodes" else self._graph_stats.edges
         found = [known[label] for label in labels if label in known]
         return min(found, key=lambda it: it.count) if found else known.get(None)
@@ -40,7 +42,7 @@ class Estimates:
         return _WITHOUT_GRAPH_STATS if population is None else max(population.count, 1.0)
 
     def share(self, of: Of, labels: Iterable[str], compared: Compared) -> float:
-        """Of those with the labels, that satisfy it."""
+        """Estimate the fraction of the elements with ``labels`` that satisfy ``compared``."""
         population, value = self._population(of, labels), compared.value
         count = self.count(of, labels)
         if compared.operator in ("eq", "in"):
@@ -57,7 +59,7 @@ class Estimates:
         return min(max(guess, 0.5 / count), 1.0)
 
     def index(self, labels: Iterable[str], compared: list[Compared]) -> Index | None:
-        """The best one that finds by these."""
+        """Return the best index for these comparisons, if any applies."""
         equal = {it.property for it in compared if it.operator == "eq"}
         ranged = {it.property for it in compared if it.operator not in ("contains", "exists")}
         fitting = [
@@ -68,17 +70,19 @@ class Estimates:
         return max(fitting, key=lambda it: (it.unique, it.properties[0] in equal), default=None)
 
     def is_indexed(self, labels: Iterable[str], name: str) -> bool:
-        """Whether there is an index that has the property in order."""
+        """Return True if an index can deliver the property in order."""
         ordered = (index for index in self._graph_stats.indexes if not index.unique)
         return any(index.label in labels and index.properties == (name,) for index in ordered)
 
     def share_with(self, labels: Iterable[str]) -> float:
-        """Of the nodes at the end of a relationship, those that have the labels. It may be all, or
-        as few as among all nodes: this is the mean of the two, by orders of magnitude."""
+        """Estimate the fraction of relationship ends that have ``labels``.
+
+        It may be 1, or as low as the fraction among all nodes. This is the geometric mean of both.
+        """
         return min(math.sqrt(self.count("nodes", labels) / self.count("nodes")), 1.0)
 
     def ends(self, labels: Iterable[str]) -> float:
-        """Among how many nodes relationships are spread, of which one end has these labels."""
+        """Estimate over how many nodes relationships are spread if one end has ``labels``."""
         return self.count("nodes", labels) / self.share_with(labels)
 
     def relationships(self, link: Link) -> float:
@@ -87,7 +91,7 @@ class Estimates:
         return 2 * count if link.direction == "both" else count
 
     def fan_out(self, link: Link, labels: Iterable[str]) -> float:
-        """Relationships, or trails, from one node with the labels."""
+        """Estimate the relationships, or trails, that start at one node with ``labels``."""
         first = self.relationships(link) / self.ends(labels)
         if link.length is None:
             return first

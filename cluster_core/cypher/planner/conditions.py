@@ -1,4 +1,4 @@
-"""What the conditions of a pattern say of single elements: labels, values, CIDs."""
+"""Predicate analysis for pushdown: the labels, values and CIDs required of each element."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _INFALLIBLE: Final = (
 class Condition:
     expression: Expression
     needs: set[int]
-    """Of the slots that the pattern binds."""
+    """The slots that it reads, among those that the pattern binds."""
     random: bool = False
 
     @property
@@ -59,18 +59,18 @@ def _is_infallible(part: Expression) -> bool:
 
 
 class Compared(NamedTuple):
-    """A property against a value that does not depend on its element."""
+    """A comparison of a property with a value that does not depend on the same element."""
 
     property: str
     operator: Operator
     value: Expression | None
     needs: set[int]
-    """All slots of the value."""
+    """The slots that the value reads."""
     condition: Condition
 
 
 class Identified(NamedTuple):
-    """``elementId(n) = …``, or ``IN`` several."""
+    """A lookup by id: ``elementId(n) = …`` or ``elementId(n) IN …``."""
 
     value: Expression
     several: bool
@@ -82,13 +82,15 @@ class Identified(NamedTuple):
 
 @dataclass(slots=True)
 class Facts:
+    """The predicates on one element that an access path can use."""
+
     labels: dict[str, Condition] = field(default_factory=dict)
     compared: list[Compared] = field(default_factory=list)
     identified: list[Identified] = field(default_factory=list)
 
 
 class Pattern:
-    """A graph, made ready to be searched."""
+    """A query graph with its predicates analyzed for the optimizer."""
 
     def __init__(self, graph: Graph) -> None:
         self.graph = graph
@@ -96,7 +98,9 @@ class Pattern:
         self.conditions: list[Condition] = []
         self.facts: defaultdict[int, Facts] = defaultdict(Facts)
         self.on_the_way: set[Condition] = set()
-        """Those that a link looks at while it is walked; they stay for a path of no length."""
+        """Node predicates pushed into an expansion. They remain as filters for zero-length
+        paths.
+        """
         self.post_filters: set[Condition] = set()
         post_filters = set(map(id, graph.post_filters))
         for expression in graph.conditions:
@@ -157,7 +161,7 @@ class Pattern:
                     self.facts[slot].identified.append(identified)
 
     def _moved_into_link(self, expression: Expression) -> bool:
-        """``all(r IN relationships(p) WHERE …)`` is looked at on the way, not afterwards."""
+        """Push ``all(r IN relationships(p) WHERE …)`` into the variable-length expansion."""
         if not isinstance(expression, expressions.Quantifier) or expression.name not in (
             "all",
             "none",
@@ -168,7 +172,7 @@ class Pattern:
         own = expression.variable.index
         if link is None or (slots_of(expression.condition) - {own}) & self.graph.declares:
             return False
-        if of_nodes:  # for a moment the slot has the relationship, then each of its ends
+        if of_nodes:  # the slot holds the relationship first, then each of its ends
             ends: list[Expression] = [Call(name, [Slot(own)]) for name in ("startnode", "endnode")]
             link.each.append((own, replace(expression, source=expressions.ListOf(ends))))
             self.on_the_way.add(self.add(expression))
@@ -180,7 +184,7 @@ class Pattern:
         return True
 
     def _link_of(self, source: Expression) -> tuple[Link | None, bool]:
-        """The link of variable length of which this is the relationships, or else the nodes."""
+        """Return the variable-length link that ``source`` lists, and True if it lists nodes."""
         slots: list[int] = []
         match source:
             case Slot(slot):

@@ -1,4 +1,4 @@
-"""Expressions and patterns as ``EXPLAIN`` shows them."""
+"""Formatting of expressions and patterns for ``EXPLAIN``."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class ExplainFormatter:
         ]
 
     def of(self, expression: Expression) -> str:
-        """As it was typed, unless it was made of a pattern."""
+        """Return the source text, or a reconstruction if the expression came from a pattern."""
         if expression.end and not isinstance(expression, tree.Slot):
             typed = self._text[expression.start : expression.end][:_CHARACTERS_MAX]
             return " ".join(typed.split())
@@ -54,7 +54,7 @@ class ExplainFormatter:
         return between.join(map(self.of, expressions))
 
     def link(self, link: Link, *, backwards: bool = False) -> str:
-        """From the end at which it is begun."""
+        """Format a link in the direction of traversal."""
         near, far = (link.right, link.left) if backwards else (link.left, link.right)
         inside = "".join(self.named([link.slot]))
         inside += f":{'|'.join(link.types)}" if link.types else ""

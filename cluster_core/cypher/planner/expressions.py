@@ -1,4 +1,4 @@
-"""An expression becomes a formula."""
+"""Expression compiler: turns bound expressions into the runtime's evaluators."""
 
 from __future__ import annotations
 

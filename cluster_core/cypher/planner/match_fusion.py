@@ -1,4 +1,4 @@
-"""One ``MATCH`` after another is one pattern for the optimizer, which may then begin in either."""
+"""Fusion of consecutive ``MATCH`` clauses, so that the optimizer can start in any of them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["joined"]
 
 _NODES_MAX: Final = 6
 _CONDITIONS_MAX: Final = 30
-"""With these, a long row of clauses takes no longer to plan than a few times their number."""
+"""These bounds keep the planning time linear in the number of clauses."""
 
 
 def joined(clauses: list[Clause]) -> list[Clause]:

@@ -1,8 +1,8 @@
-"""In which order the parts of a pattern are found.
+"""Cost-based optimizer: chooses the access paths and the join order of a pattern.
 
-An order is a list of *moves*. From each of the most promising first moves the optimizer goes on
-greedily, by what a move costs and how many rows it leaves, and takes the order that costs least in
-all. Costs are about microseconds.
+An order is a list of *moves*, each a lookup or an expansion. The optimizer extends each of the
+best first moves greedily, by the cost of a move and the rows it leaves, and picks the order with
+the lowest total cost. A unit of cost is about a microsecond.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ from cluster_core.cypher.store import Index, Of
 __all__ = ["Find", "Follow", "Move", "best_order"]
 
 _SCAN: Final = 500.0
-"""To ask every partition."""
+"""The cost of a request to every partition."""
 _LOOK_UP: Final = 20.0
 _RECORD: Final = 8.0
 _NODE: Final = 4.0
-"""To read which relationships it has."""
+"""The cost of reading one node's adjacency list."""
 _ROW: Final = 2.0
 _ROW_LATER: Final = 10.0
-"""What a row will probably cost the moves to come."""
+"""The expected cost of one row in later moves."""
 _BEGINNINGS_MAX: Final = 4
 
 
 class Find(NamedTuple):
-    """A node, or the relationship of ``link``, is found without the help of a neighbour."""
+    """An access path: finds a node, or the relationship of ``link``, without an expansion."""
 
     slot: int
     link: Link | None
@@ -44,23 +44,27 @@ class Find(NamedTuple):
 
 
 class Follow(NamedTuple):
+    """An expansion along a link, from an end that is already bound."""
+
     link: Link
     backwards: bool
 
 
 @dataclass(frozen=True, slots=True)
 class Move:
+    """One step of a join order, with its estimated cost and cardinality."""
+
     what: Find | Follow
     binds: set[int]
     cost: float
     found: float
-    """Rows that come of it."""
+    """The estimated number of rows produced."""
     rows: float
-    """Those of them that pass the conditions that can be looked at then."""
+    """The estimated number of rows left after the predicates that become applicable."""
 
 
 def best_order(pattern: Pattern, estimates: Estimates, rows: float, *, seeks: bool) -> list[Move]:
-    """``seeks``: look values up even where they are the same for all rows."""
+    """Return the cheapest order. With ``seeks``, use seeks even for constant values."""
     return _Optimizer(pattern, estimates, seeks).best(rows)
 
 
@@ -87,7 +91,7 @@ class _Optimizer:
         return "edges" if slot in self.links else "nodes"
 
     def _shares(self) -> dict[Condition, float]:
-        """Of the rows, that pass each condition; labels are counted where a node is come to."""
+        """Estimate each predicate's selectivity. Labels are counted when a node is reached."""
         shares: dict[Condition, float] = {}
         for slot, facts in list(self.pattern.facts.items()):
             of, labels = self._of(slot), self._labels(slot)
@@ -122,7 +126,7 @@ class _Optimizer:
         moves = [
             move for link in links if not link.shortest for move in self._along(link, unbound, rows)
         ]
-        # All trails are walked whether or not their end is known: for each end again.
+        # Knowing its end does not shorten a variable-length expansion; it repeats for each end.
         ahead = {
             node
             for move in moves

@@ -1,4 +1,8 @@
-"""A pattern becomes operators, in the order that the optimizer has chosen."""
+"""Pattern planning: emits scans, expansions and filters in the optimizer's order.
+
+Predicate pushdown happens here: comparisons go into scans, and each filter is placed as soon as
+its slots are bound.
+"""
 
 from __future__ import annotations
 
@@ -30,16 +34,16 @@ _FIRST_PAGE_MIN: Final = 16
 
 
 class Supply(NamedTuple):
-    """What use was made of a :class:`Demand`."""
+    """The shortcuts that a pattern's plan took in response to a :class:`Demand`."""
 
     counted: bool = False
-    """The rows have nothing but the keys of their groups."""
+    """The rows carry only their grouping keys."""
     times: int | None = None
-    """The slot that says for how many rows one stands."""
+    """The slot that holds a row's multiplicity."""
     as_set: bool = False
-    """The slot of the counted node has a set of ids."""
+    """The slot of the counted node holds a set of ids."""
     presorted: int | None = None
-    """The slot that says whether the rows come in the order that is demanded."""
+    """The slot that is true if the rows arrive in the demanded order."""
 
 
 def plan_graph(
@@ -85,7 +89,7 @@ class _GraphPlanner:
             )
         return self.supply
 
-    # What is wanted
+    # Slot liveness
 
     def _is_demanded(self, slot: int) -> bool:
         slots = self.demand.slots
@@ -99,7 +103,7 @@ class _GraphPlanner:
         )
 
     def _is_looked_at(self, link: Link) -> bool:
-        """Whether its relationships are wanted, if only to keep a later link from them."""
+        """Return True if the link's relationships are needed, if only for uniqueness checks."""
         later = (it for it in self.pattern.links if it is not link and it not in self.walked)
         return (
             self._is_wanted(link.slot)
@@ -110,7 +114,7 @@ class _GraphPlanner:
     # Conditions and paths
 
     def _settle(self, rows: float) -> None:
-        """All that has become possible."""
+        """Add the filters and paths whose slots are now bound."""
         self._filter_ready(rows)
         if self._make_paths(self.draft):
             self._filter_ready()
@@ -163,10 +167,10 @@ class _GraphPlanner:
             self.unbound.difference_update(slots)
         return ready
 
-    # Beginnings
+    # Access paths
 
     def _count_in_store(self) -> bool:
-        """One node or one relationship, of which only the number is wanted."""
+        """Push the count of a single node or relationship pattern into the store, if possible."""
         graph, links = self.pattern.graph, self.pattern.links
         if not self.demand.counted or any(map(self._is_demanded, graph.declares)) or self.paths:
             return False
@@ -238,7 +242,7 @@ class _GraphPlanner:
         return min(max(self.demand.first or BATCH, _FIRST_PAGE_MIN), BATCH)
 
     def _order_of(self, find: Find) -> OrderBy | None:
-        """Where it is all of the first pattern, and an index has it in the order demanded."""
+        """Return the demanded order if ``find`` is the whole first pattern and an index has it."""
         graph, estimates = self.pattern.graph, self.draft.statement.estimates
         if self.demand.order is None or self.draft.operators or graph.nodes != [find.slot]:
             return None
@@ -261,7 +265,7 @@ class _GraphPlanner:
         conditions = self.wording.all_of((it.condition.expression for it in find.compared), " AND ")
         return f"{details} WHERE {conditions}" if conditions else details
 
-    # Links
+    # Expansions
 
     def _way(self, follow: Follow, *, each: bool = True) -> HopSpec:
         link, backwards = follow

@@ -1,4 +1,4 @@
-"""A pipeline while it is planned, and what all pipelines of one statement share."""
+"""Plan builder: a pipeline under construction, and the planning state of a statement."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ class Statement:
     wording: ExplainFormatter
     estimates: Estimates
     uses: Counter[int]
-    """How often each slot is mentioned."""
+    """The number of references to each slot."""
     writes: bool
     width: int
-    """Of a row."""
+    """The number of slots in a row."""
     nested: Callable[[Nested, PlanBuilder], Evaluator]
     id_aliases: set[int] = field(default_factory=set)
     """The slots that hold a result of ``id()``."""
@@ -38,30 +38,30 @@ class Statement:
 
 @dataclass(frozen=True, slots=True)
 class Demand:
-    """What becomes of the rows of a pattern: the less is wanted of them, the less is done."""
+    """Describes how a pattern's rows are consumed, so that the planner can omit work."""
 
     slots: frozenset[int] | None = None
-    """Those that are looked at; None: all that are mentioned anywhere."""
+    """The slots that are read; None means all that are referenced anywhere."""
     distinct: bool = False
-    """It makes no difference how often a row comes."""
+    """Duplicate rows do not affect the result."""
     counted: bool = False
-    """The rows are only counted, by ``slots``: one may stand for many."""
+    """The rows are only counted, grouped by ``slots``, so one row may stand for many."""
     counted_node: int | None = None
-    """Nothing is wanted but how many different nodes are in this slot, by ``slots``."""
+    """Only the number of distinct nodes in this slot is needed, grouped by ``slots``."""
     first: int | None = None
-    """About so many will do."""
+    """The approximate number of rows needed."""
     order: tuple[int, OrderBy] | None = None
-    """They are sorted by a property of this slot, and the ``first`` are taken."""
+    """The rows are sorted by a property of this slot before the ``first`` are taken."""
 
 
 @dataclass(slots=True)
 class PlanBuilder:
     statement: Statement
     rows: float = 1.0
-    """How many are expected at its end."""
+    """The estimated cardinality at the end of the pipeline."""
     operators: list[Operator] = field(default_factory=list)
     inner: list[Pipeline] = field(default_factory=list)
-    """Those that belong to the operator that is added next."""
+    """The subplans of the operator that is added next."""
 
     def add(
         self, name: str, details: str, stage: partial[Any], *, binds: Iterable[int] = ()
@@ -74,7 +74,7 @@ class PlanBuilder:
         self.inner = []
 
     def branch(self) -> PlanBuilder:
-        """For a pipeline that the next operator runs for its rows."""
+        """Start a subplan of the next operator."""
         draft = PlanBuilder(self.statement, self.rows)
         self.inner.append(draft.operators)
         return draft

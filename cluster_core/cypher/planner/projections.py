@@ -1,4 +1,4 @@
-"""``WITH`` and ``RETURN`` become operators, and say what they want of the pattern before them."""
+"""Planning of ``WITH`` and ``RETURN``, and of their demand on the preceding pattern."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def _first_order(projection: Projection) -> tuple[int, OrderBy] | None:
 
 
 def _counted_slot(call: Call, graph: Graph) -> int | None:
-    """Of a count of something that is never null; -1 for the rows themselves."""
+    """Return the slot of a ``count`` whose argument is never null, or -1 for ``count(*)``."""
     match call:
         case Call("count", []):
             return -1
@@ -86,7 +86,7 @@ def plan_projection(projection: Projection, draft: PlanBuilder, supply: Supply) 
         _project(projection.results, draft)
     else:
         _project(projection.values, draft)
-        if projection.distinct:  # groups differ anyway
+        if projection.distinct:  # groups are distinct already
             slots = [slot for slot, _ in projection.values]
             draft.rows *= SHARE_UNKNOWN if draft.rows > 1 else 1
             draft.add(

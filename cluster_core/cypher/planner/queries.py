@@ -1,4 +1,4 @@
-"""A query becomes a pipeline, clause by clause."""
+"""Query planning: turns a bound query into a pipeline of operators, clause by clause."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ __all__ = ["Plan", "plan_statement"]
 _ASKING: Final = (scans.Seek, expand.Connect)
 _REMEMBERED: Final = (*_ASKING, rows.Filter, rows.PatternFilter, rows.Project)
 _WITHOUT_END: Final = (scans.Scan, var_length.Trails, var_length.Reach)
-"""Stages that may find far more than the one row that ``EXISTS`` asks for."""
+"""Stages that may produce far more than the one row that ``EXISTS`` needs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
     pipeline: Pipeline
     width: int
-    """Of its rows."""
+    """The number of slots in a row."""
 
 
 def plan_statement(
@@ -58,7 +58,7 @@ def plan_statement(
 
 
 def _query(query: bound_tree.Query, draft: PlanBuilder, demand: Demand | None = None) -> Supply:
-    """``demand``: what is wanted of a last clause that is a pattern."""
+    """``demand`` applies to the last clause if that is a pattern."""
     if len(query.branches) == 1:
         return _clauses(query.branches[0], draft, demand)
     branches = [draft.branch() for _ in query.branches]
@@ -178,8 +178,10 @@ def _merge(merge: bound_tree.Merge, draft: PlanBuilder) -> None:
 
 
 def _foresight(pipeline: Pipeline) -> Pipeline:
-    """Its beginning, as far as the store remembers the answers: what has to be run row by row can
-    ask that for many rows at once first."""
+    """Return the prefix of ``pipeline`` whose reads the store caches.
+
+    A pipeline that must run row by row can first run this prefix on a whole batch.
+    """
     beginning = list(takewhile(lambda operator: operator.stage in _REMEMBERED, pipeline))
     for operator in pipeline[len(beginning) :][:1]:
         if operator.stage is updates.Merge:
@@ -188,7 +190,7 @@ def _foresight(pipeline: Pipeline) -> Pipeline:
 
 
 def _foreach(foreach: bound_tree.Foreach, draft: PlanBuilder) -> None:
-    """One clause goes row by row anyway; of several, all are done for an item before the next."""
+    """A single clause runs row by row anyway. Several must all run for one item at a time."""
     outer = draft.branch()
     _unwind(foreach.source, foreach.slot, outer)
     if len(foreach.clauses) == 1:

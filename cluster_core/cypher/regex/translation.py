@@ -18,7 +18,7 @@ from cluster_core.cypher.regex.charsets import CharSet
 __all__ = ["Translation", "refusal", "translate"]
 
 _DEPTH_MAX: Final = 50
-"""Of nested groups and classes: the parser is recursive."""
+"""Maximum nesting depth of groups and classes, since the parser is recursive."""
 _RANGES_MAX: Final = 20_000
 """Ranges of code points that one translation may handle, at a few microseconds each."""
 _NOTHING: Final = r"[^\x00-\x{10ffff}]"

@@ -1,4 +1,4 @@
-"""Rows are grouped, and aggregated."""
+"""Hash aggregation: the operator that groups rows and computes aggregates."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _MEMBER_BYTES: Final = 100
 
 
 class AggregateCall(NamedTuple):
-    """An aggregate that is shown each value."""
+    """An aggregate whose accumulator receives each value."""
 
     function: Aggregate
     arguments: list[Evaluator]
@@ -30,14 +30,14 @@ class AggregateCall(NamedTuple):
 
 
 class Tally(NamedTuple):
-    """The number of rows."""
+    """An aggregate that counts rows."""
 
     times: int | None = None
-    """The slot that says for how many rows one stands."""
+    """The slot that holds a row's multiplicity."""
 
 
 class Union(NamedTuple):
-    """The number of different nodes, of which each row has a set of ids."""
+    """An aggregate that counts distinct nodes, from a set of ids in each row."""
 
     slot: int
 
@@ -52,7 +52,7 @@ class _Group:
         self.row = row
         self.states = states
         self.seen: set[Hashable] = set()
-        """The place of an aggregate with ``DISTINCT``, and a value that it has had."""
+        """The values seen by ``DISTINCT`` aggregates, each keyed with the aggregate's index."""
 
 
 @dataclass

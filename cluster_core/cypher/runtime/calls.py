@@ -1,4 +1,4 @@
-"""The stages that run something else for each row: subqueries, and procedures."""
+"""Apply and call operators: they run a subquery or a procedure for each input row."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ from cluster_core.cypher.store import Store
 from cluster_core.cypher.values import Datum, Kind, kind_of
 
 _ORDERED_MAX: Final = 10 * BATCH
-"""So many rows are held back to give them the order of those that they came from."""
+"""Up to this many rows are buffered to restore the order of their input rows."""
 
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """``OPTIONAL MATCH``, ``CALL { … }`` or ``FOREACH``."""
+    """A correlated subplan: ``OPTIONAL MATCH``, ``CALL { … }`` or ``FOREACH``."""
 
     subplan: Subplan
     returns: bool
-    """Else the rows go on as they came."""
+    """If False, the input rows pass through unchanged."""
     optional: bool = False
     foresight: Pipeline = ()
 

@@ -1,4 +1,4 @@
-"""An expression that neither loops nor searches becomes a function of a row."""
+"""Closure compilation: turns an expression without loops or subqueries into a row function."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cluster_core.graph.temporal import Duration
 __all__ = ["Closure", "closure_of", "reader_of"]
 
 Closure: TypeAlias = Callable[[Row, ExecutionContext], Datum]
-"""Raises Unread where it needs a record."""
+"""Evaluates an expression for one row. Raises NotLoaded if it needs an unloaded record."""
 Parts: TypeAlias = Callable[[Expression], Closure]
 
 _LIST_END: Final = 2**63 - 1
@@ -27,7 +27,7 @@ _SHORT_LIST: Final = 16
 _TEMPORAL_WORK: Final = 30
 _HASHED: Final = frozenset((int, str, Node, Relationship))
 _AT_ONCE: Final = frozenset(("size", "head", "last", "isempty", "length", "coalesce"))
-"""Functions that take no longer for a large value, and make none."""
+"""Functions that take constant time and build no large value."""
 
 
 def _concatenate(left: Datum, right: Datum) -> Datum:
@@ -66,7 +66,7 @@ _UNARY: Final[dict[str, Callable[[Datum], Datum]]] = {
 
 
 def closure_of(expression: Expression, part: Parts) -> Closure:
-    """``part`` gives the closures of the expressions in it."""
+    """Compile ``expression``. ``part`` returns the closures of its subexpressions."""
     return _MAKERS[type(expression)](expression, part)
 
 
@@ -137,7 +137,7 @@ def _property(expression: expressions.Property, part: Parts) -> Closure:
 
 
 def _applied(function: Callable[..., Datum], arguments: list[Closure], start: int) -> Closure:
-    """For what takes no longer with a large value."""
+    """Apply a function without charging for the size of its arguments."""
 
     def applied(row: Row, run: ExecutionContext) -> Datum:
         try:
@@ -243,7 +243,7 @@ def _matching(left: Closure, right: Closure, start: int) -> Closure:
 
 
 def _membership(left: Closure, right: Closure, start: int) -> Closure:
-    """Row after row looks into the same long list: that becomes a set."""
+    """Compile ``IN``. A long list that is the same for consecutive rows becomes a hash set."""
 
     def is_in(row: Row, run: ExecutionContext) -> Datum:
         value, items = left(row, run), right(row, run)
@@ -319,7 +319,7 @@ def _coalesce(arguments: list[Closure]) -> Closure:
 
 
 def _case(expression: expressions.Case, part: Parts) -> Closure:
-    """Without a subject: the formulas have made comparisons of it."""
+    """Compile a ``CASE`` without a subject; the planner rewrites a subject to comparisons."""
     conditions, results = map(part, expression.conditions), map(part, expression.results)
     branches = list(zip(conditions, results, strict=True))
     otherwise = _constant(None) if expression.otherwise is None else part(expression.otherwise)

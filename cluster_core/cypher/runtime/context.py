@@ -1,8 +1,8 @@
-"""One run of a statement: what it is given, and what it may spend.
+"""Execution context: the inputs of one run of a statement, and its time and memory accounting.
 
-*Time* is watched from outside: whoever runs a statement cancels it. So all that takes long counts
-its work here, and pauses. *Memory* is what operators keep, and what was computed for the rows that
-are on their way.
+The caller enforces the timeout by cancellation, so every long computation counts its work here and
+yields. Memory consists of what operators retain (*kept*) and what is computed for the rows in
+flight (*passing*).
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.errors import TooLarge
 
 Row: TypeAlias = list[Datum]
-"""A value for each slot. It belongs to the operator that has it, which may write into it."""
+"""One value per slot. The operator that holds a row owns it and may modify it."""
 Rows: TypeAlias = list[Row]
 
 BATCH: Final = 1_000
-"""Rows that go from one operator to the next at a time."""
+"""The number of rows passed between operators at a time."""
 PAUSE_AFTER: Final = 2_000
-"""Work is counted in about microseconds."""
+"""The work between two yields to the scheduler. A unit of work is about a microsecond."""
 READ_WORK: Final = 50
-"""To ask the store for anything at all."""
+"""The fixed work of one request to the store."""
 UNPAUSED_MAX: Final = 400_000
-"""One expression for one row cannot pause: this lets it handle six values of the largest size."""
+"""Work limit of one expression on one row, which cannot yield: six values of the largest size."""
 BULKY: Final = frozenset((list, dict, str, bytes, Path))
 """The types whose values have no fixed size."""
 _BYTES_PER_WORK: Final = 512
@@ -43,7 +43,7 @@ WITH_ELEMENTS: Final = frozenset((Node, Relationship, Path, list, dict))
 
 @dataclass(slots=True)
 class ResourceUsage:
-    """What ``PROFILE`` tells of an operator."""
+    """The counters that ``PROFILE`` reports for an operator."""
 
     rows: int = 0
     scanned: int = 0
@@ -57,6 +57,8 @@ class _Seen:
 
 
 class ExecutionContext:
+    """The state that all operators share during one run of a statement."""
+
     def __init__(
         self,
         store: Store,
@@ -71,17 +73,17 @@ class ExecutionContext:
         self.turns = governor.turns
         self.limits = limits
         self.work = 0
-        """Since the last pause."""
+        """The work done since the last yield."""
         self.kept_bytes = 0
         self.passing_bytes = 0
         self._governor = governor
         self._claimed_bytes = 0
         self._held_unread: set[int] = set()
-        """The ``id`` of elements that are kept, and grow when they are read."""
+        """The ``id()`` of retained elements that will grow when they are loaded."""
         self.profile: dict[object, ResourceUsage] | None = None
         self._lists: dict[object, _Seen] = {}
         self.patterns: dict[object, str] = {}
-        """For each ``=~`` the one that it saw last."""
+        """The last pattern used by each ``=~``."""
 
     async def pause(self) -> None:
         self.work = 0
@@ -94,20 +96,20 @@ class ExecutionContext:
             await self.pause()
 
     def handle(self, value: Datum) -> int:
-        """Count a look at all of ``value``, and say what it weighs. Raises TooLarge."""
+        """Charge for one pass over ``value``, and return its weight. Raises TooLarge."""
         size = weight(value)
         self.charge(size // _BYTES_PER_WORK + (type(value) is not str))
         return size
 
     def examine(self, value: Datum) -> int:
-        """As :meth:`handle`, before its items are looked at one by one, as to compare it."""
+        """Like :meth:`handle`, but charge for item-by-item work such as a comparison."""
         size = self.handle(value)
         if type(value) is list or type(value) is dict:
             self.charge(size // _BYTES_PER_EXAMINATION)
         return size
 
     def charge(self, work: int) -> None:
-        """Count work that is about to be done, and cannot pause. Raises TooLarge."""
+        """Count work that is about to be done without yielding. Raises TooLarge."""
         self.work += work
         if self.work > UNPAUSED_MAX:
             sentence = "one expression handles too much at a time: split it with WITH, or UNWIND"
@@ -115,7 +117,7 @@ class ExecutionContext:
         self.turns.count(work)
 
     def key_of(self, values: Iterable[Datum]) -> tuple[Hashable, ...]:
-        """Equal for rows that ``DISTINCT`` takes for the same."""
+        """Return a key that is equal for rows that ``DISTINCT`` treats as duplicates."""
         key = []
         for value in values:
             if type(value) in BULKY:
@@ -124,7 +126,7 @@ class ExecutionContext:
         return tuple(key)
 
     def members_of(self, items: list[Datum], asker: object) -> frozenset[Hashable] | None:
-        """Its keys, from the second time in a row that ``asker`` comes with the same list."""
+        """Return ``items`` as a set of keys if ``asker`` passed the same list last time."""
         seen = self._lists.get(asker)
         if seen is None or seen.items is not items:
             self._lists[asker] = _Seen(items, size := 2 * self.handle(items))
@@ -136,7 +138,7 @@ class ExecutionContext:
         return seen.members
 
     def take(self, *, kept: int = 0, passing: int = 0) -> None:
-        """Count bytes of memory. Raises TooLarge, or Overloaded where others hold too much."""
+        """Account for memory. Raises TooLarge, or Overloaded if the shared budget is used up."""
         self.kept_bytes += kept
         self.passing_bytes += passing
         held = self.kept_bytes + self.passing_bytes
@@ -154,7 +156,7 @@ class ExecutionContext:
         self._governor.release(self._claimed_bytes)
 
     async def load(self, values: Iterable[Datum]) -> None:
-        """Read those of ``values`` that are unread elements."""
+        """Load the unloaded elements among ``values``."""
         unread = [it for it in values if isinstance(it, Element) and it.properties is None]
         if unread:
             await self.store.load(unread)
@@ -165,25 +167,25 @@ class ExecutionContext:
                 await self.spend(3)
 
     def held(self, value: Datum) -> int:
-        """The bytes of a value that is going to be kept."""
+        """Return the size in bytes of a value that is about to be retained."""
         if type(value) not in WITH_ELEMENTS:
             return weight(value)
         size = self.handle(value)
         sample = list(islice(elements_in(value), BATCH))
         self._held_unread.update(id(it) for it in sample if it.properties is None)
         self.work += 2 * len(sample)
-        # A longer list was made by something that has held its elements one by one.
+        # Extrapolate for a longer list: its producer has registered each element already.
         times = 1 if len(sample) < BATCH else size // (ITEM_BYTES * BATCH)
         return size + times * sum(map(size_of, sample))
 
 
 def size_of(element: Element) -> int:
-    """About its bytes, with those of its properties where they were read."""
+    """Return the approximate size in bytes, including the properties if they are loaded."""
     return _ELEMENT_BYTES + sum(map(weight, (element.properties or {}).values()))
 
 
 def row_bytes(row: Row) -> int:
-    """Without its values."""
+    """Return the size of a row without its values."""
     return 64 + 8 * len(row)
 
 

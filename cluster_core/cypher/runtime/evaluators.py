@@ -1,7 +1,7 @@
-"""Expressions as they run: for many rows at a time.
+"""Expression evaluators: each computes an expression for a batch of rows.
 
-That is what lets them wait. Records are read when they turn out to be needed, for all rows of a
-batch together; subqueries share their reads; and a loop over a long list can pause.
+Batching makes it affordable to await. Records are loaded on demand for all rows of a batch at
+once, subqueries share their reads, and a loop over a long list can yield.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _LAZY_RANGE: Final = replace(FUNCTIONS["range"], body=integers).call
 class Evaluator(ABC):
     @abstractmethod
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
-        """Its value for each row."""
+        """Return the expression's value for each row."""
 
     async def value(self, run: ExecutionContext, row: Row) -> Datum:
         return (await self.column(run, [row]))[0]
@@ -63,11 +63,13 @@ class Evaluator(ABC):
 
 @dataclass(frozen=True, slots=True)
 class Plain(Evaluator):
+    """Evaluates a compiled closure for each row, loading records on demand."""
+
     closure: Closure
     size: int = 1
-    """How many expressions it consists of."""
+    """The number of subexpressions, as a measure of work."""
     makes: bool = False
-    """Its values may be new, and take memory."""
+    """True if it may allocate new values, whose memory must be counted."""
 
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         closure, work, makes = self.closure, 1 + self.size // 4, self.makes
@@ -93,7 +95,7 @@ class Plain(Evaluator):
     async def _again(
         self, run: ExecutionContext, rows: Rows, values: list[Datum], unread: dict[int, Element]
     ) -> dict[int, Element]:
-        """Read what was missed, and try those rows again; they may miss something else."""
+        """Load the missing elements and retry their rows. Return those that still miss one."""
         await run.load(unread.values())
         await run.spend(READ_WORK)
         still: dict[int, Element] = {}
@@ -113,7 +115,7 @@ class Plain(Evaluator):
 
 @dataclass(frozen=True, slots=True)
 class Prepared(Evaluator):
-    """Some of its parts are computed first, into slots of their own."""
+    """Evaluates some subexpressions into temporary slots, and then the rest."""
 
     parts: list[tuple[int, Evaluator]]
     rest: Evaluator
@@ -133,7 +135,7 @@ async def assign(
 
 @dataclass(frozen=True, slots=True)
 class Range(Evaluator):
-    """``range()`` that is unwound: no list is made, so it may be of any length."""
+    """A lazy ``range()`` for ``UNWIND``. It builds no list, so its length is not limited."""
 
     arguments: Evaluator
 
@@ -143,7 +145,7 @@ class Range(Evaluator):
 
 @dataclass(frozen=True, slots=True)
 class Choice(Evaluator):
-    """``CASE``: a result is computed only for the rows that take it."""
+    """``CASE``. Each result is evaluated only for the rows that select it."""
 
     branches: list[tuple[Evaluator, Evaluator]]
 
@@ -162,7 +164,7 @@ class Choice(Evaluator):
 
 @dataclass(frozen=True, slots=True)
 class ShortCircuit(Evaluator):
-    """``AND`` or ``OR``: an operand is computed only for the rows that are still open."""
+    """``AND`` or ``OR``. Each operand is evaluated only for the rows still undecided."""
 
     operands: list[Evaluator]
     deciding: bool
@@ -194,7 +196,7 @@ class Loop(Evaluator):
     async def turns(
         self, run: ExecutionContext, rows: Rows, lists: list[list[Datum] | None]
     ) -> AsyncGenerator[tuple[list[int], Rows], None]:
-        """A row for each item, in batches, and the index of the row that each is of."""
+        """Yield batches with one row per list item, and the index of each one's input row."""
         owners: list[int] = []
         turns: Rows = []
         for index, items in enumerate(lists):
@@ -213,7 +215,7 @@ class Loop(Evaluator):
 
 
 class _Lists:
-    """A list for each row, as they grow."""
+    """Builds one list per row, with size limits and memory accounting."""
 
     def __init__(self, run: ExecutionContext, count: int) -> None:
         self.run = run
@@ -236,7 +238,7 @@ class _Lists:
     async def done(self) -> list[list[Datum]]:
         self.run.take(kept=-self.kept, passing=self.kept)
         for items in self.lists:
-            self.run.handle(items)  # it is deeper than its items
+            self.run.handle(items)  # checks the added nesting level
             await self.run.spend(0)
         return self.lists
 
@@ -328,7 +330,7 @@ class Exists(Evaluator):
 class Count(Evaluator):
     subplan: Subplan
     times: int | None
-    """The slot that says for how many rows one stands."""
+    """The slot that holds a row's multiplicity."""
 
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         counts = [0] * len(rows)

@@ -1,4 +1,4 @@
-"""The stages that follow one relationship, and those that make use of what was followed."""
+"""Expand operators: single-hop expansion, its counting variants, and path construction."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from cluster_core.scan.plan import Direction
 
 _Pair = tuple[EntityId, EntityId]
 _HOPS_PER_PAIR: Final = 100
-"""To ask the store for one pair takes as long as to look through so many relationships."""
+"""Looking up one pair in the store costs as much as scanning this many relationships."""
 
 
 @dataclass
@@ -47,7 +47,7 @@ class Expand(Stage):
             way.direction,
             way.types,
             typed=way.slot is not None,
-            at_a_time=HOPS_AT_A_TIME if len(rows) > 1 else 1,  # several keep their order
+            at_a_time=HOPS_AT_A_TIME if len(rows) > 1 else 1,  # preserves the order of the rows
         )
         async with aclosing(parts):
             async for hops in parts:
@@ -75,11 +75,11 @@ class Expand(Stage):
 
 @dataclass
 class Connect(Stage):
-    """The relationships between two nodes that are known."""
+    """Expand-into: finds the relationships between two bound nodes."""
 
     way: HopSpec
     by_pairs: bool
-    """Ask for nothing but the pairs: a statement that writes must hold all that it has read."""
+    """Read only the pairs, since every read of a statement that writes enters its read set."""
 
     async def feed(self, rows: Rows) -> Batches:
         way = self.way
@@ -112,7 +112,7 @@ class Connect(Stage):
     async def _by_neighbours(
         self, wanted: Collection[_Pair]
     ) -> dict[_Pair, list[Relationship]] | None:
-        """From the side that has fewer nodes. None where hubs make that more than to ask."""
+        """Expand from the side with fewer nodes. Return None if hubs make that more costly."""
         run, way = self.run, self.way
         nears, fars = (dict.fromkeys(pair[side] for pair in wanted) for side in (0, 1))
         backwards = len(fars) < len(nears)
@@ -134,7 +134,7 @@ class Connect(Stage):
 
 @dataclass
 class Degree(Stage):
-    """The last hop of a count: it says for how many relationships each row stands."""
+    """The last hop of a count: sets each row's multiplicity to its number of relationships."""
 
     way: HopSpec
     times: int
@@ -156,11 +156,11 @@ class Degree(Stage):
 
 @dataclass
 class FarEnds(Stage):
-    """The last hop of a count of different nodes: their ids, as a set in the far slot."""
+    """The last hop of a distinct node count: puts the set of neighbor ids in the far slot."""
 
     way: HopSpec
     all_in_one: bool
-    """There are no groups, so one row can have the ends of all."""
+    """There are no grouping keys, so one row can hold the neighbors of all rows."""
     error_slot: int | None
     """Rows with a deferred error in this slot are not merged, which would lose the error."""
 
@@ -199,7 +199,7 @@ class FarEnds(Stage):
         return ends
 
     def _barred(self, rows: Rows) -> dict[EntityId, set[bytes]]:
-        """For each node those of its relationships that all rows with it have walked already."""
+        """For each node, return its relationships that all of its rows have already traversed."""
         barred: dict[EntityId, set[bytes]] = {}
         for row in rows:
             near = row[self.way.near].id
@@ -211,7 +211,7 @@ class FarEnds(Stage):
 
 @dataclass
 class Ends(Stage):
-    """The relationship is known, or the list of them: its ends are bound, or compared."""
+    """Binds or checks the end nodes of a bound relationship or list of relationships."""
 
     way: HopSpec
     near_is_known: bool

@@ -1,4 +1,4 @@
-"""What all stages that follow relationships share: which ones they follow, and how to read them."""
+"""Hop specifications and adjacency reads, shared by all expand operators."""
 
 from __future__ import annotations
 
@@ -16,8 +16,10 @@ from cluster_core.cypher.values import Datum, Node, Relationship, kind_of
 from cluster_core.scan.plan import Direction
 
 Hop: TypeAlias = tuple[EntityId, EntityId, str, bool]
-"""From some node: the far end, the relationship, its type if asked for, and whether it leads away.
-No object is made for it until a row needs one."""
+"""An adjacency entry: neighbor id, relationship id, type (if requested), and True if outgoing.
+
+No element is created for it until a row needs one.
+"""
 
 OPPOSITE: Final[dict[Direction, Direction]] = {"out": "in", "in": "out", "both": "both"}
 HOPS_AT_A_TIME: Final = 50_000
@@ -27,26 +29,26 @@ ID_BYTES_IN_SET: Final = 100
 
 @dataclass(frozen=True, slots=True)
 class HopSpec:
-    """A link of a pattern, from the end that is known."""
+    """A link of a pattern, oriented from its bound (*near*) end to its *far* end."""
 
     near: int
     far: int
     direction: Direction
     types: tuple[str, ...] | None
     slot: int | None
-    """None where nobody looks at the relationships."""
+    """The slot for the relationships, or None if they are not needed."""
     others: tuple[int, ...] = ()
-    """The slots of relationships, and of lists of them, that this must not walk again."""
+    """Slots with relationships, or lists of them, that must not be traversed again."""
     closes: bool = False
-    """The far end is known too."""
+    """The far end is also bound."""
     backwards: bool = False
-    """From right to left."""
+    """The pattern is traversed from right to left."""
     least: int = 1
     most: int | None = 1
     each: tuple[tuple[int, Evaluator], ...] = ()
 
     def walked(self, row: Row) -> set[bytes]:
-        """The keys of ``others``."""
+        """Return the keys of the relationships in ``others``."""
         keys: set[bytes] = set()
         for slot in self.others:
             other = row[slot]
@@ -57,7 +59,7 @@ class HopSpec:
         return keys
 
     def walked_at_near(self, row: Row) -> list[Relationship]:
-        """Those of ``others`` that it would walk first, if it might."""
+        """Return the relationships in ``others`` that would otherwise match the first hop."""
         near, found = row[self.near].id, []
         for slot in self.others:
             for it in row[slot] if type(row[slot]) is list else (row[slot],):
@@ -78,7 +80,7 @@ def key_of(relationship: Relationship) -> bytes:
 
 
 def with_nodes(rows: Rows, slot: int) -> Rows:
-    """Null matches nothing; anything else but a node is an error."""
+    """Return the rows with a node in ``slot``. Null is dropped; other values are errors."""
     return [row for row in rows if type(row[slot]) is Node or _refuse_unless_null(row[slot])]
 
 
@@ -105,7 +107,7 @@ async def hops_of(
     at_a_time: int = HOPS_AT_A_TIME,
     first: int = _PIECE,
 ) -> AsyncGenerator[dict[EntityId, list[Hop]], None]:
-    """By node; in several parts only where there are more than ``at_a_time``."""
+    """Yield the hops by node, in several parts only if there are more than ``at_a_time``."""
     only = types[0] if types is not None and len(types) == 1 else None
     found: dict[EntityId, list[Hop]] = {}
     count = 0

@@ -1,11 +1,11 @@
-"""Operators in a line, and the loop that moves rows through them.
+"""Pipeline executor: pushes batches of rows through a sequence of operators.
 
-An *operator* is part of a plan, and shared by all runs; for each it opens a *stage*. A stage is fed
-a batch of rows and yields any number of batches, each of which goes all the way down before the
-next is asked for. One that *gathers* yields only when all before it have ended: so does whatever
-sorts, groups or writes, which is why no clause sees the changes of a later one.
+An *operator* is part of a plan and is shared by all runs; each run opens it as a *stage*. A stage
+receives a batch and yields any number of batches, each of which travels through the rest of the
+pipeline before the next is requested. A *blocking* stage yields only after all earlier stages have
+ended. Sorting, grouping and writing all block, so no clause sees the changes of a later one.
 
-The loop has a stack of its own, so a statement may have any number of clauses.
+The executor has an explicit stack, so the number of clauses is not limited by recursion.
 """
 
 from __future__ import annotations
@@ -35,22 +35,24 @@ _STEP_WORK: Final = 3
 
 @dataclass(kw_only=True)
 class Stage:
+    """An operator with its state for one run."""
+
     gathers: ClassVar[bool] = False
     by_row: ClassVar[bool] = True
-    """What it does with a row does not depend on the others."""
+    """The stage treats each row independently of the others."""
 
     run: ExecutionContext
     seed: Row
-    """The row with which the pipeline began."""
+    """The row that the pipeline started with."""
     satisfied: bool = False
-    """It wants no more rows."""
+    """The stage needs no more input."""
     kept_bytes: int = 0
 
     def feed(self, rows: Rows) -> Batches:
         raise NotImplementedError
 
     def finish(self) -> Batches:
-        """Of one that gathers."""
+        """Yield the output of a blocking stage, after its input has ended."""
         raise NotImplementedError
 
     def keep(self, size_bytes: int) -> None:
@@ -64,14 +66,14 @@ class Stage:
 
 @dataclass(kw_only=True)
 class BlockingStage(Stage):
-    """Has all rows before it does anything."""
+    """A stage that buffers all of its input before it produces output."""
 
     gathers = True
     by_row = False
 
     rows: Rows = field(default_factory=list)
     _counted: set[int] = field(default_factory=set)
-    """Many rows may share one large value."""
+    """The ``id()`` of large values already counted, since many rows may share one."""
 
     async def feed(self, rows: Rows) -> Batches:
         await self.count(rows)
@@ -99,14 +101,16 @@ class BlockingStage(Stage):
 
 @dataclass(eq=False, slots=True)
 class Operator:
+    """One step of a plan: a stage factory, and the description that ``EXPLAIN`` shows."""
+
     name: str
     details: str
     stage: type[Stage]
     open: Callable[..., Stage]
-    """Is given ``run`` and ``seed``."""
+    """Creates the stage, given ``run`` and ``seed``."""
     estimate: float
     variables: Sequence[str] = ()
-    """Those that it binds."""
+    """The variables that the operator binds."""
     inner: Sequence[Pipeline] = ()
 
 
@@ -114,7 +118,7 @@ Pipeline: TypeAlias = Sequence[Operator]
 
 
 async def flow(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> Batches:
-    """What becomes of ``rows``, in batches that are not empty. To be closed."""
+    """Run ``pipeline`` on ``rows`` and yield non-empty batches. The caller must close this."""
     if not pipeline:
         yield rows
         return
@@ -127,7 +131,7 @@ async def flow(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> Batches
         while stack or unfinished:
             if not stack:
                 index = unfinished.pop()
-                while ended < index:  # what they hold can go
+                while ended < index:  # free the memory of the stages that have ended
                     stages.pop(ended).release()
                     ended += 1
                 stack.append((index, stages[index].finish(), passing))
@@ -167,7 +171,7 @@ async def _profiled(
     profile: dict[object, ResourceUsage],
     operator: Operator,
 ) -> Rows | None:
-    def unclaimed() -> int:  # operators inside of this one claim theirs first
+    def unclaimed() -> int:  # nested operators claim their reads first
         return run.store.scanned - profile[None].scanned
 
     profile.setdefault(None, ResourceUsage())
@@ -181,10 +185,10 @@ async def _profiled(
 
 
 async def foresee(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> None:
-    """Run it for nothing but that the store remembers what it has read."""
+    """Run ``pipeline`` and discard its output, so that the store caches its reads."""
     if pipeline and len(rows) > 1:
         profile, run.profile = run.profile, None
-        with suppress(CypherError):  # the row that it is of says so in its turn
+        with suppress(CypherError):  # raised again when the failing row really runs
             async with aclosing(flow(pipeline, run, [row.copy() for row in rows])) as batches:
                 async for _ in batches:
                     pass
@@ -193,16 +197,16 @@ async def foresee(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> None
 
 @dataclass(frozen=True, slots=True)
 class Subplan:
-    """A pipeline that is run for each of some rows."""
+    """A pipeline that runs for each input row of an operator."""
 
     pipeline: Pipeline
     tag: int
-    """The slot in which what comes out has the index of the row that it came from."""
+    """The slot in which each output row holds the index of its input row."""
     together: bool
-    """All rows go through at once, so that they share their reads."""
+    """The input rows run as one batch, and so share their reads."""
 
     async def flow(self, run: ExecutionContext, rows: Rows) -> Batches:
-        """``rows`` stay as they are."""
+        """Run the pipeline on copies of ``rows``."""
         for start in range(0, len(rows), size := BATCH if self.together else 1):
             copies = [row.copy() for row in rows[start : start + size]]
             for index, row in enumerate(copies, start):

@@ -1,4 +1,4 @@
-"""The rows that a statement answers with, as long as they fit."""
+"""Result buffer: collects a statement's rows up to the size limit of a response."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class ResultBuffer:
         self.bound: str | None = None
 
     async def add(self, batch: Rows) -> bool:
-        """False when it is full; TooLarge instead for a statement that writes."""
+        """Add rows. When full, return False, or raise TooLarge if the statement writes."""
         rows = [[row[slot] for slot in self._slots] for row in batch]
         fitting = await self._weighed(rows)
         self.rows += rows[:fitting]
@@ -45,7 +45,7 @@ class ResultBuffer:
         return False
 
     async def _weighed(self, rows: Rows) -> int:
-        """How many of them fit, with the records of their elements."""
+        """Load the rows' elements, and return the number of rows that fit."""
         run, room = self._run, self._run.limits.query_bytes_max - self._bytes
         if _SMALL.issuperset(map(type, chain.from_iterable(rows))):
             fitting = min(len(rows), room // (each := ITEM_BYTES * len(self._slots)))

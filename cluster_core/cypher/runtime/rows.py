@@ -1,4 +1,4 @@
-"""The stages that look at nothing but rows."""
+"""Relational operators: filter, project, unwind, distinct, limit and sort."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cluster_core.cypher.values import Datum, kind_of
 
 _KEY_BYTES: Final = 120
 _TOP_MAX: Final = 5_000
-"""The first so many are picked as the rows come; for more, all are sorted."""
+"""The largest limit for top-k selection. Above it, all rows are kept and sorted."""
 
 
 @dataclass
@@ -111,7 +111,7 @@ class Distinct(Stage):
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """A number of rows, as ``SKIP`` and ``LIMIT`` say it."""
+    """A row count, such as that of ``SKIP`` or ``LIMIT``."""
 
     evaluator: Evaluator
     who: str
@@ -171,14 +171,16 @@ class _Reversed:
 
 @dataclass
 class Sort(BlockingStage):
-    """``ORDER BY`` with its ``SKIP`` and ``LIMIT``. Each batch is sorted by itself and they are
-    merged in the end, so that it can pause. Equal rows keep their order."""
+    """``ORDER BY`` with its ``SKIP`` and ``LIMIT``, as a stable merge sort.
+
+    Each batch is sorted separately and the runs are merged at the end, so that the sort can yield.
+    """
 
     keys: list[tuple[Evaluator, bool]]
     skip: Amount | None
     limit: Amount | None
     presorted: int | None
-    """The slot that says whether the rows come in the order of the first key."""
+    """The slot that is true if the rows arrive ordered by the first key."""
     bounds: tuple[int, int | None] | None = None
     sorted_runs: list[list[tuple[Any, Row]]] = field(default_factory=list)
 
@@ -199,7 +201,7 @@ class Sort(BlockingStage):
         yield []
 
     def _has_all(self, pairs: list[tuple[Any, Row]], end: int, latest: Any) -> bool:
-        """Whether no row behind that with the ``latest`` first key can be among the first."""
+        """Return True if no row after the ``latest`` first key can enter the top ``end``."""
         return len(pairs) >= end and (len(self.keys) == 1 or pairs[end - 1][0][0] != latest)
 
     @property

@@ -1,4 +1,4 @@
-"""The stages with which a pattern begins: they find elements without following anything."""
+"""Scan and seek operators: the access paths at which a pattern starts."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ _ALIKE: Final = frozenset((bool, int, float, str))
 """The types that the store compares exactly as Cypher does."""
 _SORTED_ALIKE: Final = ({int, float}, {str}, {Date}, {DateTime}, {LocalDateTime})
 _PUSHED_BYTES_MAX: Final = 2 << 20
-"""Of the values in one search: every node is sent them. What is more is looked at here."""
+"""Size limit of pushed-down values, which every server receives. The rest is filtered here."""
 _SOUGHT_BYTES: Final = 512 << 10
-"""So much is sought at a time: rows may share one large value, but each makes a key of it."""
+"""Size of the values in one seek. Rows may share a large value, but each builds its own key."""
 
 
 class Pushed(NamedTuple):
-    """A condition on a property that the store can look at."""
+    """A property predicate that can be pushed down to the store."""
 
     property: str
     operator: Operator
@@ -47,11 +47,13 @@ class ScanSpec:
     conditions: list[Pushed]
 
     async def search(self, run: ExecutionContext, rows: Rows) -> tuple[Search | None, bool]:
-        """What finds at least all that any of ``rows`` wants, None if that is nothing; and whether
-        it finds no more than that."""
+        """Build a search that finds a superset of the matches of all ``rows``.
+
+        Returns the search, or None if nothing can match, and True if the search is exact.
+        """
         comparisons: list[Where] = []
         literals = pushed_bytes = 0
-        await run.spend(10 * READ_WORK)  # every partition is asked
+        await run.spend(10 * READ_WORK)  # a scan contacts every partition
         for name, operator, evaluator, per_row in self.conditions:
             if per_row and len(rows) > 1:
                 continue
@@ -74,7 +76,7 @@ class ScanSpec:
 
 
 def _fits(operator: Operator, value: Datum) -> bool:
-    """Whether the store lets through at least what Cypher does."""
+    """Return True if the store's comparison accepts every value that Cypher's does."""
     if problem_of(value) is not None:
         return False
     if operator in ("starts_with", "contains"):
@@ -90,7 +92,7 @@ def _is_exact(comparison: Where) -> bool:
 
 
 def paired(slot: int, found: Iterable[tuple[Row, Iterable[Datum]]]) -> Iterator[Rows]:
-    """In batches, a copy of each row for each of its values."""
+    """Yield batches with one copy of each row per value, which is put in ``slot``."""
     batch: Rows = []
     for row, values in found:
         for value in values:
@@ -108,7 +110,7 @@ class Scan(Stage):
     sought: ScanSpec
     first: int
     row_by_row: bool
-    """An index finds what each row wants."""
+    """Run one index lookup per row, instead of one scan per batch."""
 
     async def feed(self, rows: Rows) -> Batches:
         for some in ([row] for row in rows) if self.row_by_row else [rows]:
@@ -129,14 +131,17 @@ class Scan(Stage):
 
 @dataclass
 class OrderedScan(Scan):
-    """Along an index, so that who sorts can stop early. The store orders the types otherwise than
-    Cypher: so this is done only where the least and the greatest value are of one."""
+    """A scan in index order, which lets a top-k sort stop early.
+
+    The store orders different types differently from Cypher. The index order is therefore used only
+    if the least and the greatest value are in the same type family.
+    """
 
     by_row = False
 
     wanted: OrderBy
     presorted: int
-    """The slot in which it says so."""
+    """The slot that is set to true if the index order is used."""
 
     async def order(self, search: Search, rows: Rows) -> OrderBy | None:
         name, types = self.wanted.property, set()
@@ -153,7 +158,7 @@ class OrderedScan(Scan):
 
 @dataclass
 class CountScan(Stage):
-    """Says for how many elements each row stands. The store counts, if it means the same."""
+    """Sets each row's multiplicity to the match count, pushed down if the search is exact."""
 
     slot: int
     sought: ScanSpec
@@ -181,7 +186,7 @@ class CountScan(Stage):
 
 @dataclass
 class Seek(Stage):
-    """Nodes by values that differ from row to row: a join, by index or by one scan for a batch."""
+    """Joins rows with nodes by property values, using an index or one scan per batch."""
 
     slot: int
     labels: tuple[str, ...]

@@ -1,4 +1,4 @@
-"""Shortest paths between two known nodes: ``shortestPath``, ``ANY SHORTEST`` and the like."""
+"""Shortest-path operator for two bound nodes: ``shortestPath``, ``ANY SHORTEST`` and others."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ _Found: TypeAlias = tuple[int, Iterator[list[Relationship]]]
 
 
 class _Side:
-    """The search from one end."""
+    """One side of a bidirectional breadth-first search."""
 
     def __init__(self, end: EntityId, direction: Direction) -> None:
         self.direction = direction
         self.frontier = [end]
         self.ways_in: dict[EntityId, list[tuple[EntityId, Hop]]] = {end: []}
-        """For each node that was reached, from where on a shortest way."""
+        """For each node reached, its predecessors on shortest paths."""
 
     def ways_back(self, node: EntityId) -> Iterator[list[tuple[EntityId, Hop]]]:
-        """Each shortest way from ``node`` to the end."""
+        """Yield each shortest path from ``node`` back to this side's start."""
         way: list[tuple[EntityId, Hop]] = []
         choices = [iter(self.ways_in[node])]
         if not self.ways_in[node]:
@@ -54,8 +54,11 @@ class _Side:
 
 @dataclass
 class Shortest(TrailSearch):
-    """Searches breadth first from both ends. Where the whole path has to pass a test, and none of
-    the shortest does, it tries all trails, length by length."""
+    """Finds shortest paths by bidirectional breadth-first search.
+
+    If no shortest path satisfies a predicate on the whole path, it falls back to enumerating all
+    trails by increasing length.
+    """
 
     only_one: bool
     test: Pipeline
@@ -89,7 +92,7 @@ class Shortest(TrailSearch):
             return [row async for batch in batches for row in batch]
 
     async def _candidates(self, row: Row) -> AsyncGenerator[tuple[int, Rows], None]:
-        """Paths by their length; each length is announced before it is searched."""
+        """Yield paths by increasing length. An empty batch announces a length before its search."""
         way = self.way
         assert way.slot is not None
         start = row[way.near].id

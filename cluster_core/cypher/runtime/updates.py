@@ -1,5 +1,8 @@
-"""The stages that change the graph. Each has all its rows first, and has made all its changes
-before the next stage sees one."""
+"""Write operators: ``CREATE``, ``SET``, ``REMOVE``, ``DELETE`` and ``MERGE``.
+
+Each is eager: it consumes all of its input, and makes all of its changes before the next stage
+sees a row.
+"""
 
 from __future__ import annotations
 
@@ -104,11 +107,11 @@ def grouped(settings: list[Setting]) -> list[list[Setting]]:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """Row by row, so that ``SET n.count = n.count + 1`` counts every row."""
+    """The items of a ``SET``. They run row by row, so ``SET n.count = n.count + 1`` counts all."""
 
     groups: list[list[Setting]]
     slots: list[int]
-    """Those that it mentions: their records are read for all rows at once."""
+    """The slots that the items reference. Their records are loaded for all rows at once."""
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> None:
         await run.load(row[slot] for row in rows for slot in self.slots)
@@ -131,7 +134,7 @@ async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
     if not isinstance(subject, Node if isinstance(change, SetLabels) else Element):
         raise type_error(f"this cannot be set on {kind_of(subject)}")
     await run.load((subject,))
-    run.work += size_of(subject) // 128  # all that it has is checked again
+    run.work += size_of(subject) // 128  # the whole record is validated again
     if isinstance(change, SetLabels):
         assert isinstance(subject, Node)
         added, removed = (change.labels, ()) if change.present else ((), change.labels)
@@ -201,7 +204,7 @@ def _deletable(value: Datum) -> list[Element]:
 
 @dataclass
 class Merge(BlockingStage):
-    """Row by row, for each sees what those before it have made."""
+    """``MERGE``. It runs row by row, because each row must see what earlier rows created."""
 
     search: Pipeline
     foresight: Pipeline

@@ -1,6 +1,6 @@
-"""Patterns of variable length: every trail, or only where they end.
+"""Variable-length expansion: enumerates trails, or finds only the reachable nodes.
 
-A *trail* may come to a node again, but walks no relationship twice.
+A *trail* may revisit a node, but never repeats a relationship.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Trail(NamedTuple):
     before: Trail | None = None
 
     def relationships(self) -> list[Relationship]:
-        """From its end to its beginning."""
+        """Return the relationships, from the last to the first."""
         found = []
         trail = self
         while trail.before is not None and trail.last is not None:
@@ -44,14 +44,14 @@ class Trail(NamedTuple):
 
 @dataclass
 class TrailSearch(Stage):
-    """A stage that goes from node to node, and remembers what it has read."""
+    """Base of the stages that traverse several hops. It caches the adjacency lists it reads."""
 
     way: HopSpec
     known: dict[tuple[Direction, EntityId], list[Hop]] = field(default_factory=dict, kw_only=True)
     known_hops: int = field(default=0, kw_only=True)
 
     async def read(self, nodes: Iterable[EntityId], direction: Direction) -> None:
-        """Make sure that the hops of ``nodes`` are known."""
+        """Ensure that the adjacency lists of ``nodes`` are cached."""
         if self.known_hops > _REMEMBERED_HOPS_MAX:
             self.keep(-_HOP_BYTES * self.known_hops)
             self.known, self.known_hops = {}, 0
@@ -74,7 +74,7 @@ class TrailSearch(Stage):
         self.keep(_HOP_BYTES * count)
 
     async def allowed(self, steps: list[tuple[Row, Relationship]]) -> list[bool]:
-        """Which of these relationships satisfy the conditions for each."""
+        """For each relationship, return whether it satisfies the per-relationship predicates."""
         verdicts = [True] * len(steps)
         for slot, condition in self.way.each:
             for indexes in batched([index for index, holds in enumerate(verdicts) if holds]):
@@ -88,7 +88,7 @@ class TrailSearch(Stage):
     async def trails(
         self, rows: Rows, least: int, most: int | None
     ) -> AsyncGenerator[list[Trail], None]:
-        """Depth first, some hundred at a time: few are held, and they share their reads."""
+        """Enumerate trails depth first, in batches that bound memory and share their reads."""
         waiting = [Trail(row, row[self.way.near]) for row in reversed(rows)]
         held = 0
         try:
@@ -154,16 +154,16 @@ class Trails(TrailSearch):
 
 @dataclass
 class Reach(Stage):
-    """Each end once, breadth first: for who does not care how many trails lead there.
+    """Finds each reachable node once by breadth-first search, when duplicates do not matter.
 
-    Right only where the least length is 0 or 1, for then the shortest way to a node is a trail that
-    counts. The node of the beginning is an end if a cycle leads back to it.
+    This is correct only if the minimum length is 0 or 1, because then the shortest path to a node
+    is a matching trail. The start node is reachable if a cycle leads back to it.
     """
 
     way: HopSpec
     without_beginning: bool
     as_set: bool
-    """One row, with the ids of all ends in the slot of the far node."""
+    """Produce one row, with the set of all reachable ids in the far slot."""
 
     async def feed(self, rows: Rows) -> Batches:
         way, node_of = self.way, self.run.store.node
@@ -185,8 +185,10 @@ class Reach(Stage):
     async def _levels(
         self, beginning: EntityId, seen: set[EntityId]
     ) -> AsyncGenerator[list[EntityId], None]:
-        """New ends, piece by piece; afterwards ``seen`` has all. The last hop of a count, which has
-        most of them, takes no step of Python for each."""
+        """Yield newly reached nodes in chunks. Afterwards ``seen`` holds all of them.
+
+        The last hop of a count, usually the largest, runs no Python code per node.
+        """
         way, store = self.way, self.run.store
         seen.add(beginning)
         returns = way.least == 0
@@ -218,7 +220,7 @@ class Reach(Stage):
             seen.discard(beginning)
 
     async def _on_cycle(self, beginning: EntityId) -> bool:
-        """Without directions: whether two ways that begin with different relationships meet."""
+        """Detect an undirected cycle: two paths meet that start with different relationships."""
         way, store = self.way, self.run.store
         branches: dict[EntityId, tuple[bytes, int]] = {}
         frontier, depth = [beginning], 0

@@ -1,1 +1,1 @@
-"""What Cypher does with temporal values. Whatever cannot be done raises ValueError here."""
+"""Temporal values: construction, components and arithmetic. Invalid input raises ValueError."""

@@ -1,7 +1,7 @@
-"""Durations added to instants, and the durations between instants.
+"""Temporal arithmetic: adding durations to instants, and the duration between two instants.
 
-Months come first, then days, both on the calendar of the place; then time, as it really passes. So
-a day after noon is noon, and 24 hours after it are not where clocks were changed in between.
+Months are added first, then days, both in the local calendar, and then elapsed time. One day after
+noon is therefore noon, but 24 hours after it is not if the clocks changed in between.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ def in_seconds(first: Instant, second: Instant) -> Duration:
 
 
 def _comparable(first: Instant, second: Instant) -> tuple[DateTime, DateTime]:
-    """Both in the zone of the first. A day or a zone that one lacks is the other's."""
+    """Convert both to the zone of the first. A missing date or zone is taken from the other."""
     one, other = parts_of(first), parts_of(second)
     start, end = _completed(one, other), _completed(other, one)
     return start, zoned(end.epoch_ns, start.zone or start.offset_s)
@@ -101,12 +101,12 @@ def _completed(own: Parts, other: Parts) -> DateTime:
 
 
 def _days(start: DateTime, end: DateTime) -> int:
-    """Whole ones."""
+    """Return the number of whole days."""
     return split((end.days - start.days) * DAY_NS + end.nanos - start.nanos, DAY_NS)[0]
 
 
 def _months(start: DateTime, end: DateTime) -> int:
-    """Whole ones: a month is full on the day of the same number."""
+    """Return the number of whole months. A month ends on the same day of the next month."""
     first, last = civil(start.days), civil(start.days + _days(start, end))
     months = (last[0] - first[0]) * 12 + last[1] - first[1]
     return split(months * 32 + last[2] - first[2], 32)[0]

@@ -1,4 +1,4 @@
-"""The parts of temporal values, and the components that ``value.year`` and its like read."""
+"""Components of temporal values, such as ``value.year``."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ UNIT_NS: Final = {
 
 
 class Parts(NamedTuple):
-    """None for what a type does not have."""
+    """The date, time and zone of an instant. A part that its type lacks is None."""
 
     days: int | None = None
     nanos: int | None = None
@@ -43,7 +43,7 @@ def first_of_quarter(days: int) -> int:
 
 
 def component(value: Temporal, name: str) -> int | str:
-    """Upper and lower case are the same in ``name``."""
+    """Return a component by its case-insensitive name."""
     key = name.lower()
     if isinstance(value, Duration):
         if key in _OF_DURATION:

@@ -1,7 +1,7 @@
-"""Temporal values from maps of their components, from each other, and by truncation.
+"""Temporal constructors: from a map of components, from another value, and by truncation.
 
-A map may begin with another value (``date``, ``time``, ``datetime``): what it does not name is
-taken from that one. Else what is left out is the least it can be. The zone is UTC unless told.
+A map may name a base value (``date``, ``time``, ``datetime``), which supplies the components that
+the map omits. Otherwise an omitted component has its minimum. The default zone is UTC.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from cluster_core.graph.temporal.zones import Zone, zone_from_text
 __all__ = ["converted", "duration_from_map", "from_map", "now", "truncated"]
 
 Fields: TypeAlias = dict[str, Any]
-"""Names in lower case."""
+"""Components by lower-case name."""
 
 _CALENDARS: Final = (("month", "day"), ("week", "dayofweek"), ("quarter", "dayofquarter"))
 _OF_DATE: Final = frozenset({"year", "ordinalday"}.union(*_CALENDARS))
@@ -61,7 +61,7 @@ def now(name: str, now_ns: int, zone: Zone = 0) -> Instant:
 
 
 def converted(name: str, value: Instant, now_ns: int) -> Instant:
-    """As much of ``value`` as the type ``name`` holds."""
+    """Convert ``value`` to the type ``name``, dropping the parts that the type lacks."""
     parts = parts_of(value)
     _require(name, value, has=parts.days if "date" in name else parts.nanos)
     return _built(name, {}, parts, now_ns)
@@ -77,7 +77,7 @@ def from_map(name: str, given: dict[str, Any], now_ns: int) -> Instant:
     start = _start(fields)
     if zone is None or start.zone is None:
         return _built(name, fields, start if zone is None else start._replace(zone=zone), now_ns)
-    value: Any = _built(name, fields, start, now_ns)  # which is then looked at from the other zone
+    value: Any = _built(name, fields, start, now_ns)  # then converted to the requested zone
     if name == "datetime":
         return zoned(value.epoch_ns, zone)
     offset_s = zoned(now_ns, zone).offset_s
@@ -85,7 +85,7 @@ def from_map(name: str, given: dict[str, Any], now_ns: int) -> Instant:
 
 
 def truncated(name: str, unit: str, value: Instant, given: dict[str, Any], now_ns: int) -> Instant:
-    """The beginning of the ``unit`` in which ``value`` lies, with the components ``given``."""
+    """Truncate ``value`` to the start of its ``unit``, then set the ``given`` components."""
     fields, start, unit = _fields(name, given), parts_of(value), unit.lower()
     if not fields.keys().isdisjoint((*_OTHERS, *_EPOCH_NS)):
         raise ValueError("only components can be set in what is truncated")
@@ -148,7 +148,7 @@ def _fields(name: str, given: dict[str, Any]) -> Fields:
 
 
 def _start(fields: Fields) -> Parts:
-    """What the other values in a map give."""
+    """Return the parts that the base values in a map supply."""
     start = Parts()
     for key, unit_ns in _EPOCH_NS.items():
         if key in fields:
@@ -219,7 +219,7 @@ def _nanos(fields: Fields, start: int | None) -> int:
     given = [unit for unit in ("millisecond", "microsecond", "nanosecond") if unit in fields]
     if given:
         fraction, room_ns = 0, SECOND_NS
-        for unit in given:  # each counts within the one before
+        for unit in given:  # each is bounded by the next larger unit given
             if not 0 <= fields[unit] * UNIT_NS[unit] < room_ns:
                 raise ValueError(f"{unit} goes from 0 to {room_ns // UNIT_NS[unit] - 1} here")
             fraction, room_ns = fraction + fields[unit] * UNIT_NS[unit], UNIT_NS[unit]

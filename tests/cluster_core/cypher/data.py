@@ -1,4 +1,4 @@
-"""What hypothesis draws: any value of Cypher, with a liking for those at the edges."""
+"""Hypothesis strategies for Cypher values, biased towards edge cases."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No statement keeps the event loop from others, or takes more memory than it may."""
+"""Tests of the time, memory and size limits of a statement."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is wrong with a statement whatever the data is refused before it runs, with its place."""
+"""Tests of the binder: semantic errors are raised before execution, with their position."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Equality, comparability, equivalence and order agree wherever they have an answer."""
+"""Tests that equality, comparability, equivalence and orderability are consistent."""
 
 from __future__ import annotations
 

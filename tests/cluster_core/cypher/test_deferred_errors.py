@@ -1,4 +1,4 @@
-"""A condition of a pattern fails a statement only for a complete match."""
+"""Tests that an error in a pattern's predicate fails a statement only for a complete match."""
 
 import pytest
 import pytest_asyncio

@@ -1,4 +1,4 @@
-"""The statements of docs/cypher.md answer what stands below them."""
+"""Tests that the examples in docs/cypher.md return the results shown there."""
 
 from __future__ import annotations
 

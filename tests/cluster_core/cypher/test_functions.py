@@ -1,4 +1,4 @@
-"""Operators and functions: each answers or refuses, and builds nothing unbounded."""
+"""Tests of operators and functions: each returns a bounded value or raises a Cypher error."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""However many statements run, they leave the node its event loop and its memory."""
+"""Tests of the resource governor, which shares time and memory among concurrent statements."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``id()`` as the CID and as an integer, and lookups by it."""
+"""Tests of ``id()`` as the CID and as an integer, and of lookups by id."""
 
 from __future__ import annotations
 

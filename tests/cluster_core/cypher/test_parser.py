@@ -1,4 +1,4 @@
-"""Texts that mean the same give the same tree, and a mistake is found where it is."""
+"""Tests of the parser: equivalent texts give equal trees, and errors have the right position."""
 
 from __future__ import annotations
 

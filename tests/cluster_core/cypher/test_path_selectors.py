@@ -1,4 +1,4 @@
-"""``ANY SHORTEST`` and ``ALL SHORTEST`` select first; the ``WHERE`` filters afterwards."""
+"""Tests that ``ANY SHORTEST`` and ``ALL SHORTEST`` select paths before ``WHERE`` filters them."""
 
 from collections import Counter, defaultdict
 

@@ -1,4 +1,4 @@
-"""The optimizer begins where least is, and does no more than the answer needs."""
+"""Tests of the planner: access paths, join order, and work that a plan omits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What statements that read answer, about the graph of ``town.py``."""
+"""Tests of read-only statements on the graph of ``town.py``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``=~`` gives the answer of ``java.util.regex`` (these are from Java 17), or refuses."""
+"""Tests that ``=~`` agrees with ``java.util.regex`` of Java 17, or rejects the pattern."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Many rows may share one large value at no cost. What is done with it for each of them has one."""
+"""Tests of the accounting for a large value that many rows share."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Memory bounds count the bytes of a string, not its characters."""
+"""Tests that memory limits count the bytes of a string, not its characters."""
 
 import msgspec
 import pytest

@@ -1,4 +1,4 @@
-"""Temporal values as properties: in versions, indexes and unique keys."""
+"""Tests of temporal values as properties: in versions, indexes and unique keys."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What one expression does for one row cannot pause, and so is counted before it is done."""
+"""Tests that the work of one expression, which cannot yield, is charged before it is done."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What statements that write leave behind."""
+"""Tests of the changes that updating statements make."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A small graph to ask, and short ways to ask it."""
+"""A small test graph, and shorthands for querying it."""
 
 from __future__ import annotations
 
