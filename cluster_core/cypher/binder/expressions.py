@@ -10,6 +10,7 @@ from cluster_core.cypher.binder.type_inference import check_operands, item_kind,
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS, Signature
 from cluster_core.cypher.parser import expressions
+from cluster_core.cypher.parser.clauses import Subquery
 from cluster_core.cypher.parser.expressions import Call, Expression, Slot, Variable
 from cluster_core.cypher.parser.token_stream import NESTING_MAX, too_deep
 from cluster_core.cypher.parser.unsupported import advice_on
@@ -58,9 +59,7 @@ def _checked(expression: Expression, scope: Scope, lift: Lift | None) -> Express
             )
         case expressions.Comprehension() | expressions.Quantifier() | expressions.Reduce():
             return _loop(expression, scope, lift)
-        case (
-            expressions.Subquery() | expressions.PatternComprehension() | expressions.ShortestPath()
-        ):
+        case Subquery() | expressions.PatternComprehension() | expressions.ShortestPath():
             return scope.findings.nested(expression, scope)
         case expressions.PatternPredicate():
             sentence = "a pattern is no value: write EXISTS { … }, COUNT { … } or [pattern | …]"

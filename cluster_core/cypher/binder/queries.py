@@ -245,7 +245,7 @@ def _nested(expression: Expression, scope: Scope) -> Expression:
 def _as_query(expression: Expression, scope: Scope) -> tuple[str, tree.Query]:
     """Desugar a pattern expression to a subquery, and return its kind and query."""
     match expression:
-        case expressions.Subquery():
+        case tree.Subquery():
             return expression.kind, expression.query
         case expressions.PatternPredicate(pattern):
             for element in (*pattern.nodes, *pattern.relationships):

@@ -22,6 +22,15 @@ class Query(Placed):
 
 
 @dataclass(slots=True)
+class Subquery(Expression):
+    """A subquery expression. It is defined here because it contains clauses."""
+
+    kind: str
+    """``EXISTS``, ``COUNT`` or ``COLLECT``."""
+    query: Query
+
+
+@dataclass(slots=True)
 class Match(Clause):
     patterns: list[PathPattern]
     where: Expression | None

@@ -7,7 +7,7 @@ from abc import abstractmethod
 from typing import Final
 
 from cluster_core.cypher.parser import expressions
-from cluster_core.cypher.parser.clauses import Match, Query
+from cluster_core.cypher.parser.clauses import Match, Query, Subquery
 from cluster_core.cypher.parser.expressions import Expression
 from cluster_core.cypher.parser.lexer import NUMBER, PARAMETER, QUOTED, STRING
 from cluster_core.cypher.parser.numbers import number_of
@@ -185,7 +185,7 @@ class ExpressionParser(PatternParser):
         elif key == "EXISTS":
             found = self.expression()
             if isinstance(found, expressions.PatternPredicate):
-                found = expressions.Subquery("EXISTS", Query([[Match([found.pattern], None)]]))
+                found = Subquery("EXISTS", Query([[Match([found.pattern], None)]]))
             else:
                 found = expressions.Unary("IS NOT NULL", found)
         else:
@@ -292,4 +292,4 @@ class ExpressionParser(PatternParser):
             query = self.query()
         self.depth -= SUBQUERY_NESTING
         self.expect("}")
-        return expressions.Subquery(kind, query)
+        return Subquery(kind, query)

@@ -8,10 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, ClassVar, Literal, TypeVar
-
-if TYPE_CHECKING:
-    from cluster_core.cypher.parser.clauses import Query
+from typing import Any, ClassVar, Literal, TypeVar
 
 Direction = Literal["out", "in", "both"]
 E = TypeVar("E", bound="Expression")
@@ -277,10 +274,3 @@ class PatternComprehension(Expression):
     pattern: PathPattern
     condition: Expression | None
     result: Expression
-
-
-@dataclass(slots=True)
-class Subquery(Expression):
-    kind: str
-    """``EXISTS``, ``COUNT`` or ``COLLECT``."""
-    query: Query
