@@ -1,0 +1,68 @@
+"""State and accessors that all parts of the facade share."""
+
+from __future__ import annotations
+
+from cluster_core.common.config import ClusterConfig
+from cluster_core.common.deadlines import in_ms
+from cluster_core.common.ports import Engine
+from cluster_core.common.types import (
+    Timestamp,
+)
+from cluster_core.errors import (
+    InvalidRequest,
+)
+from cluster_core.server.health import (
+    ServerView,
+)
+from cluster_core.server.lifecycle import Lifecycle
+from cluster_core.server.server import Server
+
+__all__ = ["FacadeBase", "invalid_argument"]
+
+
+class FacadeBase:
+    """Gives the parts of the facade access to the running server."""
+
+    config: ClusterConfig
+    lifecycle: Lifecycle
+
+    def now(self) -> Timestamp:
+        """A reading of this node's clock, above every timestamp that it has seen."""
+        return self.node.clock.now()
+
+    @property
+    def address(self) -> str:
+        """Where others reach this node; empty until it starts."""
+        return self.lifecycle.address
+
+    @property
+    def node(self) -> Server:
+        """The founded node. Raises Unavailable while there is no cluster yet, and StorageFull
+        while there is no room to open the store."""
+        return self.lifecycle.node
+
+    @property
+    def founded(self) -> Server | None:
+        """This node as a part of its cluster, also while it joins; None while there is none."""
+        return self.lifecycle.founded
+
+    @property
+    def engine(self) -> Engine | None:
+        """The store of this node, while it is open."""
+        return self.lifecycle.engine
+
+    @property
+    def observed(self) -> ServerView:
+        """What :mod:`cluster_core.server.health` looks at."""
+        return self.lifecycle.observed
+
+    def _deadline(self, timeout_ms: int | None) -> float:
+        limits = self.config.limits
+        wanted = limits.timeout_ms if timeout_ms is None else timeout_ms
+        if not 1 <= wanted <= limits.timeout_ms_max:
+            raise invalid_argument("timeout_ms", f"must be 1 to {limits.timeout_ms_max}")
+        return in_ms(wanted)
+
+
+def invalid_argument(where: str, why: str) -> InvalidRequest:
+    return InvalidRequest(f"{where} {why}", errors=[{"where": where, "why": why}])
