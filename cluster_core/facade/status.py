@@ -74,7 +74,7 @@ class StatusApi(FacadeBase):
             flushes=node.host.flushes,
             delays=node.host.delays,
             failures=node.writes.failures,
-            leader_changes=node.leader_changes,
+            leader_changes=node.events.leader_changes,
             peers_connected=len(node.peers_up),
             replicas_diverged=sum(map(len, node.comparison.distrusted().values())),
             clock_ahead_ms=node.clocks.measured_ms,
@@ -90,4 +90,4 @@ class StatusApi(FacadeBase):
     def report_certificate(self) -> None:
         """Tell subscribers that this node was given a new certificate that it cannot use."""
         if self.founded is not None:
-            self.founded.report_certificate()
+            self.founded.events.certificate_refused()

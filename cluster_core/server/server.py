@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import logging
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from cluster_core.catalog.api_keys import ApiKeys
 from cluster_core.catalog.cluster_version import ClusterVersion
@@ -21,11 +19,10 @@ from cluster_core.catalog.meta_group import MetaGroup
 from cluster_core.catalog.placements import Placements
 from cluster_core.catalog.unique_backfill import UniqueBackfill
 from cluster_core.common.config import ClusterConfig
-from cluster_core.common.deadlines import Ticker
-from cluster_core.common.hlc import HybridClock, rfc3339
+from cluster_core.common.hlc import HybridClock
 from cluster_core.common.ports import Engine, OtherCluster, Peer, Protocols, Random, Transport
-from cluster_core.common.supervision import Supervisor, report_failure
-from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp, name_of
+from cluster_core.common.supervision import Supervisor
+from cluster_core.common.types import META_GROUP, GroupId, NodeId, Timestamp
 from cluster_core.coordinator.changefeed.bus import EventBus
 from cluster_core.coordinator.changefeed.feed import Feed
 from cluster_core.coordinator.read.follower_reads import FollowerReads
@@ -38,13 +35,10 @@ from cluster_core.coordinator.write.format1_requests import Format1Requests
 from cluster_core.coordinator.write.merges import Merges
 from cluster_core.coordinator.write.writes import Writes
 from cluster_core.errors import (
-    ClockCeiling,
     KotobaError,
 )
-from cluster_core.graph.events import ClusterEvent, EventType
 from cluster_core.jobs.archive.targets import Targets
 from cluster_core.jobs.backup.backups import Backups
-from cluster_core.jobs.ingest.job import Job
 from cluster_core.jobs.ingest.restores import Restores
 from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
 from cluster_core.jobs.rebalance.local_replicas import LocalReplicas
@@ -61,17 +55,16 @@ from cluster_core.replication.heartbeats import CoalescedHeartbeats
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.log_store import INITIAL_TERM
 from cluster_core.replication.mvcc_gc import MvccGarbageCollector
-from cluster_core.replication.replica import Replica
 from cluster_core.replication.router import Router
 from cluster_core.replication.rpc import PeerRpc
 from cluster_core.replication.snapshots import Receiver, Sender
 from cluster_core.server.disk_monitor import DiskMonitor
+from cluster_core.server.events import EventReporter
+from cluster_core.server.housekeeping import Housekeeping
 from cluster_core.server.join import JoinProgress
-from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
-from cluster_core.server.member_events import member_news
+from cluster_core.server.liveness import Liveness
 from cluster_core.server.repair import Replacements
 from cluster_core.topology.membership.bootstrap import InitialCluster
-from cluster_core.topology.membership.failure_detector import Transition
 from cluster_core.topology.placement.table import GroupTable, smallest_quorum
 from cluster_core.txn.atomic import AtomicExecutor
 from cluster_core.txn.detach import EdgeDeletion
@@ -90,8 +83,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Server"]
 
-log = logging.getLogger("kotoba.node")
-
 FIRST_CAMPAIGN_S: Final = 0.3
 """A new cluster's preferred leaders campaign within this time of the streams' standing."""
 
@@ -103,7 +94,7 @@ class Server:
     participant, transactions and the executor; reads; writes. Each knows only those before it.
     """
 
-    def __init__(  # noqa: PLR0915 (it composes, part by part)
+    def __init__(
         self,
         *,
         identity: Identity,
@@ -131,7 +122,7 @@ class Server:
         assert known is not None
         own = known.members.of_store(identity.store_id)
         assert own is not None
-        node_id = self.node_id = own.node_id
+        self.node_id = own.node_id
         self.initial_cluster = initial_cluster
         self.engine = engine
         self.clock = clock
@@ -144,43 +135,87 @@ class Server:
         """As this node knows it; ``placements`` and ``members`` keep it up to date."""
         self._transport = transport
         self._random = random
-        self.host = ReplicationHost(
-            node_id=node_id,
-            engine=engine,
-            clock=clock,
-            config=config,
-            random=random,
-            steady_s=wall.steady_s,
-            send=self._send,
-            on_leader=self._report_leader,
-            on_storage_failed=self._report_storage,
-        )
-        self.host.on_crash = partial(supervisor.record_fatal, "Raft")
+        self._wall = wall
+        self._on_storage_error = on_storage_error
+        self._on_removed = on_removed
         self.peers_up: dict[NodeId, float] = {}
-        """Since when the stream to each peer stands, in the loop's time."""
+        """The event-loop time at which the stream to each connected peer was established."""
+        self._peers: dict[NodeId, Peer] = {}
+        """The peers to which the transport keeps a stream."""
+        self._tasks: list[asyncio.Task[None]] = []
+        self.was_restarted = False
+        """True if the server started with Raft state on disk, which may be out of date."""
+        self.events = EventReporter(self.node_id, clock, bus, known.members)
+
+        self._wire_raft()
+        self._wire_member_directory(identity, place, dial, protocols)
+        self._wire_routing(founded, first_number)
+        meta = self._wire_catalog(raise_format)
+        self._wire_replicas(founded)
+        recovery, transactions, delivery = self._wire_transactions()
+        owners = self._wire_indexes(meta, transactions)
+        self._wire_reads(meta)
+        self._wire_writes(delivery, owners)
+        self._wire_failure_detection()
+        self._wire_rebalancing(meta, storage_was_full=storage_was_full)
+        self._wire_change_feed()
+        self._wire_backups(meta)
+        self._wire_cleanup(recovery)
+        self._wire_restores(meta)
+        self._wire_standby(meta, other_cluster)
+        self._wire_housekeeping()
+
+    # Wiring, in the order of construction.
+
+    def _wire_raft(self) -> None:
+        """Create the host of all local Raft groups."""
+        self.host = ReplicationHost(
+            node_id=self.node_id,
+            engine=self.engine,
+            clock=self.clock,
+            config=self.config,
+            random=self._random,
+            steady_s=self._wall.steady_s,
+            send=self._send,
+            on_leader=self.events.leader_changed,
+            on_storage_failed=self._on_storage_failed,
+        )
+        self.host.on_crash = partial(self.supervisor.record_fatal, "Raft")
+
+    def _wire_member_directory(
+        self, identity: Identity, place: Endpoints, dial: Sequence[str], protocols: Protocols
+    ) -> None:
+        """Create the directory of members and their addresses."""
+        assert identity.known is not None
         self.member_directory = MemberDirectory(
-            node_id,
+            self.node_id,
             identity.store_id,
             place,
-            initial_cluster,
-            known,
+            self.initial_cluster,
+            identity.known,
             protocols=protocols,
             dial=dial,
             heard=self.peers_up,
-            transport=transport,
-            random=random,
+            transport=self._transport,
+            random=self._random,
             persist=lambda known: self.host.persist(identity.remember(known)),
             on_change=self._follow_members,
         )
-        self.rpc = PeerRpc(node_id, clock, transport, self._on_messages, first_number)
+
+    def _wire_routing(self, founded: Mapping[GroupId, GroupTable], first_number: int) -> None:
+        """Create peer RPC, closed timestamps, follower reads, the router and heartbeats."""
+        clock = self.clock
+        self.rpc = PeerRpc(self.node_id, clock, self._transport, self._on_messages, first_number)
         self.closed = ClosedTimestamps(self.host, self.rpc, clock)
         self.staleness_bound = StalenessBound(
             clock,
-            wall,
+            self._wall,
             size=lambda: sum(1 for _ in self.member_directory.members),
             quorum=lambda: smallest_quorum(self.tables, founded),
         )
-        self.follower_reads = FollowerReads(self.host, self.closed, initial_cluster.partition_count)
+        self.follower_reads = FollowerReads(
+            self.host, self.closed, self.initial_cluster.partition_count
+        )
         self.router = Router(self.host, self.rpc, self.tables)
         self.leaders = ConfirmedLeaders(self.host, first_number, self.router.learn_led)
         self.heartbeats = CoalescedHeartbeats(
@@ -193,19 +228,23 @@ class Server:
             asked=self.staleness_bound.ask,
             heard=self.staleness_bound.hear,
         )
+
+    def _wire_catalog(self, raise_format: Callable[[int], None]) -> MetaGroup:
+        """Create the meta group and its tables of API keys, members and placements."""
+        clock, config = self.clock, self.config
         meta = MetaGroup(self.router, clock, config)
         self.mode = meta.mode
         self.api_keys = ApiKeys(
             meta,
             config.keys,
-            initial_cluster.admin_key,
+            self.initial_cluster.admin_key,
             lambda: clock.beyond(margin=0, lead=0),
             lambda: self.staleness_bound.of(self.closed.of(META_GROUP).timestamp),
         )
         self.members = Members(
             meta,
             self.member_directory,
-            initial_cluster,
+            self.initial_cluster,
             self.peers_up,
             is_missed=lambda node: self.liveness.state(node) != "active",
             require_places=lambda members: self.rebalancer.require_places(members),  # noqa: PLW0108
@@ -214,16 +253,21 @@ class Server:
             meta, self.rpc, self.members, self.member_directory, self.peers_up, raise_format
         )
         self.placements = Placements(
-            meta, self.router, initial_cluster, self.members, self._report_move
+            meta, self.router, self.initial_cluster, self.members, self._on_move
         )
+        return meta
+
+    def _wire_replicas(self, founded: Mapping[GroupId, GroupTable]) -> None:
+        """Create snapshot transfer, the local replica set and the consistency check."""
+        engine, clock, config = self.engine, self.clock, self.config
         self.outgoing = Sender(
             self.host,
             engine,
             clock,
-            transport,
-            random,
+            self._transport,
+            self._random,
             config.replication,
-            initial_cluster.cluster_id,
+            self.initial_cluster.cluster_id,
             lambda node: self.member_directory.place_of(node).for_peers,
         )
         self.incoming = Receiver(
@@ -231,7 +275,7 @@ class Server:
             engine,
             clock,
             config.replication,
-            initial_cluster.cluster_id,
+            self.initial_cluster.cluster_id,
             self._open_replica,
         )
         self._local_replicas = LocalReplicas(
@@ -242,13 +286,17 @@ class Server:
             self.rpc,
             engine,
             config.replication,
-            random,
+            self._random,
             self.outgoing.rebuild,
-            self._report_replica,
+            self.events.replica_changed,
         )
+
+    def _wire_transactions(self) -> tuple[Recovery, TwoPhaseCommit, Delivery]:
+        """Create two-phase commit, intent resolution and the executors of writes."""
+        clock, config = self.clock, self.config
+        count = self.initial_cluster.partition_count
         self.participant = Participant(self.router, clock, config)
-        count = initial_cluster.partition_count
-        deletion = EdgeDeletion(self.router, engine, clock, config, count)
+        deletion = EdgeDeletion(self.router, self.engine, clock, config, count)
         self._resolver = IntentResolver(self.router, self.participant, deletion, clock, config)
         recovery = Recovery(self.router, self.participant, self._resolver, clock, config)
         transactions = TwoPhaseCommit(
@@ -259,41 +307,53 @@ class Server:
             deletion,
             clock,
             config,
-            random,
+            self._random,
         )
-        self.executor = Executor(self.router, clock, config, count, transactions, random)
+        self.executor = Executor(self.router, clock, config, count, transactions, self._random)
         delivery = Delivery(
             self.router,
             self.executor,
             AtomicExecutor(
-                self.router, clock, config, count, self.participant, transactions, random
+                self.router, clock, config, count, self.participant, transactions, self._random
             ),
             Bundles(self.router, transactions, clock, config.limits, count),
             count,
         )
+        return recovery, transactions, delivery
+
+    def _wire_indexes(self, meta: MetaGroup, transactions: TwoPhaseCommit) -> KeyOwners:
+        """Create the index catalog and index backfill."""
+        clock, config = self.clock, self.config
+        count = self.initial_cluster.partition_count
         self.indexes = IndexTable(meta, self.router, config, count)
         owners = KeyOwners(self.router, count)
         self._index_builder = IndexBackfill(
             self.indexes,
             self.router,
-            engine,
+            self.engine,
             clock,
             config,
             UniqueBackfill(owners, transactions, clock, count),
         )
+        return owners
+
+    def _wire_reads(self, meta: MetaGroup) -> None:
+        """Create the read path, and the approval of store repairs, which depends on it."""
+        clock, config = self.clock, self.config
+        count = self.initial_cluster.partition_count
         self.reads = Reads(
             self.router,
             self.leaders,
-            engine,
+            self.engine,
             clock,
             config,
             count,
             self.indexes.ready,
-            wall.steady_s,
+            self._wall.steady_s,
             self.closed,
         )
         self.replacements = Replacements(
-            meta, self.members, self.placements, self.reads, clock, initial_cluster.cluster_id
+            meta, self.members, self.placements, self.reads, clock, self.initial_cluster.cluster_id
         )
         self.queries = Queries(
             self.reads,
@@ -307,49 +367,61 @@ class Server:
             require_kept=self._require_kept,
             mode=meta.mode,
         )
+
+    def _wire_writes(self, delivery: Delivery, owners: KeyOwners) -> None:
+        """Create the write path and bulk deletion."""
+        config = self.config
+        count = self.initial_cluster.partition_count
         self.writes = Writes(
             self.router,
             delivery,
             config,
             count,
-            random,
+            self._random,
             self.queries.locate_edges,
             self.member_directory.address_of,
-            Merges(self.indexes, owners, delivery, config.limits, count, random),
-            Format1Requests(engine, clock, config, count, delivery, self.queries.locate_edges),
+            Merges(self.indexes, owners, delivery, config.limits, count, self._random),
+            Format1Requests(
+                self.engine, self.clock, config, count, delivery, self.queries.locate_edges
+            ),
         )
         self.clearing = BulkDelete(self.queries, self.writes)
+
+    def _wire_failure_detection(self) -> None:
+        """Create the liveness and clock skew monitors, and the join that waits for them."""
+        config = self.config
         self.liveness = Liveness(
             self.rpc,
             config.membership,
-            random,
+            self._random,
             up=self.peers_up,
             present=lambda: self.member_directory.members.present,
-            on_change=self._report_transition,
+            on_change=self.events.liveness_changed,
         )
         self.clocks = ClockSkewMonitor(
-            wall,
+            self._wall,
             self.rpc,
-            clock,
+            self.clock,
             judges=lambda: self.member_directory.members.timekeepers,
             offset_ms_max=config.replication.clock_offset_ms_max,
             on_believed=self.host.flush_soon,
         )
-        self.join_progress = JoinProgress(self.members, self.clocks, wall)
+        self.join_progress = JoinProgress(self.members, self.clocks, self._wall)
+
+    def _wire_rebalancing(self, meta: MetaGroup, *, storage_was_full: bool) -> None:
+        """Create leader and replica balancing, and the disk monitor that informs both."""
         self.leaderships = LeaderBalancer(self.router, self.peers_up)
         self._replica_mover = ReplicaMover(self.host, self.placements, self.peers_up)
-        self._on_storage_error = on_storage_error
-        self._on_removed = on_removed
         self.storage = DiskMonitor(
-            engine, self.host, self.rpc, self._publish_detail, was_full=storage_was_full
+            self.engine, self.host, self.rpc, self.events.publish_detail, was_full=storage_was_full
         )
         self.rebalancer = Rebalancer(
             meta,
             self.members,
             self.placements,
-            config,
-            initial_cluster.replication_factor,
-            own=node_id,
+            self.config,
+            self.initial_cluster.replication_factor,
+            own=self.node_id,
             heard=self.peers_up,
             full=lambda: self.storage.without_room,
             silent_s=lambda node: max(self.liveness.silent_s(node), self.storage.broken_s(node)),
@@ -362,63 +434,91 @@ class Server:
             self.rebalancer,
             self.outgoing,
         )
-        self.feed = Feed(self.router, self.closed, engine, clock, config, bus, self._require_kept)
+
+    def _wire_change_feed(self) -> None:
+        self.feed = Feed(
+            self.router,
+            self.closed,
+            self.engine,
+            self.clock,
+            self.config,
+            self.bus,
+            self._require_kept,
+        )
+
+    def _wire_backups(self, meta: MetaGroup) -> None:
         self.backups = Backups(
-            initial_cluster=initial_cluster,
+            initial_cluster=self.initial_cluster,
             meta=meta,
             router=self.router,
             closed=self.closed,
-            engine=engine,
-            targets=targets,
-            clock=clock,
-            config=config,
-            steady_s=wall.steady_s,
+            engine=self.engine,
+            targets=self.targets,
+            clock=self.clock,
+            config=self.config,
+            steady_s=self._wall.steady_s,
             api_keys=self.api_keys.list,
             is_full=lambda: "full" in self.storage.states().values(),
-            publish=self._publish_detail,
+            publish=self.events.publish_detail,
         )
+
+    def _wire_cleanup(self, recovery: Recovery) -> None:
+        """Create MVCC garbage collection, the transaction sweep and edge repair."""
+        engine, clock, config = self.engine, self.clock, self.config
+        count = self.initial_cluster.partition_count
         self._retention = MvccGarbageCollector(self.host, self.closed, engine, clock, config)
         self._sweep = Sweep(self.router, recovery, clock, config)
         self.edge_repair = EdgeRepair(
-            self.router, engine, clock, config, count, initial_cluster.cluster_id
+            self.router, engine, clock, config, count, self.initial_cluster.cluster_id
         )
+
+    def _wire_restores(self, meta: MetaGroup) -> None:
+        count = self.initial_cluster.partition_count
         self.restores = Restores(
             meta,
             self.router,
-            engine,
-            clock,
-            config,
+            self.engine,
+            self.clock,
+            self.config,
             count,
-            targets=targets,
+            targets=self.targets,
             api_keys=self.api_keys,
-            on_change=self._report_restore,
+            on_change=self.events.restore_changed,
         )
+
+    def _wire_standby(self, meta: MetaGroup, other_cluster: OtherCluster) -> None:
         self.following = Standby(
-            initial_cluster=initial_cluster,
+            initial_cluster=self.initial_cluster,
             meta=meta,
             router=self.router,
             closed=self.closed,
-            engine=engine,
-            clock=clock,
-            config=config,
+            engine=self.engine,
+            clock=self.clock,
+            config=self.config,
             other=other_cluster,
             backups=self.backups,
             restores=self.restores,
             indexes=self.indexes,
             api_keys=self.api_keys,
             size=lambda: len(self.member_directory.members.present),
-            on_change=self._report_following,
+            on_change=self.events.standby_changed,
         )
-        self._peers: dict[NodeId, Peer] = {}
-        """To whom there is to be a stream."""
-        self._told = known.members
-        """The member list of which subscribers know."""
-        self._tasks: list[asyncio.Task[None]] = []
-        self.was_restarted = False
-        """True if it started with Raft state on disk, which may be out of date."""
-        self._events = 0
-        self.leader_changes = 0
-        """Of all groups that have a replica here."""
+
+    def _wire_housekeeping(self) -> None:
+        self.housekeeping = Housekeeping(
+            self.node_id,
+            self.config.raft,
+            engine=self.engine,
+            host=self.host,
+            liveness=self.liveness,
+            restart_fence=self.following.restart_fence,
+            disks=self.storage,
+            clocks=self.clocks,
+            leader_balancer=self.leaderships,
+            snapshots=self.incoming,
+            connected=self.peers_up,
+            follow_members=self._follow_members,
+        )
 
     @cached_property
     def statements(self) -> Statements:
@@ -471,7 +571,7 @@ class Server:
             "replica comparison": self.comparison.run,
             "member discovery": self.member_directory.run,
             "cluster version": self.cluster_version.run,
-            "housekeeping": self._keep_house,
+            "housekeeping": self.housekeeping.run,
         }
         if self.initial_cluster.lost:
             work["edge repair"] = self.edge_repair.run
@@ -526,7 +626,7 @@ class Server:
 
     def _follow_members(self) -> None:
         """Keep a stream to all who are members, as far as this node has heard."""
-        self._report_members()
+        self.events.members_changed(self.member_directory.members)
         own = self.member_directory.members.find(self.node_id)
         if own is None or own.state == "removed":
             self._on_removed()
@@ -577,111 +677,13 @@ class Server:
     def _on_messages(self, peer: NodeId, messages: list[Message]) -> None:
         self.host.on_messages(peer, messages)
 
-    # Housekeeping.
+    # Callbacks of subsystems.
 
-    def _truncate_logs(self) -> None:
-        raft, replicas = self.config.raft, list(self.host.replicas.values())
-        data = (self.engine.disk_bytes() - self.engine.reserve_bytes) // max(1, len(replicas))
-        keep = max(raft.log_keep_bytes, data // 8)
-        most = max(raft.log_bytes_max, data // 2)
-        for replica in replicas:
-            # All data of a restore passes through the logs twice. What is dropped while it is in
-            # memory is neither written to a table file nor merged.
-            is_short = replica.mode.name == "restoring" and self._do_all_keep_up(replica)
-            self.host.truncate(replica, raft.log_keep_bytes // 8 if is_short else keep, most)
-
-    def _do_all_keep_up(self, replica: Replica) -> bool:
-        """The others of its group. A follower sees only who is in reach; Raft keeps what these
-        lack in any case."""
-        raft = replica.raft
-        others = set(raft.configuration.members) - {replica.id}
-        if replica.is_leader:
-            return all(raft.match_index(other) >= replica.applied for other in others)
-        return all(replica.members.get(other) in self.peers_up for other in others)
-
-    async def _keep_house(self) -> None:
-        looks = Ticker(LOOK_EVERY_S)
-        while True:
-            await looks.next()
-            try:
-                self._tidy(asyncio.get_running_loop().time())
-            except Exception:
-                # What failed now may well succeed the next time, and the rest depends on it.
-                report_failure(log, "housekeeping failed")
-
-    def _tidy(self, now: float) -> None:
-        self.liveness.look()
-        self.following.restart_fence.look()
-        self.storage.look()
-        self._follow_members()
-        self.clocks.look(now)
-        ahead = self.clocks.ahead_ms()
-        unfit = self.storage.without_room.union(ahead)
-        self.leaderships.send_home(now, unfit)
-        self.leaderships.send_on(now, unfit, lambda node: self.liveness.state(node) == "active")
-        self.leaderships.send_away(unfit, all_of_them=self.node_id in ahead)
-        self._truncate_logs()
-        self.engine.tidy()
-        self.incoming.tidy()
-
-    # Events.
-
-    def report_certificate(self) -> None:
-        """This node was given a new certificate that it cannot use. Why is in its log."""
-        self._publish(EventType.CERTIFICATE_REFUSED, self.node_id)
-
-    def _publish(self, type_: EventType, node: NodeId, **more: Any) -> None:
-        self._events += 1
-        now = self.clock.latest
-        with suppress(ClockCeiling):
-            now = self.clock.now()  # the latest alone stands still while nothing is written
-        at = rfc3339(now)
-        event_id = f"{self.node_id}-{now:x}-{self._events}"
-        event = ClusterEvent(type=type_, node_id=name_of(node), at=at, id=event_id, **more)
-        self.bus.publish(event)
-
-    def _report_leader(self, replica: Replica) -> None:
-        leader = replica.leader
-        if leader is not None:
-            self.leader_changes += 1
-            partition = None if replica.group == META_GROUP else replica.group - 1
-            self._publish(
-                EventType.LEADER_ELECTED, leader, partition=partition, term=replica.raft.term
-            )
-
-    def _report_members(self) -> None:
-        before, self._told = self._told, self.member_directory.members
-        for news in member_news(before, self._told):
-            log.info("%s", news)
-            self._publish(news.type, news.node, detail=news.detail)
-
-    def _report_move(self, group: GroupId, before: GroupTable, after: GroupTable) -> None:
+    def _on_move(self, group: GroupId, before: GroupTable, after: GroupTable) -> None:
         self.progress.note(before, after)
-        if after.settled and not before.settled:
-            newest = after.members[max(after.wanted)]
-            where = f"partition {group - 1} is at {', '.join(map(name_of, after.nodes))}"
-            self._publish(EventType.PARTITION_MOVED, newest, partition=group - 1, detail=where)
+        self.events.placement_changed(group, before, after)
 
-    def _report_replica(self, type_: EventType, node: NodeId, group: GroupId) -> None:
-        partition = None if group == META_GROUP else group - 1
-        self._publish(type_, node, partition=partition)
-
-    def _report_restore(self, job: Job) -> None:
-        log.info("the state of the restore: %s", job.state)
-        self._publish(EventType.RESTORE_CHANGED, self.node_id, detail=job.state)
-
-    def _report_following(self, state: str) -> None:
-        log.info("towards the other cluster, this one is %s", state)
-        self._publish(EventType.FOLLOW_CHANGED, self.node_id, detail=state)
-
-    def _report_storage(self, error: KotobaError) -> None:
-        """Tell the others at once, so that they elect other leaders."""
+    def _on_storage_failed(self, error: KotobaError) -> None:
+        """Tell the other servers at once, so that they elect other leaders."""
         self.storage.look()
         self._on_storage_error(error)
-
-    def _publish_detail(self, type_: EventType, node: NodeId, detail: str) -> None:
-        self._publish(type_, node, detail=detail)
-
-    def _report_transition(self, seen: Transition) -> None:
-        log.info("%s is %s (was %s)", seen.node, seen.after, seen.before)
-        self._publish(seen.event, seen.node)

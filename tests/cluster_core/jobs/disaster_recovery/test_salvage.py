@@ -144,7 +144,7 @@ async def test_a_damaged_block_is_filled_from_the_raft_log(tmp_path):
 async def test_what_refers_to_the_records_of_a_lost_block_is_removed(tmp_path, capsys):
     async with running(tmp_path, SHORT_LOGS) as server:
         await fill(server)
-        server.node._truncate_logs()
+        server.node.housekeeping.truncate_logs()
     for share in (0.2, 0.3, 0.7):
         flip(file := data_sst(tmp_path), share)
     items = await recovered_items(tmp_path, file)

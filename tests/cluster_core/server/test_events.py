@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from cluster_core.server.member_events import member_news
+from cluster_core.server.events import member_events
 from cluster_core.topology.membership.bootstrap import Profile
 from cluster_core.topology.membership.members import Member, MemberList
 
@@ -15,7 +15,7 @@ MEMBERS = MemberList(
 
 
 def news(before: MemberList, after: MemberList) -> list[tuple[str, str, str | None]]:
-    return [(str(one.type), one.node, one.detail) for one in member_news(before, after)]
+    return [(str(one.type), one.node, one.detail) for one in member_events(before, after)]
 
 
 def test_who_asks_to_join_is_news_when_it_has_come() -> None:
@@ -32,7 +32,7 @@ def test_it_is_logged_as_a_sentence() -> None:
     lines = [
         str(one)
         for after in (came, MEMBERS.lose("node2"), left)
-        for one in member_news(MEMBERS, after)
+        for one in member_events(MEMBERS, after)
     ]
     assert lines == [
         "node3 has joined",

@@ -1,0 +1,111 @@
+"""Periodic housekeeping: monitors, leader balancing, Raft log truncation and idle compaction."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Container
+
+from cluster_core.common.config import RaftConfig
+from cluster_core.common.deadlines import Ticker
+from cluster_core.common.ports import Engine
+from cluster_core.common.supervision import report_failure
+from cluster_core.common.types import NodeId
+from cluster_core.jobs.rebalance.leader_balancer import LeaderBalancer
+from cluster_core.jobs.standby.restart_fence import RestartFence
+from cluster_core.replication.clock_skew import ClockSkewMonitor
+from cluster_core.replication.host import ReplicationHost
+from cluster_core.replication.replica import Replica
+from cluster_core.replication.snapshots import Receiver
+from cluster_core.server.disk_monitor import DiskMonitor
+from cluster_core.server.liveness import LOOK_EVERY_S, Liveness
+
+__all__ = ["Housekeeping"]
+
+log = logging.getLogger("kotoba.node")
+
+
+class Housekeeping:
+    """Runs the short periodic duties of a server from one timer, in a fixed order."""
+
+    def __init__(
+        self,
+        node_id: NodeId,
+        config: RaftConfig,
+        *,
+        engine: Engine,
+        host: ReplicationHost,
+        liveness: Liveness,
+        restart_fence: RestartFence,
+        disks: DiskMonitor,
+        clocks: ClockSkewMonitor,
+        leader_balancer: LeaderBalancer,
+        snapshots: Receiver,
+        connected: Container[NodeId | None],
+        follow_members: Callable[[], None],
+    ) -> None:
+        self._node_id = node_id
+        self._config = config
+        self._engine = engine
+        self._host = host
+        self._liveness = liveness
+        self._restart_fence = restart_fence
+        self._disks = disks
+        self._clocks = clocks
+        self._leader_balancer = leader_balancer
+        self._snapshots = snapshots
+        self._connected = connected
+        self._follow_members = follow_members
+
+    async def run(self) -> None:
+        ticker = Ticker(LOOK_EVERY_S)
+        while True:
+            await ticker.next()
+            try:
+                self._tick(asyncio.get_running_loop().time())
+            except Exception:
+                # The next tick may succeed, and the rest of the server depends on it.
+                report_failure(log, "housekeeping failed")
+
+    def _tick(self, now: float) -> None:
+        self._liveness.look()
+        self._restart_fence.look()
+        self._disks.look()
+        self._follow_members()
+        self._clocks.look(now)
+        self._balance_leaders(now)
+        self.truncate_logs()
+        self._engine.tidy()
+        self._snapshots.tidy()
+
+    def _balance_leaders(self, now: float) -> None:
+        """Move leaders to their preferred servers, and away from full disks and fast clocks."""
+        ahead = self._clocks.ahead_ms()
+        unfit = self._disks.without_room.union(ahead)
+        balancer = self._leader_balancer
+        balancer.send_home(now, unfit)
+        balancer.send_on(now, unfit, lambda node: self._liveness.state(node) == "active")
+        balancer.send_away(unfit, all_of_them=self._node_id in ahead)
+
+    def truncate_logs(self) -> None:
+        """Truncate each Raft log to the bounds in ``RaftConfig``, which grow with the data."""
+        config, replicas = self._config, list(self._host.replicas.values())
+        data = (self._engine.disk_bytes() - self._engine.reserve_bytes) // max(1, len(replicas))
+        keep = max(config.log_keep_bytes, data // 8)
+        most = max(config.log_bytes_max, data // 2)
+        for replica in replicas:
+            # All data of a restore passes through the logs twice. Entries that are dropped while
+            # still in a memtable are never written to an SST file or compacted.
+            is_short = replica.mode.name == "restoring" and self._is_group_caught_up(replica)
+            self._host.truncate(replica, config.log_keep_bytes // 8 if is_short else keep, most)
+
+    def _is_group_caught_up(self, replica: Replica) -> bool:
+        """Return whether the other replicas of the group keep up.
+
+        A follower only knows which are connected; Raft keeps the entries they lack in any case.
+        """
+        raft = replica.raft
+        others = set(raft.configuration.members) - {replica.id}
+        if replica.is_leader:
+            return all(raft.match_index(other) >= replica.applied for other in others)
+        return all(replica.members.get(other) in self._connected for other in others)
