@@ -29,10 +29,12 @@ if TYPE_CHECKING:
         RebalancingStatus,
     )
     from cluster_core.coordinator.statements.delete_all import Cleared
+    from cluster_core.coordinator.statements.delete_all import Cleared as DeleteResult
     from cluster_core.graph.cid import cid_text, parse_cid
     from cluster_core.graph.entities import Edge, Vertex
     from cluster_core.graph.events import Change, ClusterEvent, EventType, Resolved, SlowReader
     from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode, NodeKey
+    from cluster_core.graph.keyed_operations import FindingOperation as KeyedOperation
     from cluster_core.graph.operations import (
         BatchOperation,
         CreateEdge,
@@ -63,6 +65,7 @@ if TYPE_CHECKING:
     )
     from cluster_core.scan.results import QueryResult
     from cluster_core.server.diagnostics import Certificate, Issue, Surroundings
+    from cluster_core.server.diagnostics import Surroundings as HostFacts
     from cluster_core.topology.placement.distribution import DistributionStats
 
 __all__ = [
@@ -82,6 +85,7 @@ __all__ = [
     "CreateNode",
     "DeleteEdge",
     "DeleteNode",
+    "DeleteResult",
     "DistributionStats",
     "Edge",
     "EventType",
@@ -91,8 +95,10 @@ __all__ = [
     "Get",
     "HealthStatus",
     "History",
+    "HostFacts",
     "Issue",
     "KeyConfig",
+    "KeyedOperation",
     "KeyedQuery",
     "KotobaCluster",
     "LimitConfig",
@@ -123,6 +129,13 @@ __all__ = [
     "parse_cid",
 ]
 
+_SYNONYMS: Final = {
+    "DeleteResult": "Cleared",
+    "HostFacts": "Surroundings",
+    "KeyedOperation": "FindingOperation",
+}
+"""Standard names for classes that keep their older ``__name__``. Both names are the same class."""
+
 _HOMES: Final = (
     "cluster_core.common.config",
     "cluster_core.common.status",
@@ -146,10 +159,11 @@ def __getattr__(name: str) -> Any:
     """Import a name when it is asked for: a whole node takes 0.4 s, for which no command line that
     only speaks HTTP should wait."""
     if name in __all__:
+        defined_as = _SYNONYMS.get(name, name)
         for home in _HOMES:
             module = import_module(home)
-            if name in module.__all__:
-                value = globals()[name] = getattr(module, name)
+            if defined_as in module.__all__:
+                value = globals()[name] = getattr(module, defined_as)
                 return value
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 

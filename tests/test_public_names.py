@@ -1,4 +1,4 @@
-"""What other programs import: the names are there, and typed."""
+"""Tests that the public Python names exist, are typed and are imported lazily."""
 
 from __future__ import annotations
 
@@ -13,20 +13,39 @@ import cluster_core
 import kotoba_server
 from tests.documents import ROOT
 
+SYNONYMS = {
+    "DeleteResult": "Cleared",
+    "HostFacts": "Surroundings",
+    "KeyedOperation": "FindingOperation",
+}
+
 
 @pytest.mark.parametrize(
     "package", [cluster_core, kotoba_server], ids=lambda package: package.__name__
 )
 def test_public_names_are_there(package: ModuleType) -> None:
     for name in package.__all__:
-        assert getattr(package, name).__name__ == name
+        assert getattr(package, name).__name__ == SYNONYMS.get(name, name)
     assert Path(package.__file__).with_name("py.typed").exists()
     with pytest.raises(AttributeError, match="has no attribute 'Nothing'"):
         _ = package.Nothing
 
 
+@pytest.mark.parametrize(("standard", "old"), SYNONYMS.items())
+def test_a_standard_name_is_exported_beside_the_old_one(standard: str, old: str) -> None:
+    assert {standard, old} <= set(cluster_core.__all__)
+    assert getattr(cluster_core, standard) is getattr(cluster_core, old)
+
+
+def test_add_server_is_add_node() -> None:
+    assert cluster_core.KotobaCluster.add_server is cluster_core.KotobaCluster.add_node
+
+
 def test_a_command_line_does_not_wait_for_a_whole_node() -> None:
-    program = "import kotoba_server.cli.commands.client, sys; print('cluster_core.cluster' in sys.modules)"
+    program = (
+        "import kotoba_server.cli.commands.client, sys; "
+        "print('cluster_core.cluster' in sys.modules)"
+    )
     done = subprocess.run(
         [sys.executable, "-c", program], check=False, capture_output=True, text=True, cwd=ROOT
     )
