@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final
 
@@ -202,7 +202,7 @@ class Server:
             on_change=self._follow_members,
         )
 
-    def _wire_routing(self, founded: Mapping[GroupId, GroupTable], first_number: int) -> None:
+    def _wire_routing(self, founded: dict[GroupId, GroupTable], first_number: int) -> None:
         """Create peer RPC, closed timestamps, follower reads, the router and heartbeats."""
         clock = self.clock
         self.rpc = PeerRpc(self.node_id, clock, self._transport, self._on_messages, first_number)
@@ -257,7 +257,7 @@ class Server:
         )
         return meta
 
-    def _wire_replicas(self, founded: Mapping[GroupId, GroupTable]) -> None:
+    def _wire_replicas(self, founded: dict[GroupId, GroupTable]) -> None:
         """Create snapshot transfer, the local replica set and the consistency check."""
         engine, clock, config = self.engine, self.clock, self.config
         self.outgoing = Sender(
