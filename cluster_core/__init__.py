@@ -1,7 +1,7 @@
-"""The database, for programs that embed a node of it: ``from cluster_core import KotobaCluster``.
+"""The database core, for programs that embed a server: ``from cluster_core import KotobaCluster``.
 
-These names are the public ones; whatever else the modules have may change. Errors are in
-:mod:`cluster_core.errors`.
+Only the names exported here and the errors in :mod:`cluster_core.errors` are public. Everything
+else may change.
 """
 
 from __future__ import annotations
@@ -152,12 +152,13 @@ _HOMES: Final = (
     "cluster_core.coordinator.statements.delete_all",
     "cluster_core.cluster",
 )
-"""Of the names above, the lightest first."""
+"""The modules that define the public names, cheapest to import first."""
 
 
 def __getattr__(name: str) -> Any:
-    """Import a name when it is asked for: a whole node takes 0.4 s, for which no command line that
-    only speaks HTTP should wait."""
+    """Import a public name lazily. The whole server takes 0.4 s to import, and a command line that
+    only speaks HTTP should not wait for it.
+    """
     if name in __all__:
         defined_as = _SYNONYMS.get(name, name)
         for home in _HOMES:

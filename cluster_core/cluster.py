@@ -1,4 +1,4 @@
-"""KotobaCluster: one node of the database, for people who embed it in their own asyncio program.
+"""KotobaCluster: the public facade of one database server, embeddable in an asyncio program.
 
     from cluster_core import CreateNode, KotobaCluster
 
@@ -8,7 +8,8 @@
     result = await cluster.execute_operation(CreateNode(labels=("Person",), properties={...}))
     await cluster.stop()
 
-Without a transport it is a database of one node, in this process only.
+Without a transport it is a single-server database within this process. The methods are in
+:mod:`cluster_core.facade`, grouped by subsystem.
 """
 
 from __future__ import annotations
@@ -43,20 +44,22 @@ __all__ = ["KotobaCluster"]
 class KotobaCluster(
     DataApi, CypherApi, IndexApi, ApiKeyApi, TopologyApi, BackupApi, StandbyApi, StatusApi
 ):
-    """See the module.
+    """One server of a cluster, and the entry point for all requests to it.
 
-    ``data_dir`` holds the node's RocksDB; without it (and without ``open_engine``) everything is in
-    memory and gone with the process. ``peers`` are the addresses of the others with whom it
-    founds a cluster, or of any members of the one that it is to join.
-    ``advertise`` is where others reach this node, when that is not the address it listens at;
-    ``peer_address`` is where its peers do, when they have a way of their own, and
-    ``bolt_address`` where drivers of Bolt do, when your program serves them.
-    ``surroundings`` is asked by :meth:`issues` for what only your program knows of this node.
-    The remaining arguments replace the ports of :mod:`cluster_core.common.ports`; ``open_engine`` is
-    called at the start, and again after a write that found no space, once there is room
-    (then all Raft state is rebuilt from the disk). After any other failure of the disk the node
-    stays without replicas until the process starts again: it passes on what clients ask.
-    ``volume`` replaces ``data_dir``; only with one of the two is a damaged store repaired.
+    - ``data_dir`` holds the RocksDB store. Without it and without ``open_engine``, all data is in
+      memory and is lost when the process ends.
+    - ``peers`` are the addresses of the servers to bootstrap a cluster with, or of any members of
+      the cluster to join.
+    - ``advertise`` is the address at which others reach this server, if it differs from the listen
+      address. ``peer_address`` is a separate address for peers, and ``bolt_address`` the address
+      for Bolt drivers, if your program serves them.
+    - ``surroundings`` gives :meth:`issues` the host facts that only your program knows.
+    - ``open_engine`` is called at startup, and again when a full disk has room; all Raft state is
+      then rebuilt from disk. After any other disk failure the server has no replicas until the
+      process restarts, and only forwards client requests.
+    - ``volume`` replaces ``data_dir``. A damaged store is repaired only if one of the two is given.
+
+    The remaining arguments replace the ports of :mod:`cluster_core.common.ports`.
     """
 
     def __init__(
@@ -102,14 +105,14 @@ class KotobaCluster(
         )
 
     async def start(self, address: str) -> None:
-        """Open the store, listen at ``address`` (``host:port``) and begin to form or to recover.
+        """Open the store, listen at ``address`` (``host:port``), and begin to bootstrap or recover.
 
-        Returns when this node listens; :meth:`ready` waits for the cluster. With a full disk it
-        listens, says so in its status, and goes on when there is room. Raises StorageFailed,
-        InvalidRequest, or what the transport raises when it cannot listen.
+        Returns once this server listens; :meth:`ready` waits for the cluster. With a full disk it
+        listens, reports that in its status, and continues when there is room. Raises StorageFailed,
+        InvalidRequest, or the transport's error if it cannot listen.
         """
         await self.lifecycle.start(address)
 
     async def stop(self) -> None:
-        """Hand leaderships over, finish what is in flight, close the store."""
+        """Transfer leaderships, finish the requests in flight, and close the store."""
         await self.lifecycle.stop()

@@ -1,10 +1,10 @@
-"""Everything that can go wrong, as one tree.
+"""The error hierarchy, with the HTTP status of each error.
 
 ::
 
     KotobaError
     ├── RequestError              the caller must change the request
-    │   ├── InvalidRequest        422  what is wrong, and where
+    │   ├── InvalidRequest        422  says what is wrong, and where
     │   ├── NotFound              404
     │   ├── AlreadyExists         409
     │   ├── PreconditionFailed    412  the entity has another version
@@ -13,35 +13,35 @@
     │   ├── DependencyFailed      424  a ``ref`` names an operation that failed
     │   ├── TooLarge              413
     │   ├── HeadersTooLarge       431
-    │   ├── HistoryCollected      410  older than what is kept
-    │   ├── HistoryLost           410  seen in a cluster that was recovered or restored since
-    │   ├── Outdated                   a statement has to run again (between nodes)
-    │   ├── RefusedBefore              the first answer was an error (between nodes; says which)
-    │   └── NameTaken             409  a creation needs another nonce (between nodes)
+    │   ├── HistoryCollected      410  below the GC threshold
+    │   ├── HistoryLost           410  rolled back by a recovery or a restore
+    │   ├── KeyMoved                   a unique key has another owner now (internal)
+    │   ├── Outdated                   read set validation failed (internal)
+    │   ├── RefusedBefore              the stored response is an error (internal)
+    │   └── NameTaken             409  a creation needs another nonce (internal)
     ├── RetryError                certainly not executed: the caller may try again
     │   ├── NotLeader             307  ask the leader
     │   ├── NoLeader              503
     │   ├── Unavailable           503  no quorum, or not (yet) a member
     │   │   └── ClockCeiling      503  the clock waits for its ceiling to be durable
-    │   ├── Overloaded            503  a bound is reached
-    │   ├── Conflict              409  lost against another transaction
+    │   ├── Overloaded            503  a limit is reached
+    │   ├── Conflict              409  aborted by a conflict with another transaction
     │   ├── StorageFull           507
-    │   └── ReadOnly              403  the cluster follows another, or was fenced
+    │   └── ReadOnly              403  the cluster is a standby, or is fenced
     ├── OutcomeUnknown            504  retry with the same Idempotency-Key
-    ├── Unreachable               503  nobody answers at an address (between nodes)
-    │   └── NoNode                503  somebody does, who is no node
-    ├── Refused                   409  a node refuses another (between nodes; says why)
-    ├── TargetFailed              502  the folder or bucket of backups is full, gone or shut
-    ├── BackupDamaged             422  what a target has is not what was written
-    ├── CannotListen                   the address is taken, or not of this machine (at the start)
-    ├── StorageFailed             500  this node's disk failed; final for the process
+    ├── Unreachable               503  no response from an address (internal)
+    │   └── NoNode                503  the response is not from a peer (internal)
+    ├── Refused                   409  a server refuses a peer (internal)
+    ├── TargetFailed              502  a backup target is full, missing or forbidden
+    ├── BackupDamaged             422  a backup file differs from what was written
+    ├── CannotListen                   the address is in use or not local (at startup)
+    ├── StorageFailed             500  this server's disk failed; final for the process
     │   └── StorageDamaged        504  synced data is lost or altered; also an OutcomeUnknown
-    └── InternalError             500  a bug of ours, with an id that is in the log
+    └── InternalError             500  a bug, with an id that is also in the log
 
-An error holds fields; its message is composed from them. ``fields()`` is what goes into the
-problem document (RFC 9457) and over the wire between nodes, and ``error_from_fields`` its inverse.
-What only the operator of this node shall know, like paths, is ``private``: ``str(error)`` has it,
-for the log, and no answer does.
+Internal errors pass between servers. ``fields()`` is what goes into a problem document (RFC 9457)
+and over the wire, and ``error_from_fields`` is its inverse. Details for the operator only, such as
+paths, are ``private``: ``str(error)`` includes them for the log, and responses never do.
 """
 
 from __future__ import annotations
@@ -89,7 +89,9 @@ __all__ = [
 
 
 class KotobaError(Exception):
-    """The root. ``code``: the contract's name; ``status``: of HTTP; ``title``: a heading."""
+    """Base class. ``code`` is the stable API name, ``status`` the HTTP status and ``title`` the
+    heading of the problem document.
+    """
 
     code: ClassVar[str] = "internal"
     status: ClassVar[int] = 500
@@ -105,7 +107,7 @@ class KotobaError(Exception):
         return f"{self.detail} ({self.private})" if self.private else self.detail
 
     def fields(self) -> dict[str, Any]:
-        """``code``, ``detail`` and the fields of the code's own."""
+        """Return ``code``, ``detail`` and the fields specific to that code."""
         return {"code": self.code, "detail": self.detail, **self.extra}
 
 
@@ -114,7 +116,7 @@ class RequestError(KotobaError):
 
 
 class InvalidRequest(RequestError):
-    """``errors``: a list of ``{"where": "operations.0.cid", "why": "…"}``."""
+    """The request is malformed. ``errors`` lists ``{"where": "operations.0.cid", "why": "…"}``."""
 
     code = "invalid_request"
     status = 422
@@ -134,7 +136,7 @@ class AlreadyExists(RequestError):
 
 
 class PreconditionFailed(RequestError):
-    """``version``: the version that the entity has now."""
+    """The entity has another version than expected; ``version`` is the current one."""
 
     code = "precondition_failed"
     status = 412
@@ -154,7 +156,7 @@ class IdempotencyKeyReused(RequestError):
 
 
 class DependencyFailed(RequestError):
-    """``ref``: the name of the operation that failed."""
+    """An earlier operation failed; ``ref`` is its name."""
 
     code = "dependency_failed"
     status = 424
@@ -162,8 +164,9 @@ class DependencyFailed(RequestError):
 
 
 class TooLarge(RequestError):
-    """``limit``: the bound that was passed, in the unit that the detail names; ``name``: what
-    ``LimitConfig`` calls it, where it is one of its."""
+    """A size limit is exceeded. ``limit`` is its value, in the unit that the detail names, and
+    ``name`` its field in ``LimitConfig``, if it has one.
+    """
 
     code = "too_large"
     status = 413
@@ -171,7 +174,7 @@ class TooLarge(RequestError):
 
     @classmethod
     def beyond(cls, name: str, limit: int, detail: str) -> Self:
-        """The error of who passed the bound ``name``."""
+        """Build the error for exceeding the limit ``name``."""
         return cls(f"{detail} ({name})", limit=limit, name=name)
 
 
@@ -194,13 +197,15 @@ class HistoryLost(RequestError):
 
 
 class RetryError(KotobaError):
-    """Certainly not executed. ``retry_after_s`` says when it is worth another try."""
+    """The request was certainly not executed. It may be retried after ``retry_after_s``."""
 
     retry_after_s: int = 1
 
 
 class NotLeader(RetryError):
-    """``leader``: ``{"node_id", "address"}``; ``nonce``: hex, for a creation's second try."""
+    """Another server leads the partition. ``leader`` is ``{"node_id", "address"}``; ``nonce`` (hex)
+    is for the retry of a creation.
+    """
 
     code = "not_leader"
     status = 307
@@ -220,11 +225,11 @@ class Unavailable(RetryError):
 
 
 class ClockCeiling(Unavailable):
-    """``ceiling``: the highest timestamp that this node may give until it has persisted more."""
+    """The clock cannot issue a timestamp above ``ceiling`` until a higher one is durable."""
 
 
 class Overloaded(RetryError):
-    """``limit`` and ``name`` of the bound, as of :class:`TooLarge`, where it can be set."""
+    """A load limit is reached. A configurable one has ``limit`` and ``name``, as in TooLarge."""
 
     code = "overloaded"
     status = 503
@@ -244,7 +249,9 @@ class StorageFull(RetryError):
 
 
 class ReadOnly(RetryError):
-    """``mode``: of the cluster. It is no answer to remember: elsewhere, or later, it succeeds."""
+    """The cluster's ``mode`` forbids writes. No idempotency record stores this error, because the
+    request may succeed later or elsewhere.
+    """
 
     code = "read_only"
     status = 403
@@ -264,11 +271,13 @@ class Unreachable(KotobaError):
 
 
 class NoNode(Unreachable):
-    """Also a node's address for clients, where its peers have one of their own."""
+    """The address responds, but not as a peer: for example, it is a server's client port."""
 
 
 class Refused(KotobaError):
-    """One node refuses another: another cluster, a wiped disk, unequal peer lists."""
+    """A server refuses a peer, for example for another cluster id, a wiped disk or a different peer
+    list.
+    """
 
     code = "refused"
     status = 409
@@ -276,24 +285,27 @@ class Refused(KotobaError):
 
 
 class KeyMoved(RequestError):
-    """Between nodes: a unique key names another vertex than the one that it led to, or none. Who
-    asked by the key looks again."""
+    """Internal: a unique key no longer belongs to the vertex it resolved to. The caller must
+    resolve it again.
+    """
 
     code = "key_moved"
     status = 409
 
 
 class Outdated(RequestError):
-    """Between nodes: what a statement has read may no longer be so, and nothing of it was written.
-    ``wide``: it has to say what it read more roughly."""
+    """Internal: a statement's read set failed validation, and nothing was written. ``wide`` asks
+    for a coarser read set.
+    """
 
     code = "outdated"
     status = 409
 
 
 class RefusedBefore(RequestError):
-    """Between nodes: a request under an Idempotency-Key has got its answer, the error with the
-    fields ``refusal``. Whoever got that error as news might look again, and succeed."""
+    """Internal: the idempotency record of this request holds an error, with the fields ``refusal``.
+    It is wrapped so that the caller does not treat it as new, retry and succeed.
+    """
 
     code = "refused_before"
 
@@ -306,8 +318,9 @@ class RefusedBefore(RequestError):
 
 
 class NameTaken(RequestError):
-    """Another entity has the id that the new one would have. Whoever chose
-    the nonce takes the next one. ``index``: of the operation, in a transaction."""
+    """The id of a new entity is already in use, so the caller must pick the next nonce. In a
+    transaction, ``index`` identifies the operation.
+    """
 
     code = "name_taken"
     status = 409
@@ -327,7 +340,7 @@ class BackupDamaged(KotobaError):
 
 
 class CannotListen(KotobaError):
-    """``address``: where this node was told to listen."""
+    """The server cannot listen at ``address``."""
 
     title = "Cannot listen"
 
@@ -347,7 +360,7 @@ class StorageDamaged(StorageFailed, OutcomeUnknown):
 
 
 class InternalError(KotobaError):
-    """``id``: also in this node's log, beside the traceback."""
+    """A bug. The same ``id`` is in the server's log, beside the traceback."""
 
 
 _BY_CODE: dict[str, type[KotobaError]] = {
@@ -384,7 +397,7 @@ _BY_CODE: dict[str, type[KotobaError]] = {
 
 
 def error_from_fields(fields: dict[str, Any]) -> KotobaError:
-    """The error whose :meth:`KotobaError.fields` are ``fields``; an unknown code is internal."""
+    """Invert :meth:`KotobaError.fields`. An unknown code yields InternalError."""
     rest = dict(fields)
     cls = _BY_CODE.get(str(rest.pop("code", "internal")), InternalError)
     error = cls(str(rest.pop("detail", "")))

@@ -1,12 +1,12 @@
-"""The format of a data folder: what has to be known before anything in it is opened.
+"""On-disk format version of a data folder, checked before anything in it is opened.
 
-The file ``FORMAT``, beside the store's own files, has the format number and the version of the
-program that wrote it. It is on the disk before there is a store. A folder of a later format is
-refused untouched. A folder of an earlier format that is read as it is gets the current number
-before its store is opened, so that older programs, which would misread what we write, refuse it.
-Format 1 has no such file; ``migration.py`` recognizes and converts it.
+The file ``FORMAT``, beside the store's own files, holds the format number and the version of the
+program that wrote it. It is durable before the store is created. A folder of a later format is
+refused untouched. A folder of an earlier, readable format gets the current number before its store
+is opened, so that older programs, which would misread new data, refuse it. Format 1 has no such
+file; ``server/migration.py`` recognizes and converts it.
 
-What may change without another format is in ``docs/architecture.md``, *Formats*.
+``docs/architecture.md``, *Formats*, lists the changes that need no new format.
 """
 
 from __future__ import annotations
@@ -37,11 +37,13 @@ __all__ = [
 ]
 
 FORMAT_VERSION: Final = 6
-"""Counts the changes after which older data cannot be read, or older programs would misread it.
+"""Incremented when older data becomes unreadable or older programs would misread new data.
 
-2: keys name entities by 8 bytes. 3: unique indexes, which an older program takes for plain ones
-without entries. 4: temporal values, which it takes for maps. 5: table files in logs, which it
-passes over, and a third column family. 6: what a restore has gathered there lies by columns.
+- 2: keys identify entities by 8 bytes.
+- 3: unique indexes, which an older program takes for empty non-unique ones.
+- 4: temporal values, which it takes for maps.
+- 5: SST files in Raft logs, which it skips, and a third column family.
+- 6: the data that a restore stages in that family is stored by column.
 """
 
 FORMAT_AT_START: Final = 6
@@ -49,29 +51,31 @@ FORMAT_AT_START: Final = 6
 that the previous release can open the folder until every member has been upgraded."""
 
 OLDEST_READ: Final = 2
-"""The earliest format that is read as it is."""
+"""The earliest format that needs no migration."""
 
 _FILE: Final = "FORMAT"
 _STORE_FILE: Final = "CURRENT"
-"""In every folder in which RocksDB has a store."""
+"""Every RocksDB store has this file."""
 _CONTENTS: Final = re.compile(r"\d+\.(sst|log)")
-"""The tables and logs of a store, which is there before them."""
+"""SST files and write-ahead logs. RocksDB creates ``CURRENT`` before any of them."""
 
 
 class _Format(msgspec.Struct):
-    """Later versions may add fields, and never change these."""
+    """Contents of the file ``FORMAT``. Later versions may add fields, but never change these."""
 
     format: int
     program: str = "an earlier version"
 
 
 _FIRST: Final = _Format(1)
-"""Folders of the first format have no file that says so."""
+"""Assumed for a folder without the file."""
 
 
 def check_folder(folder: str | os.PathLike[str]) -> None:
-    """Raise StorageFailed, which says what to do, if ``folder`` has data of another format, or only
-    a part of its store: RocksDB would begin a new one, and remove what is left of the old."""
+    """Raise StorageFailed if ``folder`` has an unsupported format or only part of a store.
+
+    RocksDB would replace a partial store with a new one and delete the remaining files.
+    """
     path = Path(folder)
     if not has_data(path):
         if any(_CONTENTS.fullmatch(found.name) for found in path.glob("*.*")):
@@ -105,7 +109,7 @@ def declared_format(folder: str | os.PathLike[str]) -> int | None:
 
 
 def begin_folder(folder: str | os.PathLike[str]) -> None:
-    """Check ``folder``, which exists, and note in it that what is written from now on is ours."""
+    """Check an existing ``folder`` and mark it with the format that this program writes."""
     check_folder(folder)
     path = Path(folder)
     if not has_data(path) or _read(path / _FILE).format < FORMAT_AT_START:
@@ -124,7 +128,7 @@ def raise_format(folder: str | os.PathLike[str], number: int) -> None:
 
 
 def _write(path: Path, number: int) -> None:
-    new = path / f"{_FILE}.new"  # so that at no moment there is half a file
+    new = path / f"{_FILE}.new"  # renamed into place, so never seen half written
     try:
         with open(new, "wb") as file:
             file.write(msgspec.json.encode(_Format(number, VERSION)) + b"\n")
@@ -142,8 +146,8 @@ def _write(path: Path, number: int) -> None:
 
 
 def has_data(folder: str | os.PathLike[str]) -> bool:
-    """Whether a node has a store there."""
-    return os.path.exists(Path(folder) / _STORE_FILE)  # not Path's: it raises where we may not look
+    """Return whether ``folder`` holds a store."""
+    return os.path.exists(Path(folder) / _STORE_FILE)  # Path.exists raises without permission
 
 
 def _read(path: Path) -> _Format:

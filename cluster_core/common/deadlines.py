@@ -1,6 +1,8 @@
-"""Deadlines are moments of the event loop's time. Each node has a loop of its own, so from one to
-another travels how many milliseconds are left. And the moments at which a node looks after this and
-that."""
+"""Deadlines and periodic timers.
+
+A deadline is a time of the event loop. Each server has its own loop, so a deadline is sent to a
+peer as the number of milliseconds left.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +17,14 @@ __all__ = ["Expiry", "Milliseconds", "Ticker", "in_ms", "left_ms", "within"]
 _T = TypeVar("_T")
 
 Milliseconds = Annotated[int, Meta(ge=0, lt=1 << 31)]
-"""As they travel."""
+"""The wire form of a deadline."""
 
 
 class Ticker:
-    """Moments that are ``every_s`` apart, from now on.
+    """Periodic timer that ticks every ``every_s`` from its creation. Missed ticks are skipped.
 
-    Those of a node that begin together fall together, where one interval is a multiple of another:
-    so an idle process wakes up once for all of them. What is missed is not made up for.
+    Tickers that start together coincide if one interval is a multiple of the other, so an idle
+    process wakes up once for all of them.
     """
 
     def __init__(self, every_s: float) -> None:
@@ -30,11 +32,11 @@ class Ticker:
         self._began = asyncio.get_running_loop().time()
 
     async def next(self) -> float:
-        """Return at the next one, with how many seconds too late that is."""
+        """Wait for the next tick, and return how many seconds late it is."""
         loop = asyncio.get_running_loop()
         now = loop.time()
         left = 1 - (now - self._began) / self._every_s % 1
-        # A timer may be a little early: then it was this one.
+        # A timer may fire slightly early. Do not count the same tick twice.
         wait_s = (left if left > _EARLY else left + 1) * self._every_s
         await asyncio.sleep(wait_s)
         return max(0.0, loop.time() - now - wait_s)
@@ -44,15 +46,17 @@ _EARLY: Final = 0.05
 
 
 class Expiry:
-    """Fails futures with ``late()`` at their deadlines. One timer does for all of them: a time-out
-    for each would be a tenth of what a strong read costs."""
+    """Fails futures with ``late()`` at their deadlines, using one shared timer.
+
+    A timer for each future would add a tenth to the cost of a strong read.
+    """
 
     def __init__(self, late: Callable[[], Exception]) -> None:
         self._late = late
         self._watched: list[tuple[float, asyncio.Future[Any]]] = []
 
     def watch(self, future: asyncio.Future[_T], deadline: float) -> asyncio.Future[_T]:
-        """``future``, which ends by ``deadline`` now, or at most :data:`EXPIRY_S` later."""
+        """Return ``future``, which now completes at most :data:`EXPIRY_S` after ``deadline``."""
         if not self._watched:
             future.get_loop().call_later(EXPIRY_S, self._look)
         self._watched.append((deadline, future))
@@ -84,5 +88,5 @@ def in_ms(milliseconds: int) -> float:
 
 
 def left_ms(deadline: float) -> int:
-    """What is left until ``deadline``, at least a millisecond."""
+    """Return the milliseconds left until ``deadline``, at least 1."""
     return max(1, int((deadline - asyncio.get_running_loop().time()) * 1000))

@@ -1,7 +1,7 @@
-"""File descriptors: how many this process may have open, and who gets how many of them.
+"""File descriptor budget: divides the process limit among the store, clients and peers.
 
-A store that cannot open a file fails until the process starts again. So connections of clients
-have a bound that leaves it its part, and the peers theirs.
+A store that cannot open a file fails until the process restarts, so client connections are limited
+to leave enough descriptors for the store and the peers.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ from typing import Final
 __all__ = ["for_clients", "for_peers", "for_tables", "raise_limit"]
 
 TABLES_MAX: Final = 512
-"""Files of the store that stay open; others are opened when they are read."""
+"""SST files that stay open; others are opened on demand."""
 REST_MAX: Final = 256
-"""For what the store writes, streams of peers and requests to them, and the process itself."""
+"""Reserved for the files that the store writes, peer connections and the process itself."""
 ENOUGH: Final = 1 << 20
-"""Where there is no limit; macOS refuses to have none."""
+"""Stands in for an unlimited limit, which macOS refuses to set."""
 
 
 def raise_limit() -> None:
-    """Take as many as the system allows: the usual 1,024 are meant for programs that use select."""
+    """Raise the soft limit as far as allowed. The usual 1,024 only protects users of select."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     for wanted in (hard, 10_240):
         if wanted == resource.RLIM_INFINITY or _known(soft) >= _known(wanted):
@@ -42,7 +42,7 @@ def for_clients() -> int:
 
 
 def for_peers() -> int:
-    """Where they have a listener of their own: half of what is not for clients and tables."""
+    """Return the budget of a separate peer listener: half of the reserved descriptors."""
     return min(REST_MAX, _limit() // 2) // 2
 
 

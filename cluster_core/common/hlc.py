@@ -1,27 +1,27 @@
-"""The hybrid logical clock: timestamps that follow wall time and never go back.
+"""Hybrid logical clock (HLC): monotonic timestamps that follow wall time.
 
-A timestamp is 64 bits: 48 of wall milliseconds, 16 of counter (Kulkarni et al., *Logical Physical
-Clocks*, 2014, with both parts in one integer). The rules:
+A timestamp has 64 bits: 48 of wall milliseconds and 16 of counter (Kulkarni et al., *Logical
+Physical Clocks*, 2014, with both parts in one integer). The rules:
 
-1. ``now()`` is above every timestamp that this clock gave or merged before. While the wall stands
-   still or went back, it counts; the counter carries into the milliseconds.
-2. Where the wall is ahead it is followed, however far it jumped: whether it is to be believed is
-   for the port ``Clock`` to say (``replication/clock_skew.py``).
-3. A peer's timestamp is merged only up to ``AHEAD_MS_MAX`` ahead of what the nodes' walls show: one
-   faulty peer would take the timestamps of the whole cluster along, and for good. What is above is
-   refused, and with it all that its sender says in the same breath: a promise that was not taken
-   note of must not be answered.
-4. Nothing above the *ceiling* is ever given, and the ceiling is durable before it is used. A
-   restarted clock starts above the ceiling that it finds, so it never gives a timestamp twice and
-   never one below what it promised: a promise is made only once ``is_covered`` says so.
+1. ``now()`` is above every timestamp that this clock has issued or merged. While the wall clock
+   stands still or is behind, the counter advances and carries into the milliseconds.
+2. A wall clock that is ahead is followed, however far it jumped. The ``Clock`` port decides
+   whether to trust it (``replication/clock_skew.py``).
+3. A peer's timestamp is merged only up to ``AHEAD_MS_MAX`` ahead of the servers' wall clocks.
+   Otherwise one faulty peer would permanently advance the timestamps of the whole cluster. A later
+   one is refused together with the messages that carry it, because a promise that was not recorded
+   must not be acknowledged.
+4. No timestamp above the *ceiling* is issued, and a ceiling is durable before it is used. A
+   restarted clock starts above the stored ceiling, so it never repeats a timestamp or goes below
+   one that it promised. A promise is made only once ``is_covered`` holds.
 
-The clock does no I/O. Its owner asks ``wanted_ceiling()`` at every flush, persists what it gets,
-and says so with ``ceiling_persisted()``.
+The clock does no I/O. Its owner calls ``wanted_ceiling()`` at every flush, persists the result, and
+then calls ``ceiling_persisted()``.
 
-How far honest clocks are ahead of the walls: a ceiling, 3 s, after a restart, and half a second
-each for the offset that is believed and for the moments of snapshots. Nodes that all followed wrong
-walls may be further, and go on from there when the walls are right again: what was shown once
-counts, and so does the ceiling that a node starts with.
+A correct clock can be ahead of wall time by a ceiling (3 s) after a restart, plus half a second
+each for the tolerated offset and for snapshot timestamps. Servers that all followed wrong wall
+clocks may be further ahead, and continue from there once these are corrected: the limit of rule 3
+counts from the highest wall time ever trusted, and from the ceiling at startup.
 """
 
 from __future__ import annotations
@@ -56,13 +56,14 @@ WALL_MS_MAX: Final = (1 << 48) - 1
 TIMESTAMP_MAX: Final = (1 << 64) - 1
 
 AHEAD_MS_MAX: Final = 60_000
-"""More than ten times what honest clocks come to, and far below the times after which retries,
-transactions and history are forgotten: those would pass too early."""
+"""More than ten times the lead of a correct clock, and far below the retention times of idempotency
+records, transactions and history, which a jump would make expire early.
+"""
 
 FIRST_STEP: Final = 500 << COUNTER_BITS
-"""How far a process that begins at an earlier one's ceiling sets its own above it, as long as it
-only counts. Hardly any lives so shortly: a node that is restarted again and again does not run away
-from the wall."""
+"""How far a process that starts at the previous ceiling raises it, while only its counter advances.
+Few processes live shorter than this, so repeated restarts do not run ahead of wall time.
+"""
 
 COMPLAIN_EVERY_S: Final = 10.0
 
@@ -78,11 +79,11 @@ _RFC3339_FORM: Final = re.compile(
 
 
 class HybridClock:
-    """The clock of one cluster node. See the rules of this module.
+    """The hybrid logical clock of one server.
 
-    ``ceiling`` is the one that was persisted last, 0 on an empty disk: the clock then gives nothing
-    until its first ceiling is durable. ``ahead_ms`` is how far ahead of its use a ceiling is set.
-    Until somebody vouches for a wall (:meth:`vouch`), every timestamp is merged.
+    ``ceiling`` is the last one persisted, or 0 on an empty disk: the clock then issues nothing
+    until its first ceiling is durable. ``ahead_ms`` is how far ahead a new ceiling is set. Until
+    :meth:`vouch` is first called, every timestamp is merged.
     """
 
     __slots__ = (
@@ -106,25 +107,25 @@ class HybridClock:
         self._ahead = ahead_ms << COUNTER_BITS
         self._ceiling = ceiling
         self._first = ceiling
-        self.latest = ceiling  # an earlier life may have given everything up to it
-        """The highest timestamp given or merged so far; ``now()`` will be above it. For reading."""
+        self.latest = ceiling  # an earlier process may have issued all up to it
+        """The highest timestamp issued or merged so far; ``now()`` is above it. Read-only."""
         self._highest = TIMESTAMP_MAX
-        """Up to it timestamps are merged without another look at the time."""
+        """Timestamps up to this one are merged without reading the time again."""
         self._vouched_ms: int | None = None
-        """The wall that was vouched for, less the steady time that has passed since."""
+        """The trusted wall time minus the monotonic time at which it was vouched for."""
         self._refused = 0
         self._quiet_until = 0.0
 
     @property
     def ceiling(self) -> Timestamp:
-        """The highest timestamp that may be given or promised: durable on this node's disk."""
+        """The highest timestamp that may be issued or promised. It is durable."""
         return self._ceiling
 
     def now(self) -> Timestamp:
-        """A timestamp above all before it.
+        """Issue a timestamp above all earlier ones.
 
-        Raises :class:`~cluster_core.errors.ClockCeiling`, and changes nothing, where that would
-        pass the durable ceiling.
+        Raises :class:`~cluster_core.errors.ClockCeiling`, and changes nothing, if it would exceed
+        the durable ceiling.
         """
         timestamp = max(self.latest + 1, self._wall())
         if timestamp > self._ceiling:
@@ -137,11 +138,11 @@ class HybridClock:
         return timestamp
 
     def merge(self, timestamp: Timestamp, sender: str = "a peer") -> None:
-        """Take note of a peer's timestamp, so that ``now()`` will be above it.
+        """Merge a peer's timestamp, so that ``now()`` is above it.
 
-        It may lie above the ceiling: then nothing is given until a higher ceiling is durable, and
-        whoever promises ``timestamp`` to others waits for :meth:`is_covered`. Raises
-        :class:`~cluster_core.errors.Refused`, and changes nothing, where it is too far ahead.
+        If it exceeds the ceiling, nothing is issued until a higher ceiling is durable, and a caller
+        that promises ``timestamp`` to others must wait for :meth:`is_covered`. Raises
+        :class:`~cluster_core.errors.Refused`, and changes nothing, if it is too far ahead.
         """
         if timestamp > self.latest:
             if timestamp > self._highest:
@@ -149,12 +150,13 @@ class HybridClock:
             self.latest = timestamp
 
     def resume(self, latest: Timestamp) -> None:
-        """Go on above ``latest``, which this very process had come to."""
+        """Continue above ``latest``, which an earlier clock of this process reached."""
         self.latest = max(self.latest, latest)
 
     def vouch(self, wall_ms: int) -> None:
-        """It is ``wall_ms``, by clocks that can be believed: from now on a peer's timestamps may be
-        ``AHEAD_MS_MAX`` ahead of it, and of every wall that was vouched for before."""
+        """Record a trusted wall time. Peers' timestamps may then be at most ``AHEAD_MS_MAX`` ahead
+        of the highest one recorded, plus the time elapsed since.
+        """
         vouched_ms = wall_ms - self._steady_ms()
         if self._vouched_ms is None:
             self._vouched_ms = max(vouched_ms, wall_of(self.latest) - self._steady_ms())
@@ -162,8 +164,9 @@ class HybridClock:
         self._look_ahead()
 
     def beyond(self, margin: int, lead: int) -> Timestamp:
-        """A timestamp ``margin`` above all before it, and ``lead`` ahead of wall time: for a moment
-        that others have to agree to. It is neither given nor merged."""
+        """Return a timestamp ``margin`` above all earlier ones and ``lead`` ahead of wall time, to
+        propose to other servers. It is neither issued nor merged.
+        """
         return min(max(self.latest + margin, self._wall() + lead), TIMESTAMP_MAX)
 
     def ahead(self, timestamp: Timestamp) -> int:
@@ -171,10 +174,11 @@ class HybridClock:
         return max(0, timestamp - self._wall())
 
     def require_come(self, timestamp: Timestamp, *, margin_ms: int, where: str) -> None:
-        """Raise InvalidRequest for a time of a client's that is more than ``margin_ms`` to come.
+        """Raise InvalidRequest if a client's timestamp is more than ``margin_ms`` in the future.
 
-        A clock whose wall knows no time yet cannot say so, for others may have gone on meanwhile:
-        then it raises ClockCeiling."""
+        Raises ClockCeiling instead while the wall time is unknown, because other servers may have
+        advanced meanwhile.
+        """
         wall = self._wall()
         if wall_of(timestamp) - wall_of(max(self.latest, wall)) <= margin_ms:
             return
@@ -186,15 +190,15 @@ class HybridClock:
         raise InvalidRequest(f"{where} {why}", errors=[{"where": where, "why": why}])
 
     def is_covered(self, timestamp: Timestamp) -> bool:
-        """Whether a restart of this node would still be above ``timestamp``."""
+        """Return whether this clock would still be above ``timestamp`` after a restart."""
         return timestamp <= self._ceiling
 
     def wanted_ceiling(self) -> Timestamp | None:
-        """The ceiling to persist next, or None while the durable one is far enough ahead.
+        """Return the next ceiling to persist, or None while the durable one is far enough ahead.
 
-        Wall time counts, used or not: so a node that was idle can write at once. Asking again
-        while a persist is under way is harmless. A new clock whose wall knows no time yet wants
-        none, and so gives nothing.
+        The ceiling follows wall time even while idle, so that an idle server can write at once.
+        Calling this during a persist is harmless. A new clock without a wall time requests no
+        ceiling, and so issues nothing.
         """
         latest, wall = self.latest, self._wall()
         if not latest and not wall:
@@ -206,7 +210,7 @@ class HybridClock:
         return wanted if wanted > self._ceiling else None
 
     def ceiling_persisted(self, ceiling: Timestamp) -> None:
-        """``ceiling`` is on disk for good: it survives any crash from here on."""
+        """Record that ``ceiling`` is durable."""
         self._ceiling = max(self._ceiling, ceiling)
 
     def _judge(self, timestamp: Timestamp, sender: str) -> None:
@@ -268,10 +272,10 @@ def rfc3339(timestamp: Timestamp) -> str:
 
 
 def parse_timestamp(text: str, *, where: str = "timestamp") -> Timestamp:
-    """The timestamp that ``text`` stands for: our own form, or an RFC 3339 time with an offset.
+    """Parse the form of :func:`format_timestamp`, or an RFC 3339 time with an offset.
 
-    An RFC 3339 time means the end of its millisecond, so a read as of it sees all that happened
-    then. Raises :class:`~cluster_core.errors.InvalidRequest`, which names ``where``.
+    An RFC 3339 time means the end of its millisecond, so a read as of that time sees everything in
+    it. Raises :class:`~cluster_core.errors.InvalidRequest`, which names ``where``.
     """
     if own := _OWN_FORM.fullmatch(text):
         wall_ms, counter = int(own[1]), int(own[2])
@@ -286,7 +290,7 @@ def parse_timestamp(text: str, *, where: str = "timestamp") -> Timestamp:
 
 
 def _wall_ms_of_rfc3339(text: str) -> int:
-    """Milliseconds since the epoch, rounded down; -1 for a time that no calendar has."""
+    """Return milliseconds since the epoch, rounded down, or -1 for an invalid date."""
     try:
         return (datetime.fromisoformat(text.upper()) - _EPOCH) // timedelta(milliseconds=1)
     except (ValueError, OverflowError):

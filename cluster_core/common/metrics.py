@@ -1,4 +1,4 @@
-"""What a node measures of itself, for whoever draws curves of it and wants to be woken up."""
+"""Server metrics: latency histograms and counters for monitoring."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from cluster_core.common.status import BackupJobStatus, TaskStatus
 __all__ = ["BUCKETS_S", "Durations", "ServerMetrics"]
 
 BUCKETS_S: Final = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
-"""From an in-memory answer, or a sync of a fast disk, to the default time-out of a write."""
+"""Bucket bounds, from an in-memory response or a fast fsync to the default write timeout."""
 
 
 class Durations:
-    """How often something took how long. Adding to it takes 0.2 us."""
+    """Latency histogram. Recording a value takes 0.2 us."""
 
     __slots__ = ("counts", "sum_s")
 
     def __init__(self) -> None:
         self.counts = [0] * (len(BUCKETS_S) + 1)
-        """Up to each bound, beyond the one before it; the last is beyond all bounds."""
+        """The count of each bucket, not cumulative. The last is for values above all bounds."""
         self.sum_s = 0.0
 
     def add(self, seconds: float) -> None:
@@ -30,27 +30,27 @@ class Durations:
 
 
 class ServerMetrics(NamedTuple):
-    """Counts are since the start of the process."""
+    """A snapshot of one server's metrics. Counters start with the process."""
 
     syncs: Durations
-    """Of the write-ahead log."""
+    """Syncs of the write-ahead log."""
     flushes: Durations
-    """Turns in which log entries are written and applied; nothing else happens meanwhile."""
+    """Event-loop turns that write and apply log entries; they block all other work."""
     delays: Durations
-    """Of ticks: for so long something else held up the event loop."""
+    """Event-loop lag: how late the Raft ticks fire."""
     failures: Mapping[str, int]
-    """Operations that failed, by the codes of their errors."""
+    """Failed operations by error code."""
     leader_changes: int
     peers_connected: int
     replicas_diverged: int
     clock_ahead_ms: float
-    """Of the peers' median, at least; negative when it is behind."""
+    """Lower bound of the offset from the peers' median clock; negative if this one is behind."""
     subscribers: int
     subscribers_dropped: int
-    """They did not keep up."""
+    """Subscribers that were disconnected for being too slow."""
     cache_hits: int
     cache_misses: int
-    """Records and lists of edges for which the store was asked."""
+    """Records and adjacency lists that had to be read from the store."""
     cache_bytes: int
     backups: Sequence[BackupJobStatus] = ()
     tasks: Sequence[TaskStatus] = ()

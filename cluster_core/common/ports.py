@@ -1,8 +1,8 @@
-"""The ports: the only ways in which the database touches the world.
+"""I/O ports: the interfaces for time, disk, network and randomness.
 
-Everything in ``cluster_core`` gets its time, disk, network and randomness through these
-protocols, so that the simulator can run whole nodes under virtual time with simulated disks and
-networks, and the same seed gives the same run.
+``cluster_core`` reaches the outside world only through these protocols. The simulator can therefore
+run whole servers in virtual time with simulated disks and networks, and the same seed gives the
+same run.
 """
 
 from __future__ import annotations
@@ -16,25 +16,27 @@ import msgspec
 from cluster_core.common.types import Address, NodeId, NodeName
 
 RAFT: Final = 0
-"""Column family of logs, votes and everything else that Raft must remember."""
+"""Column family of Raft's persistent state, such as logs and votes."""
 DATA: Final = 1
 """Column family of the replicated state: entities, adjacency, locks, records."""
 GATHERED: Final = 2
-"""Column family of what a restore has brought and not sorted yet: replicated too, written once,
-and read once."""
+"""Column family in which a restore stages unsorted data. It is replicated, written once and read
+once.
+"""
 FAMILIES: Final = (RAFT, DATA, GATHERED)
 
 
 class Clock(Protocol):
-    """Wall time, and a finer steady one. Deadlines are times of the running event loop
-    (``loop.time()``), which may know no more than milliseconds."""
+    """A wall clock and a finer monotonic clock. Deadlines use the event loop's time
+    (``loop.time()``) instead, which may have only millisecond resolution.
+    """
 
     def wall_ms(self) -> int:
         """Milliseconds since the Unix epoch; may jump in both directions."""
         ...
 
     def steady_s(self) -> float:
-        """Seconds since some moment, to the microsecond; never jumps. For durations."""
+        """Monotonic seconds with microsecond resolution, for measuring durations."""
         ...
 
 
@@ -48,7 +50,7 @@ class Random(Protocol):
 
 
 class Batch(Protocol):
-    """Writes that reach the disk together or not at all, unless a table parts them. Used once."""
+    """A single-use write batch. It is atomic unless :meth:`ingest` splits it."""
 
     def put(self, family: int, key: bytes, value: bytes) -> None: ...
     def put_all(self, family: int, keys: list[bytes], values: list[bytes]) -> None: ...
@@ -58,35 +60,37 @@ class Batch(Protocol):
         ...
 
     def ingest(self, table: bytes) -> None:
-        """Put the pairs of a table into DATA, all or none. What was written before it is durable
-        before they are, and they are durable before anything behind it is written."""
+        """Ingest an SST file into DATA atomically. Earlier writes are durable before it is, and it
+        is durable before later writes are made.
+        """
         ...
 
     def __len__(self) -> int: ...
 
 
 class SstWriter(Protocol):
-    """A table in the making, which any engine of the same kind can ingest. Raises StorageFailed,
-    which is not final."""
+    """Builds an SST file that any engine of the same kind can ingest. It may raise StorageFailed,
+    which is not final for the engine.
+    """
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        """Each key is above all before it."""
+        """Append pairs. Keys must be strictly ascending."""
         ...
 
     def finish(self) -> bytes:
-        """It has at least one pair."""
+        """Return the file, which must have at least one pair."""
         ...
 
 
 class Scan(Iterator[tuple[bytes, bytes]], Protocol):
-    """The pairs of a range in key order, as of the moment at which the scan was opened."""
+    """Iterator over a key range, in key order, on a snapshot taken when it was opened."""
 
     def fetch(self) -> list[tuple[bytes, bytes]]:
-        """The next pairs, as many as are cheap to have at once; empty at the end, and only then."""
+        """Return the next batch of pairs. It is empty only at the end."""
         ...
 
     def seek(self, key: bytes) -> None:
-        """Leave out the pairs below ``key`` that were not delivered yet (above it, in reverse)."""
+        """Skip the remaining pairs below ``key``, or above it in a reverse scan."""
         ...
 
 
@@ -94,21 +98,22 @@ StorageState = Literal["ok", "full", "failed"]
 
 
 class Engine(Protocol):
-    """An ordered key-value store with atomic batches and one write-ahead log.
+    """Storage engine: an ordered key-value store with atomic batches and one write-ahead log.
 
-    The durability contract: writes reach the disk in the order in which they were given, and a
-    crash keeps a prefix of them; ``await sync()`` returns when everything written before the call
-    is in that prefix for good. The first failed write or sync is final: every later one raises the
-    same error. That is :class:`~cluster_core.errors.StorageFull` for a write that found no space,
-    and the store may be opened anew once there is room; else it is StorageFailed. After a failed
-    sync it may not be opened again: what the system still shows of it need not be on the disk.
+    Durability: writes reach the disk in order, and a crash keeps a prefix of them. ``await sync()``
+    returns once all earlier writes are in that prefix. The first failed write or sync is final:
+    every later one raises the same error. That is :class:`~cluster_core.errors.StorageFull` if a
+    write found no space, and the store may be reopened once there is room; otherwise it is
+    StorageFailed. The store must not be reopened after a failed sync, because the page cache may
+    show data that is not on disk.
+
     Reads never return damaged data: they raise :class:`~cluster_core.errors.StorageDamaged`, which
     is as final as a failed write.
 
-    The *reserve* is room on the disk that only the database's own bookkeeping may use. The engine
-    keeps it occupied, gives it up in slices when the disk has nothing else left, and occupies it
-    again when there is room (``storage/reserve.py``). So a disk that anybody filled to the last
-    byte still takes terms, votes and decisions.
+    The *reserve* is disk space for the database's own bookkeeping only. The engine keeps it
+    allocated, releases it in slices when the disk is otherwise full, and allocates it again when
+    there is room (``storage/reserve.py``). A completely full disk therefore still accepts terms,
+    votes and transaction decisions.
     """
 
     def batch(self) -> Batch: ...
@@ -122,7 +127,7 @@ class Engine(Protocol):
     def table(self) -> AbstractContextManager[SstWriter]: ...
 
     def is_crowded(self) -> bool:
-        """Whether some more tables would make writes wait until those before them are merged."""
+        """Return whether ingesting more SST files would stall writes until a compaction."""
         ...
 
     def get(self, family: int, key: bytes) -> bytes | None: ...
@@ -138,32 +143,37 @@ class Engine(Protocol):
     def read(
         self, family: int, begin: bytes, end: bytes, size: int
     ) -> tuple[list[bytes], list[bytes]]:
-        """Keys and values of the first pairs of such a scan, up to the one with which they have
-        ``size`` bytes. For thousands of pairs it takes half as long."""
+        """Return the keys and values of a range, up to the pair with which they reach ``size``
+        bytes. For thousands of pairs this is twice as fast as :meth:`scan`.
+        """
         ...
 
     @property
     def state(self) -> StorageState:
-        """``full`` without room, as of the last :meth:`has_room`, and for good after a write that
-        found no space; ``failed``, for good, after any other failure."""
+        """``full`` if the last :meth:`has_room` found no room, and permanently after a write that
+        found no space; ``failed``, permanently, after any other failure.
+        """
         ...
 
     @property
     def reserve_bytes(self) -> int: ...
 
     def has_room(self) -> bool:
-        """Whether clients may write, after a look at the disk: not with less free than half of the
-        reserve, and then not before all of it is held again with as much free. Cheap; asked
-        often."""
+        """Check the disk and return whether clients may write. Cheap enough to call often.
+
+        It turns false when less than half of the reserve's size is free, and true again when the
+        whole reserve is held and as much again is free.
+        """
         ...
 
     def room_bytes(self) -> int:
-        """Bytes that this node can still write: those that are free, and those held in reserve."""
+        """Return the bytes that can still be written: free space plus the reserve held."""
         ...
 
     def tidy(self) -> None:
-        """Give the disk back what was deleted, and the log of what is in memory, while little is
-        written; in the background. Cheap; to be called often."""
+        """While the store is idle, flush and compact in the background to reclaim the space of
+        deleted data and of the write-ahead log. Cheap enough to call often.
+        """
         ...
 
     def disk_bytes(self) -> int:
@@ -196,7 +206,7 @@ class Volume(Protocol):
         ...
 
     def load_identity(self) -> Mapping[bytes, bytes]:
-        """That copy; empty if there is none."""
+        """Return the copy saved by :meth:`save_identity`; empty if there is none."""
         ...
 
     def quarantine(self) -> None:
@@ -219,56 +229,59 @@ class Volume(Protocol):
 
 
 class OtherCluster(Protocol):
-    """The way to the cluster that this one follows, or has followed."""
+    """A standby's connection to its current or former primary."""
 
     @property
     def addresses(self) -> Sequence[str]:
-        """Of its nodes: the only ones that are ever asked."""
+        """The addresses of the primary's servers. No other address is ever contacted."""
         ...
 
     async def ask(self, address: str, question: bytes) -> bytes:
-        """What :meth:`KotobaCluster.answer_follower` says there, or raises; Unreachable."""
+        """Call :meth:`KotobaCluster.answer_follower` there. Raises its error, or Unreachable."""
         ...
 
 
 class Target(Protocol):
-    """A place for backups: files by names like ``a/b/c``. A file is there wholly or not at all, and
-    durable when the call that wrote it returns. Everything raises
-    :class:`~cluster_core.errors.TargetFailed`."""
+    """Backup target: an object store with names like ``a/b/c``.
+
+    Files are written atomically and are durable when the call returns. Every method may raise
+    :class:`~cluster_core.errors.TargetFailed`.
+    """
 
     url: str
 
     async def get(self, name: str, bytes_max: int) -> bytes | None:
-        """None where there is none. Raises BackupDamaged for a larger one."""
+        """Return the file, or None. Raises BackupDamaged if it exceeds ``bytes_max``."""
         ...
 
     async def put(self, name: str, content: bytes) -> None: ...
 
     async def create(self, name: str, content: bytes) -> bool:
-        """Only where there is no such file; whether it was so."""
+        """Write the file only if it does not exist, and return whether it was written."""
         ...
 
     async def folders(self, folder: str) -> list[str]:
-        """The names of those right in ``folder``, which is empty for the top; sorted."""
+        """Return the sorted names of the direct subfolders of ``folder`` (empty for the root)."""
         ...
 
     async def files(self, folder: str) -> list[str]:
-        """Likewise."""
+        """Return the sorted names of the files directly in ``folder``."""
         ...
 
     async def delete(self, name: str) -> None: ...
 
 
 class Protocols(msgspec.Struct, array_like=True, frozen=True):
-    """Those that a program speaks: the oldest, the newest, and all between them
-    (``topology/membership/handshake.py``)."""
+    """The inclusive range of peer protocol versions that a program supports
+    (``topology/membership/handshake.py``).
+    """
 
     oldest: int
     newest: int
 
 
 class Hello(msgspec.Struct, array_like=True, frozen=True):
-    """What a node says of itself. Every version can read it: new fields come at its end."""
+    """Peer handshake message. New fields are appended, so that every version can read it."""
 
     protocols: Protocols
     cluster_id: str
@@ -276,39 +289,41 @@ class Hello(msgspec.Struct, array_like=True, frozen=True):
     store_id: str
     address: Address = ""
     peer_address: Address | None = None
-    """Where it is now."""
+    """The sender's current addresses."""
     start: int = 0
-    """Which start of its store this is: of two addresses that of the later one counts."""
+    """The start counter of the sender's store. The addresses of a later start win."""
     members: int = 0
-    """The version of its member list."""
+    """The version of the sender's member list."""
     seeks: NodeId = ""
-    """Whom it expects where it says this; nobody in an answer."""
+    """The member that the sender expects at this address; empty in a response."""
     bolt_address: Address | None = None
-    """Where drivers of Bolt reach it now."""
+    """The sender's current address for Bolt drivers."""
 
 
 class Peer(NamedTuple):
-    """Another node, as the cluster knows it."""
+    """The address and store id of another member."""
 
     address: str
     store_id: str
 
 
 class Receiver(Protocol):
-    """What a transport calls on its node. All calls come from the event loop's thread."""
+    """The callbacks from a transport into its server, all made on the event loop's thread."""
 
     def on_hello(self, hello: Hello, *, certified: NodeName | None = None) -> int:
-        """Somebody at the other end of a connection says who it is; its certificate, if it has one,
-        names ``certified``. Returns the protocol to speak with that peer. Raises a KotobaError to
-        refuse it."""
+        """Handle a peer's handshake and return the protocol version to use with it.
+
+        ``certified`` is the name in the peer's certificate, if any. Raises a KotobaError to refuse
+        the peer.
+        """
         ...
 
     def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
-        """Frames from ``peer``, in the order of their sending; never of an older connection."""
+        """Handle frames from ``peer``, in the order sent and never from an older connection."""
         ...
 
     def on_peer_up(self, peer: NodeId) -> None:
-        """The outgoing stream to ``peer`` stands: what is sent from now on will leave."""
+        """The outgoing stream to ``peer`` is established, so new frames are transmitted."""
         ...
 
     def on_peer_down(self, peer: NodeId) -> None:
@@ -318,17 +333,20 @@ class Receiver(Protocol):
     async def on_call(
         self, method: str, body: bytes, *, certified: NodeName | None = None
     ) -> bytes:
-        """A request of its own from another node, whose certificate, if it has one, names
-        ``certified``. Raises a KotobaError to refuse."""
+        """Serve a standalone request from another server.
+
+        ``certified`` is the name in the caller's certificate, if any. Raises a KotobaError to
+        refuse.
+        """
         ...
 
 
 class Transport(Protocol):
-    """Frames between the nodes of the mesh: ordered, at most once, lost without notice.
+    """Peer transport: frames arrive in order and at most once, and may be lost without notice.
 
-    ``send`` never blocks; what one turn of the loop gives to a peer travels as one chunk. While
-    there is no connection, or when a peer's queue is full, frames are dropped: Raft repeats its
-    messages, and requests have time-outs.
+    ``send`` never blocks, and the frames of one event-loop turn travel as one chunk. Frames are
+    dropped while there is no connection or the peer's queue is full: Raft retransmits, and requests
+    time out.
     """
 
     async def listen(self, address: str, receiver: Receiver) -> None:
@@ -336,27 +354,27 @@ class Transport(Protocol):
         ...
 
     def identify(self, hello: Hello) -> None:
-        """Say so who we are, from now on; before this only ``call`` works, and streams are
-        refused."""
+        """Set the handshake to send. Until then only ``call`` works, and streams are refused."""
         ...
 
     def set_peers(self, peers: dict[NodeId, Peer]) -> None:
-        """Keep a stream to each of these nodes (never to ourselves), and to no other."""
+        """Keep a stream to exactly these servers, which never include this one."""
         ...
 
     def send(self, peer: NodeId, frame: bytes) -> None: ...
 
     async def call(self, address: str, method: str, body: bytes, *, timeout: float) -> bytes:
-        """One request to whoever listens at ``address``, known or not.
+        """Send one request to ``address``, which need not belong to a member.
 
-        Raises :class:`~cluster_core.errors.Unreachable` when nobody answers, and the error that
-        the other side raised when it refuses.
+        Raises :class:`~cluster_core.errors.Unreachable` if there is no response, and the remote
+        error if the request is refused.
         """
         ...
 
     async def drain(self) -> None:
-        """Take no new requests of clients and of :meth:`call`; returns when those under way are
-        answered, or after about a second. Streams go on."""
+        """Refuse new client requests and calls, and wait about a second at most for those in
+        flight. Streams stay open.
+        """
         ...
 
     async def close(self) -> None: ...

@@ -1,4 +1,4 @@
-"""The status of the cluster as one node sees it: the shape of ``GET /v1/status``."""
+"""Status types: the results of ``GET /v1/status`` and the other administrative requests."""
 
 from __future__ import annotations
 
@@ -72,25 +72,25 @@ class MembershipStatus(msgspec.Struct, kw_only=True):
 
 
 class ListedMember(msgspec.Struct, kw_only=True):
-    """A member as the cluster has decided, and as this node hears it."""
+    """A member's committed state, and its liveness as this server sees it."""
 
     member_id: NodeId
-    """Given once. ``node_id`` is free for another node when this one is lost."""
+    """Never reused, unlike ``node_id``, which is free again once this member is lost."""
     node_id: NodeName
     address: str
     state: Literal["joining", "active", "draining", "lost", "removed"]
     heard: Literal["active", "suspected", "failed"] | None
-    """None when it was removed: nobody listens to it any more."""
+    """Its liveness; None after removal, when it is no longer monitored."""
     silent_s: int
-    """Whole seconds since it was heard."""
+    """Whole seconds since its last message."""
     role: str
     zone: str | None
     leads: int
     replicas: int
-    """Those on their way to it or from it included: who leaves is let go when it is 0."""
+    """Includes replicas that are moving to or from it. A draining member is removed at 0."""
     virtual_nodes: int = 100
     given_up: bool = False
-    """An operator said that it is dead: others replace what it has, until it is heard again."""
+    """Declared dead by an operator: its replicas are re-replicated until it is heard again."""
 
 
 class MembersStatus(msgspec.Struct, kw_only=True):
@@ -105,13 +105,13 @@ class PartitionsStatus(msgspec.Struct, kw_only=True):
     under_replicated: int
     moving: int
     variance: float
-    """Variance of the number of replicas per node."""
+    """Variance of the number of replicas per server."""
 
 
 class ReplicationStatus(msgspec.Struct, kw_only=True):
     is_healthy: bool
     replication_lag_ms: dict[NodeName, float]
-    """Of each peer that follows a group led here: how long ago its slowest replica was level."""
+    """For each follower of a group led here, the time since its slowest replica was caught up."""
     total_queued_operations: int
     operations_processed: int
     operations_failed: int
@@ -147,7 +147,7 @@ class StorageStatus(msgspec.Struct, kw_only=True):
     disk_free_bytes: int
     scrubbed_bytes: int = 0
     damage: list[DamageStatus] = []
-    """Of this server and of all others."""
+    """Damaged stores of all servers, including this one."""
 
 
 class TaskStatus(msgspec.Struct, array_like=True, frozen=True):
@@ -170,21 +170,21 @@ class TaskStatus(msgspec.Struct, array_like=True, frozen=True):
 
 
 OF_FOLLOWERS: Final = "follower-"
-"""So begin the names of the pins of clusters that follow."""
+"""Name prefix of the pins that standby clusters hold."""
 
 
 class PinStatus(msgspec.Struct, kw_only=True):
-    """History is kept from ``timestamp`` on, whatever the retention."""
+    """A history pin: versions from ``timestamp`` on are kept, regardless of the retention."""
 
     name: str
     timestamp: str
     age_s: int
     ends_at: str
-    """Unless it is renewed."""
+    """The end of the lease, unless it is renewed."""
 
 
 class BackupStatus(msgspec.Struct, kw_only=True):
-    """One backup. What it is, and up to when, is known once it is ``copying``."""
+    """One backup. Its kind and time range are known once it is ``copying``."""
 
     number: int
     state: Literal["queued", "starting", "copying", "done", "failed"]
@@ -198,11 +198,11 @@ class BackupStatus(msgspec.Struct, kw_only=True):
     rows: int
     bytes: int
     detail: str | None
-    """What it waits for, or why it failed."""
+    """The reason why it is waiting or has failed."""
 
 
 class BackupJobStatus(msgspec.Struct, kw_only=True):
-    """The backups to one target."""
+    """A backup job: the schedule and recent backups of one target."""
 
     id: str
     target: str
@@ -212,11 +212,11 @@ class BackupJobStatus(msgspec.Struct, kw_only=True):
     next_at: str | None
     upto: str | None
     age_s: int | None
-    """Of the newest moment that was saved there."""
+    """The age of the newest timestamp saved to the target."""
     doubt: str | None
-    """Set where increments did not add up to the full backup that followed them."""
+    """Set on a checksum mismatch between incremental backups and the next full backup."""
     backups: list[BackupStatus]
-    """The last ones, newest first."""
+    """Recent backups, newest first."""
 
     def unsaved_s(self, now_s: float) -> float:
         """``age_s``, or how long the job has been trying if it has saved nothing yet. ``now_s`` is
@@ -228,7 +228,7 @@ class BackupJobStatus(msgspec.Struct, kw_only=True):
 
     @property
     def has_failed(self) -> bool:
-        """Whether the last one that has ended did."""
+        """True if the most recently ended backup failed."""
         return next((one.state for one in self.backups if one.ended_at), None) == "failed"
 
 
@@ -249,8 +249,7 @@ FollowState = Literal[
 
 
 class FollowStatus(msgspec.Struct, kw_only=True):
-    """How a cluster stands to the one that it follows, has followed, or has given way to: the shape
-    of ``GET /v1/follow``."""
+    """The state of standby replication, as returned by ``GET /v1/follow``."""
 
     state: FollowState
     cluster: str | None
@@ -298,7 +297,7 @@ class HealthStatus(msgspec.Struct, kw_only=True):
     failed_nodes_count: int
     reasons: list[str]
     can_serve: bool = True
-    """Whether this node itself can serve; not part of the public answer, it decides 200 or 503."""
+    """True if this server can serve. It selects status 200 or 503, and is not in the body."""
 
 
 class ReadyStatus(msgspec.Struct, kw_only=True):
@@ -314,11 +313,11 @@ class ReplicaStatus(msgspec.Struct, kw_only=True):
     node_id: NodeName
     replica_id: int
     role: str
-    """voter, learner or leaving: what the partition table wants of it."""
+    """The role that the partition table assigns: voter, learner or leaving."""
     match_index: int | None = None
     """Known at the leader only."""
     state: Literal["ok", "diverged"] = "ok"
-    """diverged: it differs from the others, serves nothing, and is being made anew."""
+    """A diverged replica failed the consistency check. It serves nothing and is being rebuilt."""
 
 
 class PartitionStatus(msgspec.Struct, kw_only=True):
@@ -333,33 +332,35 @@ class PartitionStatus(msgspec.Struct, kw_only=True):
 
 
 class MoveStatus(msgspec.Struct, kw_only=True):
-    """A partition whose replicas are not yet where they are wanted."""
+    """The progress of the replica moves of one partition."""
 
     partition: int
     sources: list[NodeName]
-    """They give their replicas up, when the new ones have all."""
+    """The servers that drop their replicas once the new ones have caught up."""
     targets: list[NodeName]
-    """They have a new replica that has not got all yet."""
+    """The servers whose new replicas have not caught up yet."""
     step: Literal["waiting", "copying", "catching_up", "finishing"]
-    """Of the target that is furthest behind: it waits for its turn; gets a snapshot; gets what was
-    written since; or all is there, and the sources are let go."""
+    """The step of the slowest target: waiting for its turn, receiving a snapshot, replaying the
+    log, or waiting for the sources to be removed.
+    """
     copied_bytes: int
-    """What has arrived of the snapshots under way."""
+    """Bytes received of the snapshots in progress."""
 
 
 class RebalancingStatus(msgspec.Struct, kw_only=True):
-    """What the rebalancer is at, and what operators want of it."""
+    """The progress and the settings of the rebalancer."""
 
     paused: bool
     leader_zones: list[str]
     moving: list[MoveStatus]
     replicas_left: int
-    """That have yet to be copied until all is where it belongs, as things stand now."""
+    """Replicas still to be copied to reach the current target placement."""
     seconds_left: int | None
-    """By how long the last copies took; None where too few were made to tell."""
+    """Estimated from recent copies; None if there were too few."""
     stranded: int
-    """Partitions that have a replica at a node that leaves, is lost or silent for long, while
-    nothing is left that could move: they need another node, or a quorum."""
+    """Partitions with a replica on a draining, lost or long-silent server that cannot be moved.
+    They need another server or a quorum.
+    """
 
 
 RestoreState = Literal[
@@ -378,11 +379,11 @@ RestoreState = Literal[
 
 
 Obstacle = Literal["damaged", "differs", "waiting"]
-"""The states from which a restore goes on when an operator insists."""
+"""The states from which an operator can force a restore to continue."""
 
 
 class RestoreStatus(msgspec.Struct, kw_only=True):
-    """The restore that is under way, or the last one: the shape of ``GET /v1/restore``."""
+    """The current or last restore, as returned by ``GET /v1/restore``."""
 
     state: RestoreState
     target: str | None
@@ -392,7 +393,7 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
     began_at: str
     done: int
     count: int
-    """Pages while it loads, then partitions."""
+    """``done`` and ``count`` are segments while loading, and partitions afterwards."""
     rows: int
     nodes: int
     edges: int
@@ -402,19 +403,19 @@ class RestoreStatus(msgspec.Struct, kw_only=True):
 
 
 class IndexStatus(msgspec.Struct, kw_only=True):
-    """A declared index, and how far its building or its dropping is."""
+    """A declared index and the progress of its backfill or removal."""
 
     label: str
     property: str
-    """Of a unique index on several, the first of ``properties``."""
+    """For a composite unique index, the first of ``properties``."""
     state: Literal["building", "conflicted", "ready", "dropping", "gone"]
-    """conflicted: there are ``twins``, and the index is not ready before they differ."""
+    """A conflicted index has duplicates (``twins``), and is not ready until they are resolved."""
     partitions_done: int
     partition_count: int
     since: Timestamp | None = None
-    """When ready: queries of this time and later may use it."""
+    """Set when ready: queries at or after this timestamp may use the index."""
     unique: bool = False
     properties: Sequence[str] = ()
-    """Of a unique index, all of them."""
+    """All properties of a unique index."""
     twins: Sequence[tuple[Digest, Digest]] = ()
-    """Some pairs of nodes that have the same values in a unique index that is being built."""
+    """Sample pairs of nodes with duplicate values in a unique index that is being built."""

@@ -1,7 +1,7 @@
-"""What a client's request brings along to the other nodes that work for it: its id, which stands in
-their logs too, and where its trace goes on.
+"""Trace context propagation: carries a request's id and trace to the servers that work on it.
 
-Traces are OpenTelemetry's, whose API does nothing until a program has said where they go.
+The request id appears in their logs too. Traces use the OpenTelemetry API, which does nothing until
+the program installs a tracer provider.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ __all__ = ["REQUEST_ID", "TRACER", "is_traced", "origin_of_work", "working_for"]
 
 TRACER: Final = "kotoba"
 REQUEST_ID: Final[ContextVar[str | None]] = ContextVar("request_id", default=None)
-"""What the client calls the request that is worked on, where it gave it a name."""
+"""The id that the client gave to the current request, if any."""
 
 _ID: Final = "x-request-id"
 
 
 def is_traced() -> bool:
-    """Whether this program has said where traces go. To be asked once, before there is work."""
+    """Return whether a tracer provider is installed. Call it once, at startup."""
     return not isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider)
 
 
 def origin_of_work(*, traced: bool) -> dict[str, str] | None:
-    """On whose behalf a peer is about to be asked; None for work of our own."""
+    """Return the context to send with a peer request, or None for background work."""
     request_id = REQUEST_ID.get()
     if request_id is None and not traced:
         return None
@@ -40,7 +40,7 @@ def origin_of_work(*, traced: bool) -> dict[str, str] | None:
 
 @contextmanager
 def working_for(origin: Mapping[str, str], work: str, *, traced: bool) -> Iterator[None]:
-    """Do ``work`` on behalf of what another node was asked for, in a task of its own."""
+    """Run ``work`` in the context that a peer sent. The caller must be a task of its own."""
     REQUEST_ID.set(origin.get(_ID))
     if not traced or origin.keys() <= {_ID}:
         yield
@@ -49,6 +49,6 @@ def working_for(origin: Mapping[str, str], work: str, *, traced: bool) -> Iterat
         f"kotoba {work}",
         context=propagate.extract(origin),
         kind=trace.SpanKind.SERVER,
-        record_exception=False,  # most are answers, as of locks that are held
+        record_exception=False,  # most are normal responses, such as a held lock
     ):
         yield

@@ -1,9 +1,8 @@
-"""Names for the plain values that travel through the whole system.
+"""Basic value types: ids, names, digests and timestamps.
 
-A cluster *node* is a process; a graph node is always called a *vertex* inside the code.
-
-Each says what range it has: so a message of another node in which a value is out of it cannot be
-read, and nobody behind the decoder has to ask.
+``NodeId`` and ``NodeName`` identify a server; in storage code a graph node is a *vertex*. The types
+declare their ranges, so the decoder rejects a peer's message with a value out of range, and later
+code need not check.
 """
 
 from __future__ import annotations
@@ -14,21 +13,21 @@ from typing import Annotated, Final, Literal
 from msgspec import Meta
 
 NodeId = str
-"""What the members of a cluster call a node: its name, and where another store had that name before
-a number behind it, as in ``node2#7``. It is given once and dies with its store
-(``membership/members.py``)."""
+"""Member id of a server: its name, with a suffix if an earlier store had that name, as in
+``node2#7``. It belongs to one store and is never reused (``topology/membership/members.py``).
+"""
 
 NodeName = str
-"""Of a node, chosen by its operator: what people say and see."""
+"""The name of a server, chosen by its operator and shown to users."""
 
 NODE_ID_PATTERN: Final = r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}\Z"
-"""Folders and files have the names of nodes: none is ``..``, hidden, or looks like an option."""
+"""Server names are used as file names, so none is ``..``, is hidden, or looks like an option."""
 
 Address = Annotated[str, Meta(pattern=r"^[A-Za-z0-9._:\[\]-]*\Z")]
-"""``host:port``. It ends up in headers that browsers obey, and in commands that people copy."""
+"""``host:port``. Restricted because it appears in HTTP headers and in suggested shell commands."""
 
 ZONE_PATTERN: Final = r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}(/[A-Za-z0-9_][A-Za-z0-9._-]{0,63})?$"
-"""Of a zone, or of a region and a zone in it. Everybody who looks at the cluster reads them."""
+"""A zone, or ``region/zone``. Restricted because zones appear in status output."""
 
 ZONE_RULE: Final = (
     "must be a zone, or a region and a zone like eu/1: each 1 to 64 letters, digits, dots, "
@@ -38,8 +37,9 @@ ZONE_RULE: Final = (
 VIRTUAL_NODES_MAX: Final = 1_000
 
 VirtualNodes = Annotated[int, Meta(ge=1, le=VIRTUAL_NODES_MAX)]
-"""As how many a node counts where replicas and leaderships are shared out: one with 200 has twice
-as many as one with 100."""
+"""Placement weight of a server: one with 200 gets twice the replicas and leaderships of one with
+100.
+"""
 
 GroupId = Annotated[int, Meta(ge=0, lt=1 << 16)]
 """Number of a Raft group: 0 is the meta group, partition ``p`` is group ``p + 1``."""
@@ -48,39 +48,38 @@ Partition = Annotated[int, Meta(ge=0, lt=(1 << 16) - 1)]
 """Number of a partition of the graph."""
 
 ReplicaId = Annotated[int, Meta(ge=0, lt=1 << 62)]
-"""Identity of one replica of one group; given once and never used again."""
+"""Identity of one replica of one group; never reused."""
 
 Timestamp = Annotated[int, Meta(ge=0)]
 """Hybrid logical clock reading: 48 bits of wall milliseconds, 16 bits of counter."""
 
 Digest = Annotated[bytes, Meta(max_length=32)]
-"""The 32 bytes of a sha2-256 digest: all that tells one of our CIDs from another."""
+"""The 32-byte sha2-256 digest of a CID, the only part in which our CIDs differ."""
 
 ID_BYTES: Final = 8
 
 EntityId = Annotated[bytes, Meta(max_length=ID_BYTES)]
-"""The first ``ID_BYTES`` of an entity's digest: what keys, locks and lists of edges call it. Two
-entities of one partition never have the same (``graph/evaluate.py``), so an id names a vertex
-everywhere, and an edge in the partition of its source."""
+"""The first ``ID_BYTES`` of an entity's digest, used in keys, locks and adjacency lists. Ids are
+unique within a partition (``graph/evaluate.py``), so an id identifies a vertex globally, and an
+edge within the partition of its source.
+"""
 
 Name = Annotated[bytes, Meta(max_length=32)]
-"""A digest or an id. Whoever looks for a whole digest finds that entity or none, never its
-namesake."""
+"""A digest or an id. A lookup by full digest never returns another entity with the same id."""
 
 Consistency = Literal["strong", "read_your_writes", "eventual"]
 
 META_GROUP: Final = 0
-"""The Raft group that decides about the cluster itself: where replicas are wanted, which indexes
-there are."""
+"""The Raft group that replicates the catalog, such as replica placement and indexes."""
 
 
 def name_of(node: NodeId) -> NodeName:
-    """``node2`` of ``node2#7``: names have no such sign."""
+    """Return the server name in a member id: ``node2`` for ``node2#7``."""
     return node.partition("#")[0]
 
 
 def listing_order(node: NodeId) -> tuple[str | int, ...]:
-    """By which people list nodes: ``node2`` comes before ``node10``."""
+    """Return a natural sort key, by which ``node2`` comes before ``node10``."""
     parts = re.split("([0-9]+)", node)
     return tuple(int(part) if number % 2 else part for number, part in enumerate(parts))
 
@@ -91,7 +90,7 @@ def group_of(partition: int) -> GroupId:
 
 
 def title_of(group: GroupId) -> str:
-    """What people call it."""
+    """Return the name of ``group`` for messages."""
     return "the meta group" if group == META_GROUP else f"partition {group - 1}"
 
 

@@ -1,4 +1,4 @@
-"""What travels between replicas."""
+"""Decoding errors of wire messages."""
 
 from typing import Final
 
@@ -7,5 +7,6 @@ import msgspec
 __all__ = ["UNREADABLE"]
 
 UNREADABLE: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
-"""What decoders raise for bytes of others: msgspec has no error of its own for text that is not
-UTF-8, nor for what is nested too deeply."""
+"""The exceptions that decoding untrusted bytes can raise. msgspec has no error of its own for
+invalid UTF-8 or for excessive nesting.
+"""

@@ -33,24 +33,27 @@ class BackupApi(FacadeBase):
         full_every_s: int | None = None,
         share: float | None = None,
     ) -> BackupJobStatus:
-        """Let the cluster write a backup to ``target``, a folder or a bucket that its settings
-        allow: an increment where it can go on from its last one there, else a ``full`` one; or
-        what has changed ``after`` a time. With ``every_s`` again and again.
+        """Start a backup to ``target``, a folder or bucket that the settings allow.
 
-        Returns when that is decided: it is the first of the job's ``backups``. Raises
-        InvalidRequest; TargetFailed for a new target that is not there; and AlreadyExists while
-        another one that was asked for is not over.
+        The backup is incremental if it can continue from the last one there, and otherwise
+        ``full``. With ``after`` it holds the changes since that time. With ``every_s`` it repeats.
+
+        Returns once the request is committed; the new backup is the first of the job's ``backups``.
+        Raises InvalidRequest, TargetFailed if a new target is unavailable, and AlreadyExists while
+        another requested backup is unfinished.
         """
         wish = BackupRequest(target, full, after, every_s, full_every_s, share)
         return await self.node.backups.ask(wish, lambda: self._deadline(None))
 
     async def backup_jobs(self) -> list[BackupJobStatus]:
-        """One for each target."""
+        """Return the backup jobs, one for each target."""
         return await self.node.backups.all(self._deadline(None))
 
     async def stop_backup_job(self, id: str) -> BackupJobStatus:
-        """End its schedule, its pin, and what it is at; what it has written stays. Raises
-        NotFound."""
+        """End a job's schedule, its pin and its running backup. Written files stay.
+
+        Raises NotFound.
+        """
         return await self.node.backups.stop(id, self._deadline(None))
 
     async def pins(self) -> list[PinStatus]:
@@ -59,12 +62,15 @@ class BackupApi(FacadeBase):
     async def put_pin(
         self, name: str, timestamp: Timestamp | None = None, *, lease_s: int | None = None
     ) -> PinStatus:
-        """Keep history from ``timestamp`` on, or from now on, for ``lease_s`` or a day; or move
-        that pin forward. Raises InvalidRequest, and HistoryCollected where it is too late."""
+        """Pin history from ``timestamp`` (default: now) against MVCC garbage collection.
+
+        The pin lasts for ``lease_s`` (default: a day). An existing pin is moved forward. Raises
+        InvalidRequest, and HistoryCollected if that history is already gone.
+        """
         return await self.node.backups.pins.put(name, timestamp, lease_s, self._deadline(None))
 
     async def remove_pin(self, name: str) -> PinStatus:
-        """Raises NotFound."""
+        """Remove a history pin. Raises NotFound."""
         return await self.node.backups.pins.remove(name, self._deadline(None))
 
     async def archive_page(
@@ -75,9 +81,11 @@ class BackupApi(FacadeBase):
         upto: Timestamp | None = None,
         cursor: bytes = b"",
     ) -> ArchivePage:
-        """A page of what ``partition`` had at ``upto``, or of its changes ``after`` a time until
-        then. ``upto`` must be closed in all partitions, and is by default the latest that is.
-        Raises NotFound, InvalidRequest, HistoryCollected, Unavailable."""
+        """Return a segment of ``partition`` as of ``upto``, or of its changes since ``after``.
+
+        ``upto`` must be a closed timestamp in all partitions, and defaults to the latest one.
+        Raises NotFound, InvalidRequest, HistoryCollected or Unavailable.
+        """
         return await self.node.backups.page(partition, after, upto, cursor, self._deadline(None))
 
     # Restore.
@@ -91,13 +99,16 @@ class BackupApi(FacadeBase):
         with_keys: bool = False,
         forget_keys: bool = False,
     ) -> RestoreStatus:
-        """Give this cluster, which has no data, the graph that the backups in ``target`` have of
-        ``as_of``, or of their last moment; of ``cluster``, where they are of several.
+        """Restore the backups in ``target`` into this cluster, which must be empty.
 
-        Returns when that is decided: until :meth:`restoring` says ``done`` nothing is read or
-        written. ``with_keys``: API keys of then are valid here too. ``forget_keys``: it does not
-        wait for Idempotency-Keys to expire that retries would not find here. Raises AlreadyExists
-        where there is data, NotFound for a moment that no whole chain has, InvalidRequest.
+        ``as_of`` defaults to the latest time that the backups cover. ``cluster`` selects one
+        cluster if the target holds several. ``with_keys`` also restores the API keys.
+        ``forget_keys`` skips the wait for the expiry of idempotency records that retries would not
+        find here.
+
+        Returns once the request is committed. Reads and writes are refused until :meth:`restoring`
+        reports ``done``. Raises AlreadyExists if the cluster has data, NotFound if no complete
+        chain covers ``as_of``, and InvalidRequest.
         """
         return await self.node.restores.restore(
             target,
@@ -109,29 +120,38 @@ class BackupApi(FacadeBase):
         )
 
     async def restoring(self) -> RestoreStatus:
-        """How far the last restore or first load is. Raises NotFound."""
+        """Return the progress of the last restore or bulk load. Raises NotFound."""
         return await self.node.restores.status(self._deadline(None))
 
     async def insist_on_restore(self, state: Obstacle) -> RestoreStatus:
-        """Let a restore pass what is in its way in ``state``: damaged pages, a graph that differs,
-        Idempotency-Keys. Raises InvalidRequest where it is in another one."""
+        """Force a restore past ``state``: damaged segments, a checksum mismatch, or unexpired
+        idempotency records. Raises InvalidRequest if the restore is in another state.
+        """
         return await self.node.restores.insist(state, self._deadline(None))
 
     async def give_up_restore(self) -> RestoreStatus:
-        """Take away what was restored so far, and open. Raises InvalidRequest where it is done."""
+        """Abort the restore, delete its data and open the cluster.
+
+        Raises InvalidRequest if the restore is done.
+        """
         return await self.node.restores.give_up(self._deadline(None))
 
     # Bulk load.
 
     async def begin_load(self, initial: str) -> RestoreStatus:
-        """Begin a first load, which you call ``initial``: a restore whose pages you bring."""
+        """Begin a bulk load named ``initial``: a restore whose segments the caller supplies."""
         return await self.node.restores.load(initial, self._deadline(None))
 
     async def load_page(self, initial: str, page: bytes) -> int:
-        """Load an encoded page (``jobs/archive/segments.py``) of first versions that are written at the
-        load's ``as_of``; how many rows it has. Again is harmless. Raises BackupDamaged."""
+        """Load one encoded segment (``jobs/archive/segments.py``) and return its row count.
+
+        Its rows must be first versions, written at the load's ``as_of``. The call is idempotent.
+        Raises BackupDamaged.
+        """
         return await self.node.restores.add_page(initial, page, self._deadline(None))
 
     async def finish_load(self, initial: str, total: int) -> RestoreStatus:
-        """That was all, with the sum ``total`` (``archive/rows.py``): it opens once checked."""
+        """End a bulk load. The cluster opens once its data matches the checksum ``total``
+        (``jobs/archive/rows.py``).
+        """
         return await self.node.restores.finish(initial, total, self._deadline(None))

@@ -27,33 +27,34 @@ class FacadeBase:
     lifecycle: Lifecycle
 
     def now(self) -> Timestamp:
-        """A reading of this node's clock, above every timestamp that it has seen."""
+        """Return a timestamp above every one that this server has seen."""
         return self.node.clock.now()
 
     @property
     def address(self) -> str:
-        """Where others reach this node; empty until it starts."""
+        """The address at which others reach this server; empty until it starts."""
         return self.lifecycle.address
 
     @property
     def node(self) -> Server:
-        """The founded node. Raises Unavailable while there is no cluster yet, and StorageFull
-        while there is no room to open the store."""
+        """The running server. Raises Unavailable until it has joined a cluster, and StorageFull
+        while there is no room to open the store.
+        """
         return self.lifecycle.node
 
     @property
     def founded(self) -> Server | None:
-        """This node as a part of its cluster, also while it joins; None while there is none."""
+        """The running server, even while it is still joining; None if there is none."""
         return self.lifecycle.founded
 
     @property
     def engine(self) -> Engine | None:
-        """The store of this node, while it is open."""
+        """The store of this server, while it is open."""
         return self.lifecycle.engine
 
     @property
     def observed(self) -> ServerView:
-        """What :mod:`cluster_core.server.health` looks at."""
+        """The state from which :mod:`cluster_core.server.health` computes its reports."""
         return self.lifecycle.observed
 
     def _deadline(self, timeout_ms: int | None) -> float:

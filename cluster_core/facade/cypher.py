@@ -24,7 +24,10 @@ class CypherApi(FacadeBase):
     """Runs Cypher statements."""
 
     async def cypher_access(self, statement: str) -> Access:
-        """What ``statement`` may do, before anything runs. Raises what is wrong with its text."""
+        """Return the access that ``statement`` needs, without running it.
+
+        Raises the statement's syntax or semantic error, if it has one.
+        """
         prepared = await self.lifecycle.retry_read(
             self._deadline(None), lambda node: node.statements.prepare(statement, None)
         )
@@ -44,10 +47,10 @@ class CypherApi(FacadeBase):
         timeout_ms: int | None = None,
         integer_ids: bool = False,
     ) -> CypherResult:
-        """Run a statement. One that reads sees one snapshot, chosen as by :meth:`execute_query`.
+        """Run one statement. A read sees one snapshot, chosen as in :meth:`execute_query`.
 
-        One that writes is one strictly serializable transaction, and runs again where it loses
-        against another: Conflict says that it did so until its time was over.
+        A write is one strictly serializable transaction and is retried after a conflict. Conflict
+        is raised if it still conflicts at the deadline.
 
         With ``integer_ids``, ``id()`` returns an integer, as over Bolt, instead of the CID.
         """
@@ -76,14 +79,14 @@ class CypherApi(FacadeBase):
         eager_constraints: bool = False,
         integer_ids: bool = False,
     ) -> CypherTransaction:
-        """A transaction of several statements; ``consistency`` counts where it is ``read_only``.
+        """Begin an explicit transaction. ``consistency`` applies only if it is ``read_only``.
 
-        ``timeout_ms`` is for all of it. Without that it may last as long as a request at most, and
-        each statement as long as a request does by default. With ``eager_constraints`` a statement
-        that leaves a duplicate unique key fails, instead of the commit. ``integer_ids`` is as for
+        ``timeout_ms`` covers the whole transaction. Without it, the transaction has the maximum
+        request timeout and each statement the default one. With ``eager_constraints``, a duplicate
+        unique key fails the statement instead of the commit. ``integer_ids`` is as in
         :meth:`execute_cypher`.
         """
-        self._deadline(timeout_ms)  # raises for one that is too long
+        self._deadline(timeout_ms)  # validates the timeout
         freshness = Freshness(consistency, session)
         return self.node.statements.begin(
             freshness,

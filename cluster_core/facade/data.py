@@ -46,12 +46,12 @@ class DataApi(FacadeBase):
         forward: bool = True,
         timeout_ms: int | None = None,
     ) -> OperationResult:
-        """Execute one operation, wherever its partition is led.
+        """Execute one operation at the leader of its partition.
 
-        ``strong`` returns when a majority has it on its disks; ``eventual`` when the leader has.
-        With ``forward=False`` raises NotLeader (``leader``: node id and address; ``nonce``: of a
-        creation) instead of asking another node, but for operations that find before they write.
-        ``timeout_ms`` is at most the configured limit.
+        ``strong`` returns once the write is durable on a majority, ``eventual`` once it is durable
+        on the leader. With ``forward=False``, NotLeader is raised instead of forwarding, except for
+        keyed operations; it carries ``leader`` (id and address) and, for a creation, ``nonce``.
+        ``timeout_ms`` must not exceed the configured limit.
         """
         eventual = consistency == "eventual"
         if isinstance(operation, MergeNode | MergeEdge):
@@ -83,7 +83,7 @@ class DataApi(FacadeBase):
         principal: str = "",
         timeout_ms: int | None = None,
     ) -> list[OperationResult | KotobaError]:
-        """Execute operations, each for itself; results in order, an error in place of a failure."""
+        """Execute operations independently, and return the result or error of each, in order."""
         return await self.node.writes.batch(
             operations,
             eventual=consistency == "eventual",
@@ -100,10 +100,11 @@ class DataApi(FacadeBase):
         principal: str = "",
         timeout_ms: int | None = None,
     ) -> TransactionResult:
-        """Execute all of ``operations`` or none, over any partitions, at one timestamp.
+        """Execute ``operations`` atomically, across any partitions, at one timestamp.
 
-        Each sees what those before it do. Raises the error of the first operation that failed, with
-        its ``index``, and Conflict when it lost against other transactions until its time was over.
+        Each operation sees the effects of those before it. Raises the error of the first failed
+        operation, with its ``index``, or Conflict if the transaction still conflicts at the
+        deadline.
         """
         return await self.node.writes.transaction(
             operations,
@@ -120,10 +121,10 @@ class DataApi(FacadeBase):
         limit: int = 1_000,
         timeout_ms: int | None = None,
     ) -> Cleared:
-        """Delete up to ``limit`` nodes with ``label``, or of all, and their edges.
+        """Delete up to ``limit`` nodes and their edges, optionally only those with ``label``.
 
-        Ask again with the ``cursor`` of the answer, at any node, until there is none: then all are
-        gone that there were at the first time. What is written meanwhile stays.
+        Repeat the call with the result's ``cursor``, on any server, until there is none. All nodes
+        that existed at the first call are then gone. Data written meanwhile stays.
         """
         labels = () if label is None else (label,)
         return await self._clear(FindNodes(labels=labels, limit=limit), cursor, timeout_ms)
@@ -136,7 +137,7 @@ class DataApi(FacadeBase):
         limit: int = 1_000,
         timeout_ms: int | None = None,
     ) -> Cleared:
-        """As :meth:`delete_nodes`, edges alone."""
+        """Delete edges only, in steps like :meth:`delete_nodes`."""
         return await self._clear(FindEdges(label=label, limit=limit), cursor, timeout_ms)
 
     async def _clear(
@@ -154,13 +155,14 @@ class DataApi(FacadeBase):
         max_staleness_ms: int | None = None,
         timeout_ms: int | None = None,
     ) -> QueryResult:
-        """Run a query on one snapshot: the present (``strong``), what this node has
-        (``eventual``), or a past moment (``as_of``).
+        """Run a query on one snapshot: the present (``strong``), this server's replicas
+        (``eventual``), or a past time (``as_of``).
 
-        ``read_your_writes`` sees all up to ``session``: the latest ``timestamp`` of your writes or
-        ``session`` of your reads, which need not be the last one. ``eventual`` does as well when it
-        is given, and is no older than ``max_staleness_ms``. Both are served here when this node has
-        what they ask for, else as a strong read: the statistics of the answer say which was given.
+        ``read_your_writes`` sees everything up to ``session``: the highest ``timestamp`` of your
+        writes or ``session`` of your reads, which need not be the most recent one. ``eventual``
+        also honours ``session`` if given, and is at most ``max_staleness_ms`` old. Both are served
+        locally if this server is recent enough, and otherwise as a strong read. The result's
+        statistics say which.
         """
         deadline = self._deadline(timeout_ms)
         return await self.lifecycle.retry_read(
@@ -176,8 +178,11 @@ class DataApi(FacadeBase):
         )
 
     def read_promptly(self, digest: Digest, timeout_ms: int, tell: ReadCallback) -> bool:
-        """Try a strong read of one vertex without a task. ``tell`` hears of it, or None where
-        :meth:`execute_query` has to be asked; after False it hears nothing. Never raises."""
+        """Try the point-read fast path: a strong read of one node without creating a task.
+
+        ``tell`` receives the result, or None if the caller must use :meth:`execute_query`. It is
+        not called if this returns False. Never raises.
+        """
         try:
             return self.node.queries.promptly(digest, self._deadline(timeout_ms), tell)
         except Exception:
@@ -186,7 +191,7 @@ class DataApi(FacadeBase):
     async def explain_query(
         self, query: Query | KeyedQuery, *, as_of: Timestamp | None = None
     ) -> Explanation:
-        """How :meth:`execute_query` would find what ``query`` asks for."""
+        """Return the access path that :meth:`execute_query` would use for ``query``."""
         return await self.node.queries.explain(query, as_of, self._deadline(None))
 
     def subscribe_events(
@@ -199,14 +204,15 @@ class DataApi(FacadeBase):
         entities: bool = False,
         since: Timestamp | None = None,
     ) -> Subscription:
-        """Cluster events from now on, and changes of the graph from now on or behind ``since``, the
-        timestamp of a Resolved; an asynchronous iterator. With ``entities`` each change but a
-        deletion has its ``entity``: the node or edge as it was at that version.
+        """Subscribe to cluster events and the change feed, as an asynchronous iterator.
 
-        Changes come complete and in the order of their timestamps. Iterating raises SlowReader, or
-        HistoryCollected where changes after ``since`` are not kept any more. Raises InvalidRequest
-        when ``since`` is in the future, and HistoryLost where some before it were lost. Ends when
-        this node stops, or is removed.
+        Cluster events start now. Changes start now or after ``since``, the timestamp of a Resolved.
+        They are complete and in timestamp order. With ``entities``, each change except a deletion
+        carries its ``entity``: the node or edge at that version.
+
+        Raises InvalidRequest if ``since`` is in the future, and HistoryLost if changes before it
+        were lost. Iteration raises SlowReader, or HistoryCollected if the changes after ``since``
+        are no longer kept. It ends when this server stops or is removed.
         """
         bus = self.lifecycle.bus()
         feed = None if since is None else self.node.feed

@@ -16,13 +16,13 @@ class IndexApi(FacadeBase):
     async def declare_index(
         self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None
     ) -> tuple[IndexStatus, bool]:
-        """Declare an index on the property ``names`` of what has ``label``, vertices and edges.
+        """Create an index on the property ``names`` of the nodes and edges with ``label``.
 
-        ``unique``: of the vertices with the label no two may have the same value there, or, with
-        several names, the same values. Where two do the index is ``conflicted``, and names some.
+        With ``unique``, no two nodes with the label may have the same value or, with several names,
+        the same values. If some do, the index is ``conflicted`` and lists examples.
 
-        Returns when that is decided; it is built while writes go on, and queries use it once its
-        state is ``ready``. The second value says whether it is new.
+        Returns the index and whether it is new, once the declaration is committed. The index is
+        built online, and queries use it when its state is ``ready``.
         """
         deadline = self._deadline(timeout_ms)
         status, existing = await self.node.indexes.declare(label, names, deadline, unique=unique)
@@ -31,9 +31,9 @@ class IndexApi(FacadeBase):
     async def drop_index(
         self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None
     ) -> IndexStatus:
-        """Drop an index; one that is unique and one that is not are two. Raises NotFound."""
+        """Drop an index. A unique and a non-unique index are distinct. Raises NotFound."""
         return await self.node.indexes.drop(label, names, self._deadline(timeout_ms), unique=unique)
 
     async def indexes(self, *, timeout_ms: int | None = None) -> list[IndexStatus]:
-        """The declared indexes, and how far they are."""
+        """Return the declared indexes and their progress."""
         return await self.node.indexes.statuses(self._deadline(timeout_ms))

@@ -29,32 +29,32 @@ class StatusApi(FacadeBase):
     """Reports the state of this server and of its cluster."""
 
     async def get_status(self) -> ClusterStatus:
-        """The cluster as this node sees it."""
+        """Return the status of the cluster as this server sees it."""
         return status_of(self.observed)
 
     async def check_health(self) -> HealthStatus:
-        """Whether the cluster is healthy, and whether this node can serve."""
+        """Report whether the cluster is healthy and whether this server can serve."""
         return health_of(self.observed)
 
     async def issues(self) -> list[Issue]:
-        """What is wrong with the cluster, the worst first, and what to do about it.
+        """Return the problems of the cluster and their remedies, most severe first.
 
-        All nodes in reach are asked, for two seconds at most.
+        All reachable servers are queried, for at most two seconds.
         """
         return issues_in(await self.lifecycle.examine())
 
     def cautions(self) -> list[str]:
-        """What whoever runs this cluster should know while all is well, in sentences."""
+        """Return warnings that an operator should see even while the cluster is healthy."""
         return cautions_of(self.observed)
 
     async def readiness(self) -> ReadyStatus:
-        """Whether this node has joined, its disk works, and most partitions have a leader."""
+        """Report whether this server has joined, its disk works, and most partitions are led."""
         return readiness_of(self.observed)
 
     async def ready(self, timeout: float = 30.0) -> None:
-        """Wait until this node has joined, and most partitions have a leader that it can reach.
+        """Wait until this server has joined and most partitions have a reachable leader.
 
-        Raises Unavailable with what is missing.
+        Raises Unavailable, naming what is missing, after ``timeout`` seconds.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout
@@ -67,7 +67,7 @@ class StatusApi(FacadeBase):
             await asyncio.sleep(0.02)
 
     async def measure(self) -> ServerMetrics:
-        """What this node has counted and timed. Raises Unavailable while there is no cluster."""
+        """Return this server's metrics. Raises Unavailable until it has joined a cluster."""
         node = self.node
         return ServerMetrics(
             syncs=node.host.syncs,
@@ -88,6 +88,6 @@ class StatusApi(FacadeBase):
         )
 
     def report_certificate(self) -> None:
-        """Tell subscribers that this node was given a new certificate that it cannot use."""
+        """Tell subscribers that this server cannot use a new certificate."""
         if self.founded is not None:
             self.founded.events.certificate_refused()

@@ -47,26 +47,27 @@ class TopologyApi(FacadeBase):
     # Members.
 
     async def members(self, *, removed: bool = False) -> MembersStatus:
-        """The members as this node knows them; with ``removed``, also those that there were."""
+        """Return the members that this server knows; with ``removed``, former ones too."""
         return members_status(self.node, removed=removed)
 
     def addresses(self) -> list[str]:
-        """Where clients reach the members; none while there is no cluster."""
+        """Return the client addresses of the members; empty before bootstrap."""
         node = self.founded
         return [] if node is None else node.member_directory.addresses()
 
     def bolt_addresses(self) -> list[str]:
-        """Where drivers of Bolt reach the active members that this node hears."""
+        """Return the Bolt addresses of the active members that this server can reach."""
         return self.node.member_directory.bolt_addresses()
 
     async def add_node(
         self, node_id: NodeName, virtual_nodes: int = 100, *, timeout_ms: int | None = None
     ) -> DistributionStats:
-        """Let a member have replicas and leaderships in proportion to ``virtual_nodes``.
+        """Give a member replicas and leaderships in proportion to ``virtual_nodes``.
 
-        A node joins by itself, when it is started with the address of any member, and asks for what
-        its ``ClusterConfig`` says; this changes it. Returns when that is decided; the moving
-        follows. Raises NotFound for a node that has not joined, and InvalidRequest.
+        A server joins by itself when started with the address of any member, with the weight in its
+        ``ClusterConfig``; this method changes that weight. Returns once the change is committed;
+        replicas move afterwards. Raises NotFound for a server that has not joined, and
+        InvalidRequest.
         """
         await self.change_member(node_id, virtual_nodes=virtual_nodes, timeout_ms=timeout_ms)
         return distribution_of(self.node)
@@ -77,12 +78,13 @@ class TopologyApi(FacadeBase):
     async def remove_member(
         self, node_id: NodeName, *, force: bool = False, timeout_ms: int | None = None
     ) -> ListedMember:
-        """Let a node go: what it has moves to others, then it is removed, and serves nothing more.
+        """Decommission a server: its replicas move away, then it is removed and stops serving.
 
-        With ``force`` it is forced out, which is for one that is dead or has lost its disk.
-        Its name is free then: who starts under it with an empty folder joins as another member.
-        Returns when that is decided. Raises NotFound, and InvalidRequest where the others have no
-        places for what it has, or to force out a node that is well.
+        ``force`` is for a server that is dead or has lost its disk. Its name is then free: a server
+        that starts under it with an empty folder joins as a new member.
+
+        Returns once the change is committed. Raises NotFound, and InvalidRequest if the other
+        servers cannot take the replicas or if ``force`` is used on a healthy server.
         """
         deadline = self._deadline(timeout_ms)
         member = await self.node.members.leave(node_id, force=force, deadline=deadline)
@@ -91,8 +93,10 @@ class TopologyApi(FacadeBase):
     async def keep_member(
         self, node_id: NodeName, *, timeout_ms: int | None = None
     ) -> ListedMember:
-        """Take :meth:`remove_member` back, as long as the node is not removed. Raises NotFound, and
-        AlreadyExists where another one has its name by now."""
+        """Cancel :meth:`remove_member` for a server that has not been removed yet.
+
+        Raises NotFound, and AlreadyExists if another server has taken its name.
+        """
         deadline = self._deadline(timeout_ms)
         return await self._listed(await self.node.members.keep(node_id, deadline), deadline)
 
@@ -106,11 +110,11 @@ class TopologyApi(FacadeBase):
         given_up: bool | None = None,
         timeout_ms: int | None = None,
     ) -> ListedMember:
-        """Say where a node stands (empty: in no zone), whether it votes, as how many it counts, or
-        that it is dead (:meth:`handle_node_failure`); None leaves as it is.
+        """Change a server's zone (empty for none), role or weight, or declare it dead
+        (:meth:`handle_node_failure`). None leaves a value unchanged.
 
-        Replicas follow. Raises NotFound, and InvalidRequest where the others have no places for the
-        votes of a new witness, or of who is dead.
+        Replicas move afterwards. Raises NotFound, and InvalidRequest if the other servers cannot
+        take the voting replicas of a new witness or of a dead server.
         """
         if virtual_nodes is not None and not 1 <= virtual_nodes <= VIRTUAL_NODES_MAX:
             raise invalid_argument("virtual_nodes", f"must be 1 to {VIRTUAL_NODES_MAX}")
@@ -129,24 +133,24 @@ class TopologyApi(FacadeBase):
     async def handle_node_failure(
         self, node_id: NodeName, *, timeout_ms: int | None = None
     ) -> RebalancingStatus:
-        """Say that a node is dead: others replace what it has now, and not only after
-        ``node_failure_timeout_ms``. Returns what moves now.
+        """Declare a server dead, so that re-replication starts now instead of after
+        ``node_failure_timeout_ms``. Returns the moves in progress.
 
-        It stays a member, and gets its share anew when it comes back. Raises NotFound, and
-        InvalidRequest for a node that is well, or where there are no others to replace it.
+        The server stays a member and regains its share if it returns. Raises NotFound, and
+        InvalidRequest if the server is healthy or no other can replace it.
         """
         await self.change_member(node_id, given_up=True, timeout_ms=timeout_ms)
         return await self.change_rebalancing(timeout_ms=timeout_ms)
 
     async def _listed(self, member: Member, deadline: float) -> ListedMember:
-        """``member``, of whom something was decided: as whoever asks this node next is told."""
+        """Return the listing of a changed ``member``, once this server has applied the change."""
         with _decided():
             await self.node.placements.bring_up_to_date(deadline)
             members = members_status(self.node, removed=True).members
         return next(one for one in members if one.member_id == member.node_id)
 
     def _id_of(self, name: NodeName) -> NodeId:
-        """Raises NotFound."""
+        """Return the member id of the server called ``name``. Raises NotFound."""
         return self.node.members.applied.named(name).node_id
 
     # Placement.
@@ -156,36 +160,37 @@ class TopologyApi(FacadeBase):
         return [partition_status(self.node, partition) for partition in range(count)]
 
     async def partition(self, partition: int) -> PartitionStatus:
-        """Raises NotFound."""
+        """Return the status of one partition. Raises NotFound."""
         return partition_status(self.node, partition)
 
     async def partition_of(self, digest: Digest) -> PartitionStatus:
-        """The partition that is responsible for the entity with this first digest."""
+        """Return the partition that owns the entity with this first digest."""
         count = self.node.initial_cluster.partition_count
         return partition_status(self.node, partition_of(digest, count))
 
     async def get_nodes_for_key(self, key: Digest, n: int | None = None) -> list[NodeName]:
-        """The nodes that are to have the entity with this first digest, or the first ``n`` of them.
-        They are in the order in which they are to lead its partition; witnesses come last."""
+        """Return the servers assigned to the entity with this first digest, or the first ``n``.
+
+        They are in order of leader preference; witnesses come last.
+        """
         return (await self.partition_of(key)).preferred[:n]
 
     async def is_node_responsible(self, node_id: NodeName, key: Digest) -> bool:
-        """Whether ``node_id`` is one of :meth:`get_nodes_for_key`. Raises NotFound."""
+        """Return whether ``node_id`` is among :meth:`get_nodes_for_key`. Raises NotFound."""
         self._id_of(node_id)
         return node_id in await self.get_nodes_for_key(key)
 
     async def get_distribution_stats(self) -> DistributionStats:
-        """How evenly replicas and leaderships are shared out, as this node sees it."""
+        """Return how evenly replicas and leaderships are distributed, in this server's view."""
         return distribution_of(self.node)
 
     async def move_partition(
         self, partition: int, source: NodeName, target: NodeName, *, timeout_ms: int | None = None
     ) -> PartitionStatus:
-        """Move the replica of ``partition`` at ``source`` to ``target``.
+        """Move the replica of ``partition`` from ``source`` to ``target``.
 
-        Returns when that is decided; the moving follows, and a PartitionMoved when it is done.
-        Raises NotFound where there is no such replica or node, AlreadyExists where ``target`` has
-        one.
+        Returns once the change is committed; a PartitionMoved event follows the move. Raises
+        NotFound for an unknown replica or server, and AlreadyExists if ``target`` has a replica.
         """
         here, there = self._id_of(source), self._id_of(target)
         await self.node.placements.move(partition, here, there, self._deadline(timeout_ms))
@@ -194,10 +199,10 @@ class TopologyApi(FacadeBase):
     async def change_replicas(
         self, partition: int, nodes: Sequence[NodeName], *, timeout_ms: int | None = None
     ) -> PartitionStatus:
-        """Let ``nodes`` have the voters of ``partition``, in this order of preference to lead.
+        """Place the voters of ``partition`` on ``nodes``, in this order of leader preference.
 
-        Returns when that is decided, as :meth:`move_partition` does. Raises NotFound, and
-        InvalidRequest for fewer voters than there are and the replication factor asks for.
+        Returns once the change is committed. Raises NotFound, and InvalidRequest for fewer voters
+        than both the current number and the replication factor.
         """
         ids = [self._id_of(node) for node in nodes]
         await self.node.placements.place(partition, ids, self._deadline(timeout_ms))
@@ -206,8 +211,10 @@ class TopologyApi(FacadeBase):
     async def transfer_leadership(
         self, partition: int, node_id: NodeName, *, timeout_ms: int | None = None
     ) -> PartitionStatus:
-        """Let ``node_id``, which has a vote in ``partition``, lead it, and be preferred to lead it
-        from now on. Returns when it leads. Raises NotFound, InvalidRequest, OutcomeUnknown."""
+        """Transfer the leadership of ``partition`` to a voter, and make it the preferred leader.
+
+        Returns once it leads. Raises NotFound, InvalidRequest or OutcomeUnknown.
+        """
         deadline, node = self._deadline(timeout_ms), self._id_of(node_id)
         await self.node.placements.prefer(partition, node, deadline)
         await self.node.leaderships.lead_at(group_of(partition), node, deadline)
@@ -216,13 +223,13 @@ class TopologyApi(FacadeBase):
     # Rebalancing.
 
     async def rebalancing(self, *, timeout_ms: int | None = None) -> RebalancingStatus:
-        """Which replicas move, how far they are, and how many have yet to. Raises NoLeader."""
+        """Return the progress of running replica moves and the number left. Raises NoLeader."""
         return await self.node.progress.status(self._deadline(timeout_ms))
 
     async def rebalance(self, *, timeout_ms: int | None = None) -> RebalancingStatus:
-        """Let replicas move where they belong, also if that was paused, and begin at once.
+        """Resume rebalancing if it is paused, run it at once, and return the moves in progress.
 
-        They do so by themselves: it is looked after twice a second. Returns what moves now.
+        Unless paused, the rebalancer also runs by itself twice a second.
         """
         return await self.change_rebalancing(paused=False, timeout_ms=timeout_ms)
 
@@ -233,10 +240,10 @@ class TopologyApi(FacadeBase):
         leader_zones: Sequence[str] | None = None,
         timeout_ms: int | None = None,
     ) -> RebalancingStatus:
-        """Pause the moving of replicas, or let it go on: what moves already arrives all the same.
+        """Pause or resume rebalancing, or set the leader zones. Running moves always complete.
 
-        Leaders are to stand in the first of ``leader_zones``, zones or regions, that has a voter.
-        None leaves as it is. Raises InvalidRequest for a zone in which there is nobody.
+        Leaders are placed in the first of ``leader_zones`` (zones or regions) that has a voter.
+        None leaves a value unchanged. Raises InvalidRequest for a zone without servers.
         """
         deadline = self._deadline(timeout_ms)
         for zone in leader_zones or ():
@@ -256,14 +263,14 @@ class TopologyApi(FacadeBase):
 
 
 def check_zone(zone: str | None) -> None:
-    """Raise InvalidRequest for what is no zone; empty says that there is none."""
+    """Raise InvalidRequest for a malformed zone. An empty string means no zone."""
     if zone and not re.fullmatch(ZONE_PATTERN, zone):
         raise invalid_argument("zone", ZONE_RULE)
 
 
 @contextmanager
 def _decided() -> Iterator[None]:
-    """Something was decided already: what fails in here must not say that nothing was."""
+    """Guard code that runs after a commit: its errors must not claim that nothing happened."""
     try:
         yield
     except RetryError as error:

@@ -112,14 +112,14 @@ class MemberEvent(NamedTuple):
 
 
 def member_events(before: MemberList, after: MemberList) -> Iterator[MemberEvent]:
-    """What has become of the members, each told once. Who asked to join is none yet."""
+    """Yield one event for each changed member. Servers that are still joining are ignored."""
     known = {member.node_id: member for member in before.members}
     for member in after.members:
         was = known.get(member.node_id)
         if member == was or member.state == "joining":
             continue
         if was is None or was.state == "joining":
-            if member.state != "removed":  # else it never came
+            if member.state != "removed":  # otherwise it never finished joining
                 yield MemberEvent(EventType.NODE_JOINED, member.node_id)
         elif member.state == "removed":
             yield MemberEvent(EventType.NODE_LEFT, member.node_id)

@@ -1,15 +1,15 @@
-"""How a newcomer comes to serve.
+"""Join protocol: how a new member becomes active.
 
-It is *joining* first: it has a replica of the meta group and streams to the others, serves nobody,
-and has no part of the data. It asks to be made *active* when nothing speaks against it:
+A new member starts as *joining*: it has a replica of the meta group and streams to its peers, but
+holds no data and serves no clients. It asks to become *active* when all of these hold:
 
-- it has applied that it joins, and with it the API keys: else it would let everybody in;
-- its clock agrees with the members': else it would be an hour behind, and a second node would take
-  itself for wrong;
-- it has a connection with everybody whom the meta group's leader hears: else it might lead a
+- It has applied its own join, and with it the API keys. Otherwise it would admit every client.
+- Its clock agrees with the members'. Otherwise a server with a wrong clock could join, and in a
+  cluster of two the correct server would consider itself wrong.
+- It is connected to every server that the meta group's leader can reach. Otherwise it might lead a
   partition that others cannot read.
 
-It serves from the moment at which it has applied that it is active.
+It serves once it has applied its own activation.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ ASK_TIMEOUT_S: Final = 2.0
 
 
 class JoinProgress:
-    """See the module. ``trouble`` says what this node waits for; None once it serves."""
+    """Retries activation until it succeeds. ``trouble`` names the obstacle, or is None."""
 
     def __init__(self, members: Members, clocks: ClockSkewMonitor, wall: VerifiedWallClock) -> None:
         self._members = members
@@ -46,7 +46,7 @@ class JoinProgress:
         return None if own is not None and own.serves else self._trouble
 
     async def run(self) -> None:
-        """Returns when this node serves."""
+        """Return once this server is active."""
         said = self._trouble
         while (trouble := self.trouble) is not None:
             if trouble != said:
@@ -56,7 +56,7 @@ class JoinProgress:
             await asyncio.sleep(ASK_EVERY_S)
 
     async def _arrive(self) -> str:
-        """What is in the way, after a try."""
+        """Try to become active, and return the current obstacle."""
         self._members.refresh()
         if self._members.own is None:
             return "this node joins its cluster, and waits to hear of it"

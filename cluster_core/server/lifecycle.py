@@ -1,8 +1,9 @@
-"""Server lifecycle: opens the store, founds or joins a cluster, reopens the store after a full
-disk, replaces a damaged one (``server/repair.py``), and stops. A removed server serves nothing.
+"""Server lifecycle: opens the store, bootstraps or joins a cluster, reopens the store after a full
+disk, replaces a damaged one (``server/repair.py``), and stops.
 
-What works on the store is a composition (``server/server.py``). There is one at a time, or none: before
-there is a cluster, while the disk is full, and after the node was removed.
+A *composition* is a ``Server`` (``server/server.py``) over one open store. At most one exists at a
+time. There is none before bootstrap, while a full store is being reopened, and after the server has
+been removed from its cluster.
 """
 
 from __future__ import annotations
@@ -84,9 +85,11 @@ REMOVED: Final = (
 
 
 class Lifecycle:
-    """See the module; the arguments are those of :class:`~cluster_core.cluster.KotobaCluster`.
+    """Owns the store and the current composition, from process start to stop.
 
-    It is whom the transport tells what peers say (:class:`~cluster_core.common.ports.Receiver`)."""
+    It takes the arguments of :class:`~cluster_core.cluster.KotobaCluster`, and is the transport's
+    :class:`~cluster_core.common.ports.Receiver`.
+    """
 
     def __init__(
         self,
@@ -142,13 +145,13 @@ class Lifecycle:
         self._reopening: asyncio.Task[None] | None = None
         self._leaving: asyncio.Task[None] | None = None
         self._ending: asyncio.Task[None] | None = None
-        """A composition that stops, before the store is closed under it."""
+        """The stop of a composition, which must finish before the store is closed."""
         self._was_full = False
-        """Whether this process reported a full disk, and opened its store again since."""
+        """True if this process reported a full disk and has reopened its store since."""
         self._surroundings = surroundings
         self._diagnostics: Diagnostics | None = None
         self._api_keys: ApiKeys | None = None
-        """Of the newest composition; what it knows is known while there is none."""
+        """The keys of the latest composition. They stay in use while there is none."""
         self._keys_before_repair: ApiKeys | None = None
         """Set while a running server rejoins with a new store. Reads wait for it meanwhile, so they
         must be authenticated by the keys that it knew: the new store knows none yet."""
@@ -188,7 +191,7 @@ class Lifecycle:
             raise_format(self._folder, format_of(cluster_version))
 
     async def _open(self) -> None:
-        """Open the store and read who we are. Leaves nothing open when it fails."""
+        """Open the store and load this server's identity. Leaves nothing open on failure."""
         self._engine = self._open_engine()
         try:
             self._identity = await Identity.load(self._engine, self.node_id, self._random)
@@ -217,7 +220,7 @@ class Lifecycle:
             self._begin(self._own.initial_cluster)
 
     async def stop(self) -> None:
-        """Hand leaderships over, finish what is in flight, close the store."""
+        """Transfer leaderships, finish the requests in flight, and close the store."""
         for task in (self._repairing, self._reopening, self._bootstrap_task, self._leaving):
             if task is not None:
                 task.cancel()
@@ -312,10 +315,10 @@ class Lifecycle:
             self._reopening = self.supervisor.start_once("store reopening", self._reopen())
 
     async def _reopen(self) -> None:
-        """A write found no space, or there was none to open the store: open it when there is.
+        """Reopen the store once a full disk has room again.
 
-        Until then the node that lost its replicas goes on without any. Nothing that was written
-        without success survives in memory: engine and composition are made anew.
+        Until then the server runs without replicas. The engine and the composition are recreated,
+        so no failed write survives in memory.
         """
         delay_ms = self.config.storage.reopen_after_ms
         delay_ms_max = 10 * delay_ms
@@ -346,9 +349,9 @@ class Lifecycle:
             return
 
     async def _end_composition(self) -> None:
-        """Stop what works on the store, and remember what the next composition must not repeat.
+        """Stop the composition, and keep the numbers that the next one must not reuse.
 
-        The streams to peers end with it, so nobody waits for an answer that is lost.
+        The peer streams close with it, so that no peer waits for a lost response.
         """
         if self._bootstrap_task is not None:
             self._bootstrap_task.cancel()
@@ -363,7 +366,7 @@ class Lifecycle:
             self._latest = node.clock.latest
 
     async def _form(self) -> None:
-        """Found a cluster with the peers, be named by one that is founded, or join it."""
+        """Bootstrap a cluster with the peers, adopt one that lists this server, or join one."""
         identity = self._own
         own = Profile(
             node_id=self.node_id,
@@ -443,16 +446,20 @@ class Lifecycle:
         self._note_admin_key(initial_cluster)
 
     def _leave(self) -> None:
-        """This node was removed from its cluster: it serves nothing more, and keeps its folder. Who
-        listens here has to go on elsewhere."""
+        """Stop serving after removal from the cluster. The data folder is kept, and subscribers
+        must reconnect to another server.
+        """
         if self._leaving is None and not self._repair.is_pending:
             self._note_trouble(REMOVED)
             self._bus.close()
             self._leaving = spawn(self._end_composition())
 
     def _note_admin_key(self, initial_cluster: InitialCluster) -> None:
-        """A key that was given at the start says nothing to a cluster that was founded before: its
-        own may have been revoked since, and the command line of the nodes stays the same."""
+        """Warn if the configured admin key is ignored.
+
+        It applies only at bootstrap: it may have been revoked since, while the command line of the
+        servers stays the same.
+        """
         given = self.config.keys.admin
         if given and not initial_cluster.admin_key:
             log.warning(
@@ -463,19 +470,21 @@ class Lifecycle:
             log.warning("this cluster was founded with another admin key; the one given is ignored")
 
     def _above_earlier_numbers(self, clock: HybridClock) -> int:
-        """A number above those of all requests, tables and beats of earlier compositions, also of
-        earlier processes: a peer may still be at work on one of them, or have judged it.
+        """Return a number above all request, table and heartbeat numbers of earlier compositions
+        and processes, which a peer may still be handling or may have seen.
 
-        They are given much more slowly than timestamps. But a process that ended before its first
-        sync may have begun where this one does; that each start is counted is synced before it."""
-        wall = first_of_ms(self._wall.wall_ms())  # on a new disk the clock begins with nothing
+        Numbers grow much more slowly than timestamps. A process that ended before its first sync
+        may have begun at the same timestamp, so the start counter, which is synced earlier, is
+        added.
+        """
+        wall = first_of_ms(self._wall.wall_ms())  # the clock of a new store starts at zero
         return max(self._first_number, clock.latest, wall) + first_of_ms(self._own.start)
 
-    # What the transport tells (ports.Receiver).
+    # Transport callbacks (ports.Receiver).
 
     def on_hello(self, hello: Hello, *, certified: NodeName | None = None) -> int:
         if self._node is None:
-            # Others may look here for a member of theirs that was at this address before.
+            # A cluster may be looking for a member that used to be at this address.
             if name_of(hello.seeks) == self.node_id:
                 self._repair.on_search(hello.peer_address or hello.address)
                 if self._bootstrap is not None:
@@ -525,7 +534,7 @@ class Lifecycle:
             return self._node.member_directory.serve(body)
         raise InvalidRequest(f"no such call: {method}", errors=[])
 
-    # What is asked of it.
+    # Accessors for the facade.
 
     def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
         """See :meth:`~cluster_core.cluster.KotobaCluster.identify`."""
@@ -545,14 +554,14 @@ class Lifecycle:
         raise Unavailable(self._trouble or "this node has not joined a cluster yet")
 
     def bus(self) -> EventBus:
-        """Where events are heard. Raises Unavailable where there will be none any more."""
+        """Return the event bus. Raises Unavailable once this server has been removed."""
         if self._was_removed:
             raise Unavailable(REMOVED)
         return self._bus
 
     @property
     def node(self) -> Server:
-        """See :attr:`~cluster_core.cluster.KotobaCluster.node`, and so on."""
+        """The running server; see :attr:`~cluster_core.cluster.KotobaCluster.node`."""
         damage = self._repair.status
         if damage is not None and (self._node is None or damage.state == "unrepairable"):
             raise Unavailable(damage.describe())
@@ -595,7 +604,7 @@ class Lifecycle:
         )
 
     async def examine(self) -> Facts:
-        """What is known of the cluster, here and at the nodes in reach."""
+        """Collect diagnostic facts from this server and all reachable ones."""
         seen = self.observed
         if seen.founded is None or self._diagnostics is None:
             return Facts(
@@ -619,14 +628,14 @@ class Lifecycle:
         return self._identity
 
     def _note_trouble(self, problem: KotobaError | str | None, line: str = "%s") -> None:
-        """Have it told to all who ask, and log it as ``line`` once."""
+        """Record why this server cannot serve, and log a new reason once with format ``line``."""
         told = problem.detail if isinstance(problem, KotobaError) else problem
         if told is not None and told != self._trouble:
             log.warning(line, problem)
         self._trouble = told
 
     def _report(self) -> Report:
-        """What this node tells of itself to one that forms."""
+        """Describe this server to a peer that is bootstrapping."""
         initial_cluster = self._own.initial_cluster
         if initial_cluster is None:
             if self._bootstrap is None:

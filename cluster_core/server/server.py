@@ -1,4 +1,4 @@
-"""One founded cluster node: who owns what, and in which order it starts and stops."""
+"""Server composition root: wires the subsystems of a cluster member, and starts and stops them."""
 
 from __future__ import annotations
 
@@ -84,14 +84,14 @@ if TYPE_CHECKING:
 __all__ = ["Server"]
 
 FIRST_CAMPAIGN_S: Final = 0.3
-"""A new cluster's preferred leaders campaign within this time of the streams' standing."""
+"""In a new cluster, the preferred leaders campaign within this time after the start."""
 
 
 class Server:
-    """The parts of a founded node, composed; ``KotobaCluster`` drives it.
+    """The subsystems of one cluster member, over one open store. ``Lifecycle`` owns it.
 
-    From below: the engine and the clock; the mesh; the host of all Raft groups; the router; the
-    participant, transactions and the executor; reads; writes. Each knows only those before it.
+    Subsystems are constructed bottom-up. Each receives earlier ones as arguments, and reaches a
+    later one only through a callback that is not called during construction.
     """
 
     def __init__(
@@ -132,7 +132,7 @@ class Server:
         self.supervisor = supervisor
         founded = partition_table(initial_cluster)
         self.tables = dict(founded)
-        """As this node knows it; ``placements`` and ``members`` keep it up to date."""
+        """The routing table of each group, kept current by ``placements`` and ``members``."""
         self._transport = transport
         self._random = random
         self._wall = wall
@@ -522,7 +522,7 @@ class Server:
 
     @cached_property
     def statements(self) -> Statements:
-        """Made, and loaded, for the first statement: a node starts without."""
+        """The Cypher coordinator. It is imported on first use to keep startup fast."""
         from cluster_core.coordinator.statements.context import StatementContext
         from cluster_core.coordinator.statements.statements import Statements
         from cluster_core.coordinator.statements.statistics import Sampler
@@ -544,7 +544,7 @@ class Server:
     # Start and stop.
 
     def start(self) -> None:
-        """Bring this node's replicas to life and connect to the others."""
+        """Load the local replicas, connect to the peers and start the background tasks."""
         self.tables[META_GROUP] = self.member_directory.members.meta_table()
         self._local_replicas.load()
         self.comparison.load(self.tables)
@@ -585,7 +585,7 @@ class Server:
             )
 
     def _require_kept(self, seen: Timestamp, who: str) -> None:
-        """Raise HistoryLost for a time that a recovery or a restore has passed over."""
+        """Raise HistoryLost for a timestamp that a recovery or a restore has rolled back."""
         self.initial_cluster.require_kept(seen, who)
         self.mode().kept(seen, who)
 
@@ -593,8 +593,10 @@ class Server:
         self._local_replicas.open(group)
 
     def _campaign_for_own(self) -> None:
-        """In a new cluster the preferred leader of each group is elected at once, and in one of a
-        single node there is never anybody to wait for."""
+        """Campaign at once in the groups that prefer this server as leader.
+
+        This skips the election timeout in a new cluster and in a cluster of one server.
+        """
         if self.clocks.own_ahead_ms:
             return
         for group, replica in self.host.replicas.items():
@@ -603,11 +605,11 @@ class Server:
                 self.host.mark(replica)
 
     async def hand_over(self, *, grace_s: float = 1.0) -> None:
-        """Give the leaderships to others, before a stop. Requests go on, through the others."""
+        """Transfer leaderships before a stop. Requests are forwarded to the new leaders."""
         await self.leaderships.hand_over(grace_s)
 
     async def stop(self) -> None:
-        """Stop at once; what is in flight ends as unknown, or as not executed."""
+        """Stop at once. Requests in flight fail as not executed or with an unknown outcome."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -625,7 +627,7 @@ class Server:
     # Members.
 
     def _follow_members(self) -> None:
-        """Keep a stream to all who are members, as far as this node has heard."""
+        """Apply the latest known member list to the meta group, the monitors and the transport."""
         self.events.members_changed(self.member_directory.members)
         own = self.member_directory.members.find(self.node_id)
         if own is None or own.state == "removed":
@@ -646,7 +648,7 @@ class Server:
             self._transport.set_peers(peers)
         self._transport.identify(self.member_directory.hello())
 
-    # What the transport tells.
+    # Transport callbacks.
 
     def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
         self.liveness.heard(peer)
