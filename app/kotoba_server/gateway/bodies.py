@@ -4,8 +4,7 @@ and those of the API key, and parsed in turns where they are large."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 from starlette.types import Receive, Scope
@@ -14,7 +13,7 @@ from cluster_core.common.config import LimitConfig
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.batch import refuse_repeated_keys, refuse_very_many_values
-from kotoba_server.gateway.problems import HttpResponse, invalid_body
+from kotoba_server.gateway.problems import invalid_body
 from kotoba_server.gateway.requests import (
     JSON,
     Headers,
@@ -27,10 +26,9 @@ from kotoba_server.gateway.requests import (
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import RequestModel
 
-__all__ = ["JSON_ONLY", "Answering", "Bodies", "pause_after"]
+__all__ = ["JSON_ONLY", "Bodies", "pause_after"]
 
 M = TypeVar("M", bound=RequestModel)
-Answering = Callable[[Scope, Receive], Coroutine[Any, Any, HttpResponse]]
 
 JSON_ONLY: Final = frozenset({JSON})
 

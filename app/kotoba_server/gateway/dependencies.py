@@ -11,6 +11,8 @@ from fastapi import Depends, Header, Request
 
 from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.types import Timestamp
+from kotoba_server.gateway.bodies import Bodies
+from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.requests import given_in, headers_of, parameters_of
@@ -18,7 +20,16 @@ from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 from kotoba_server.gateway.time_slice import TimeSlice
 
-__all__ = ["OwnPace", "ServedDatabase", "ServedMetrics", "Session", "given_once", "no_parameters"]
+__all__ = [
+    "OwnPace",
+    "ServedBodies",
+    "ServedDatabase",
+    "ServedMetrics",
+    "Session",
+    "given_once",
+    "handlers_of",
+    "no_parameters",
+]
 
 
 async def _database(request: Request) -> Database:
@@ -31,8 +42,18 @@ async def _metrics(request: Request) -> Metrics:
     return metrics
 
 
+async def _bodies(request: Request) -> Bodies:
+    bodies: Bodies = request.app.state.bodies
+    return bodies
+
+
+def handlers_of(request: Request) -> DataHandlers:
+    handlers: DataHandlers = request.app.state.handlers
+    return handlers
+
+
 async def _pace(request: Request) -> TimeSlice:
-    return TimeSlice(request.app.state.hot_path.turns)
+    return TimeSlice(request.app.state.bodies.turns)
 
 
 async def _session(
@@ -60,5 +81,6 @@ async def no_parameters(request: Request) -> None:
 
 ServedDatabase = Annotated[Database, Depends(_database)]
 OwnPace = Annotated[TimeSlice, Depends(_pace)]
+ServedBodies = Annotated[Bodies, Depends(_bodies)]
 ServedMetrics = Annotated[Metrics, Depends(_metrics)]
 Session = Annotated[Timestamp | None, Depends(_session)]

@@ -28,7 +28,9 @@ from cluster_core.common.tracing import is_traced
 from cluster_core.errors import KotobaError, NotFound
 from kotoba_server.audit import AuditLog
 from kotoba_server.gateway.access import OPEN, ROLES, Access
+from kotoba_server.gateway.bodies import Bodies
 from kotoba_server.gateway.dashboard import DASHBOARD, add_dashboard, wants_dashboard
+from kotoba_server.gateway.data_handlers import DataHandlers
 from kotoba_server.gateway.dependencies import no_parameters
 from kotoba_server.gateway.docs import add_docs
 from kotoba_server.gateway.fast_path import FastPath
@@ -38,6 +40,7 @@ from kotoba_server.gateway.paths import NODE_PREFIX
 from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
+    ClientGone,
     MethodNotAllowed,
     error_answer,
     invalid_framework_request,
@@ -124,14 +127,17 @@ def create_app(
     metrics = Metrics(certificate_expires_at)
     api = create_api()
     access = Access(database, api.routes, AuditLog(), wants_keys=wants_keys)
-    hot_path = FastPath(database, access, metrics, forward_default=forward_default)
+    bodies = Bodies(access, database.config.limits)
+    handlers = DataHandlers(database, access, bodies, forward_default=forward_default)
     api.state.database = database
     api.state.metrics = metrics
     api.state.cautions = cautions
-    api.state.hot_path = hot_path
+    api.state.bodies = bodies
+    api.state.handlers = handlers
     proxy = ReverseProxy(root_path, trusted_proxies) if root_path or trusted_proxies else None
     browsers = OriginChecks(hosts, database.addresses)
-    return Gateway(api, access, hot_path, metrics, browsers, internal, proxy)
+    fast_path = FastPath(handlers, access, metrics)
+    return Gateway(api, access, fast_path, metrics, browsers, internal, proxy)
 
 
 class _Api(FastAPI):
@@ -167,6 +173,7 @@ def create_api() -> FastAPI:
             "exclude": lambda scope: scope["path"] in _ASKED_ALL_THE_TIME,
         },
         exception_handlers={
+            ClientGone: _send_nothing,
             KotobaError: _answer_error,
             RequestValidationError: _answer_invalid,
             HTTPException: _answer_http,
@@ -177,26 +184,20 @@ def create_api() -> FastAPI:
         operations.router,
         transactions.router,
         delete_all.router,
+        queries.fast_router,
         queries.router,
         cypher.router,
-        indexes.hot_router,
         indexes.router,
-        restore.hot_router,
         restore.router,
-        standby.hot_router,
         standby.router,
-        keys.hot_router,
         keys.router,
-        entities.hot_router,
+        entities.fast_router,
         entities.router,
         status.router,
         issues.router,
-        members.hot_router,
         members.router,
         distribution.router,
-        partitions.hot_router,
         partitions.router,
-        backups.hot_router,
         backups.router,
         events.router,
     ):
@@ -250,7 +251,7 @@ class Gateway:
     ) -> None:
         self.api = api
         self.database: Database = api.state.database
-        self.turns = hot_path.turns
+        self.turns: asyncio.Lock = api.state.bodies.turns
         self.access = access
         self._hot = hot_path.by_method_and_path
         self._node = hot_path.node
@@ -370,6 +371,17 @@ def _without_body(send: Send) -> Send:
         await send(message)
 
     return send_headers
+
+
+class _NoResponse(Response):
+    """Sends nothing, because the client has disconnected."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        pass
+
+
+async def _send_nothing(request: Request, exception: Exception) -> Response:
+    return _NoResponse()
 
 
 async def _answer_error(request: Request, exception: Exception) -> Response:

@@ -19,6 +19,7 @@ from cluster_core.common.config import LimitConfig
 from kotoba_server import audit
 from kotoba_server.gateway import access, websockets
 from kotoba_server.gateway.access import ROLES, digest_of
+from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.main import Gateway, create_api, create_app
 from kotoba_server.gateway.origin_checks import OriginChecks
 from tests.app.asgi import Socket, http_scope, send_http
@@ -105,7 +106,7 @@ async def test_a_route_without_a_role_is_refused_also_to_an_admin(database: Fake
     gateway = Gateway(
         gateway.api,
         access.Access(database, gateway.api.routes, audit.AuditLog()),
-        gateway.api.state.hot_path,
+        FastPath(gateway.api.state.handlers, gateway.access, gateway.metrics),
         gateway.api.state.metrics,
         OriginChecks(()),
     )

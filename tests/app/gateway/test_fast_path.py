@@ -12,11 +12,8 @@ from cluster_core.graph.cid import cid_text
 from cluster_core.query.by_key import KeyedQuery
 from cluster_core.scan.plan import Query
 from cluster_core.scan.results import QueryResult
-from kotoba_server.audit import AuditLog
-from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.main import Gateway, create_app
-from kotoba_server.gateway.metrics import Metrics
 from tests.app.asgi import http_scope, send_http
 from tests.app.conftest import SMALL
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
@@ -31,18 +28,21 @@ def body(content: bytes, *, more: bool = False) -> dict[str, Any]:
     return {"type": "http.request", "body": content, "more_body": more}
 
 
-@pytest.mark.parametrize(
-    ("method", "path", "content"),
-    [
-        ("POST", "/v1/operations", CREATE),
-        ("POST", "/v1/operations", b"{"),
-        ("POST", "/v1/operations/batch", b'{"operations": [{"op": "create_node"}]}'),
-        ("POST", "/v1/transactions", b'{"operations": [{"op": "create_node"}]}'),
-        ("POST", "/v1/query", b'{"query": {"kind": "find_nodes"}}'),
-        ("POST", "/v1/query", b'{"query": {"kind": "nothing"}}'),
-        ("GET", NODE, b""),
-    ],
-)
+FAST_REQUESTS = [
+    ("POST", "/v1/operations", CREATE),
+    ("POST", "/v1/operations", b"{"),
+    ("POST", "/v1/operations/batch", b'{"operations": [{"op": "create_node"}]}'),
+    ("POST", "/v1/transactions", b'{"operations": [{"op": "create_node"}]}'),
+    ("POST", "/v1/query", b'{"query": {"kind": "find_nodes"}}'),
+    ("POST", "/v1/query", b'{"query": {"kind": "nothing"}}'),
+    ("POST", "/v1/cypher", b'{"statement": "RETURN 1"}'),
+    ("POST", "/v1/cypher", b'{"statement": 1}'),
+    ("GET", NODE, b""),
+    ("GET", "/v1/nodes/nonsense", b""),
+]
+
+
+@pytest.mark.parametrize(("method", "path", "content"), FAST_REQUESTS)
 async def test_the_router_gives_the_same_answer_behind_a_path_prefix(
     gateway: Gateway, method: str, path: str, content: bytes
 ) -> None:
@@ -50,6 +50,7 @@ async def test_the_router_gives_the_same_answer_behind_a_path_prefix(
     hot = await send_http(gateway, http_scope(method, path, headers=named), body(content))
     prefixed = http_scope(method, "/kotoba" + path, root_path="/kotoba", headers=named)
     assert await send_http(gateway, prefixed, body(content)) == hot
+    assert prefixed["route"].endpoint.__module__.startswith("kotoba_server.gateway.routes.")
     assert hot[0]["status"] in (200, 201, 404, 422)
 
 
@@ -102,20 +103,23 @@ async def test_a_body_that_says_it_is_too_long_is_not_read(
     assert sent[0]["status"] == 413
 
 
-async def test_an_endless_body_is_cut_while_it_is_read(gateway: Gateway) -> None:
+@pytest.mark.parametrize("path", ["/v1/operations", "/v1/keys", "/v1/follow/promote"])
+async def test_an_endless_body_is_cut_while_it_is_read(gateway: Gateway, path: str) -> None:
     pieces = [body(b"x" * 1_000, more=True)] * 5
-    sent = await send_http(gateway, http_scope("POST", "/v1/operations"), *pieces)
+    sent = await send_http(gateway, http_scope("POST", path), *pieces)
     assert sent[0]["status"] == 413
 
 
+@pytest.mark.parametrize("path", ["/v1/operations", "/v1/keys", "/v1/follow/promote"])
 @pytest.mark.parametrize("messages", [[], [body(b'{"op"', more=True)]])
 async def test_a_client_that_leaves_early_is_not_answered(
     gateway: Gateway,
     database: FakeDatabase,
+    path: str,
     messages: list[dict[str, Any]],
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    assert await send_http(gateway, http_scope("POST", "/v1/operations"), *messages) == []
+    assert await send_http(gateway, http_scope("POST", path), *messages) == []
     assert not database.calls
     assert not caplog.records
 
@@ -139,14 +143,14 @@ async def test_the_query_of_a_client_that_leaves_is_cancelled() -> None:
     assert len(ended) == 1
 
 
-async def test_every_hot_route_is_documented(gateway: Gateway, database: FakeDatabase) -> None:
-    access = Access(database, (), AuditLog())
-    hot_path = FastPath(database, access, Metrics(), forward_default=False)
+async def test_every_fast_route_is_documented_and_tested_through_the_router(
+    gateway: Gateway,
+) -> None:
+    fast_path = FastPath(gateway.api.state.handlers, gateway.access, gateway.metrics)
     paths = gateway.api.openapi()["paths"]
-    for method, path in hot_path.by_method_and_path:
+    for method, path in fast_path.by_method_and_path:
         assert method.lower() in paths[path]
-    for route in hot_path.by_route:
-        assert route in paths
+        assert (method, path) in {request[:2] for request in FAST_REQUESTS}
 
 
 async def test_no_answer_allows_another_origin(client: httpx.AsyncClient) -> None:

@@ -10,18 +10,18 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Response
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.errors import NotFound
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from kotoba_server.gateway.fast_path import FastRoute
-from kotoba_server.gateway.paths import BACKUPS_PATH, PIN_PATH
 from kotoba_server.gateway.rendering import as_response, json_answer
 from kotoba_server.gateway.requests import time_of
+from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import backups
 from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.status import Pin
 
-__all__ = ["hot_router", "router"]
+__all__ = ["router"]
 
-hot_router: Final = APIRouter(route_class=FastRoute, tags=["backups"])
-router: Final = APIRouter(tags=["backups"])
+BODY_BYTES_MAX: Final = 4 << 10
+
+router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["backups"])
 
 _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
 _BODY: Final = ("invalid_request", "too_large", "unsupported_media_type")
@@ -30,8 +30,8 @@ _PAGE: Final = "application/zstd"
 _Name = Annotated[str, Path(examples=["audit"])]
 
 
-@hot_router.post(
-    BACKUPS_PATH,
+@router.post(
+    "/v1/backups",
     summary="Make a backup, once or again and again",
     response_model=backups.BackupJob,
     status_code=202,
@@ -40,17 +40,27 @@ _Name = Annotated[str, Path(examples=["audit"])]
 )
 async def back_up(
     request: Annotated[backups.BackupRequest, Body(openapi_examples=backups.BACKUP_EXAMPLES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """The cluster writes it, of one moment, while writes go on; it has all that was acknowledged
     before this request. It is an increment where the last one in this target can be continued.
 
     409 while another one that was asked for is not over; 502, and no job, for a new target that is
     not there.
     """
+    job = await database.back_up(
+        request.target,
+        full=request.full,
+        after=time_of(request.after, "after"),
+        every_s=request.every_s,
+        full_every_s=request.full_every_s,
+        share=request.share,
+    )
+    return as_response(json_answer(msgspec.to_builtins(job), status=202))
 
 
 @router.get(
-    BACKUPS_PATH,
+    "/v1/backups",
     summary="The jobs of backups",
     response_model=backups.BackupJobsAnswer,
     responses=problems("invalid_request", *_UNAVAILABLE),
@@ -63,7 +73,7 @@ async def get_backup_jobs(database: ServedDatabase) -> Response:
 
 
 @router.delete(
-    BACKUPS_PATH + "/{id}",
+    "/v1/backups/{id}",
     summary="Stop a job of backups",
     response_model=backups.BackupJob,
     responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
@@ -89,7 +99,7 @@ async def get_pins(database: ServedDatabase) -> Response:
 
 
 @router.get(
-    PIN_PATH,
+    "/v1/pins/{name}",
     summary="One pin",
     response_model=Pin,
     responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
@@ -103,8 +113,8 @@ async def get_pin(name: _Name, database: ServedDatabase) -> Response:
     return as_response(json_answer(msgspec.to_builtins(found)))
 
 
-@hot_router.put(
-    PIN_PATH,
+@router.put(
+    "/v1/pins/{name}",
     summary="Keep history from a time on",
     response_model=Pin,
     responses=problems(*_BODY, "history_collected", *_UNAVAILABLE),
@@ -112,15 +122,19 @@ async def get_pin(name: _Name, database: ServedDatabase) -> Response:
 async def put_pin(
     name: _Name,
     request: Annotated[backups.PinRequest, Body(openapi_examples=backups.PIN_EXAMPLES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """Or move a pin forward, and renew it. It is answered when every partition obeys it.
 
     A pin ends with its lease, or when it keeps more than the retention and a disk is full.
     """
+    timestamp = time_of(request.timestamp, "timestamp")
+    pin = await database.put_pin(name, timestamp, lease_s=request.lease_s)
+    return as_response(json_answer(msgspec.to_builtins(pin)))
 
 
 @router.delete(
-    PIN_PATH,
+    "/v1/pins/{name}",
     summary="Remove a pin",
     response_model=Pin,
     responses=problems("invalid_request", "not_found", *_UNAVAILABLE),

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Body, Header
+from fastapi import APIRouter, Body, Depends, Header, Request, Response
 
-from kotoba_server.gateway.fast_path import FastRoute
+from kotoba_server.gateway.dependencies import handlers_of
 from kotoba_server.gateway.paths import CYPHER_PATH
+from kotoba_server.gateway.rendering import as_response
+from kotoba_server.gateway.route_classes import RawRoute
 from kotoba_server.gateway.routes.operations import IdempotencyKey
 from kotoba_server.gateway.schemas.cypher import EXAMPLES, CypherAnswer, CypherRequest
 from kotoba_server.gateway.schemas.problems import problems
@@ -15,7 +18,19 @@ from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 
 __all__ = ["router"]
 
-router: Final = APIRouter(route_class=FastRoute, tags=["cypher"])
+router: Final = APIRouter(route_class=RawRoute, tags=["cypher"])
+
+
+@dataclass
+class _CypherInputs:
+    """Inputs of a Cypher statement, for OpenAPI."""
+
+    statement: Annotated[CypherRequest, Body(openapi_examples=EXAMPLES)]
+    idempotency_key: IdempotencyKey = None
+    kotoba_session: Annotated[
+        Omissible[TimestampText],
+        Header(alias="Kotoba-Session", description="A timestamp that the answer must include."),
+    ] = None
 
 
 @router.post(
@@ -43,18 +58,13 @@ router: Final = APIRouter(route_class=FastRoute, tags=["cypher"])
         "read_only",
         "internal",
     ),
+    dependencies=[Depends(_CypherInputs)],
 )
-async def execute_cypher(
-    statement: Annotated[CypherRequest, Body(openapi_examples=EXAMPLES)],
-    idempotency_key: IdempotencyKey = None,
-    kotoba_session: Annotated[
-        Omissible[TimestampText],
-        Header(alias="Kotoba-Session", description="A timestamp that the answer must include."),
-    ] = None,
-) -> None:
+async def execute_cypher(request: Request) -> Response:
     """A statement that reads sees one snapshot; one that writes is one transaction.
 
     A `reader` may send what only reads, a `writer` what writes; indexes and constraints are for an
     `admin`. With `Accept: application/x-ndjson` the answer is a line with the columns, one for each
     row, and one with the rest.
     """
+    return as_response(await handlers_of(request).cypher(request.scope, request.receive))

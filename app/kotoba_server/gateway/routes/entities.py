@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Depends, Query, Request, Response
@@ -12,12 +13,24 @@ from cluster_core.graph.cid import parse_cid
 from cluster_core.scan.plan import Blocks, History, Neighbours
 from cluster_core.scan.results import VersionRow
 from kotoba_server.gateway.conditional import unless_cached
-from kotoba_server.gateway.dependencies import OwnPace, ServedDatabase, Session, given_once
+from kotoba_server.gateway.data_handlers import QUERY_BYTES_MAX
+from kotoba_server.gateway.dependencies import (
+    OwnPace,
+    ServedDatabase,
+    Session,
+    given_once,
+    handlers_of,
+)
 from kotoba_server.gateway.entity_reads import read, read_blocks, read_entity
-from kotoba_server.gateway.fast_path import FastRoute
-from kotoba_server.gateway.paths import BLOCKS_PATH, NODE_PREFIX
+from kotoba_server.gateway.paths import NODE_PREFIX
 from kotoba_server.gateway.problems import HttpResponse
-from kotoba_server.gateway.rendering import as_response, query_answer
+from kotoba_server.gateway.rendering import (
+    archive_answer,
+    as_response,
+    query_answer,
+)
+from kotoba_server.gateway.requests import headers_of, session_of, while_connected
+from kotoba_server.gateway.route_classes import RawRoute, json_route
 from kotoba_server.gateway.schemas.entities import Edge, Node
 from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.queries import EdgesAnswer, HistoryAnswer
@@ -31,10 +44,12 @@ from kotoba_server.gateway.schemas.reads import (
 )
 from kotoba_server.gateway.schemas.values import CidText
 
-__all__ = ["hot_router", "router"]
+__all__ = ["fast_router", "router"]
 
-hot_router: Final = APIRouter(route_class=FastRoute, tags=["reading"])
-router: Final = APIRouter(tags=["reading"], dependencies=[Depends(given_once)])
+fast_router: Final = APIRouter(route_class=RawRoute, tags=["reading"])
+router: Final = APIRouter(
+    route_class=json_route(QUERY_BYTES_MAX), tags=["reading"], dependencies=[Depends(given_once)]
+)
 
 _READ_PROBLEMS: Final = problems(
     "invalid_request",
@@ -64,13 +79,25 @@ _ENTITY: Final[dict[int | str, dict[str, Any]]] = {
 }
 
 
-@hot_router.get(
-    NODE_PREFIX + "{cid}", summary="Read a node", response_model=Node, responses=_ENTITY
+@dataclass
+class _NodeInputs:
+    """Inputs of a node read, for OpenAPI."""
+
+    cid: CidText
+    parameters: Annotated[NodeParameters, Query()]
+    session: Session
+
+
+@fast_router.get(
+    NODE_PREFIX + "{cid}",
+    summary="Read a node",
+    response_model=Node,
+    responses=_ENTITY,
+    dependencies=[Depends(_NodeInputs)],
 )
-async def get_node(
-    cid: CidText, parameters: Annotated[NodeParameters, Query()], session: Session
-) -> None:
+async def get_node(request: Request) -> Response:
     """The node as it is at the time of the read. The CID of a version gives that version."""
+    return as_response(await handlers_of(request).node(request.scope, request.receive))
 
 
 @router.get("/v1/edges/{cid}", summary="Read an edge", response_model=Edge, responses=_ENTITY)
@@ -174,8 +201,8 @@ async def get_block(
     return as_response(unless_cached(HttpResponse(200, headers, block), request.scope))
 
 
-@hot_router.post(
-    BLOCKS_PATH,
+@router.post(
+    "/v1/blocks",
     summary="Read many blocks",
     response_class=Response,
     responses={
@@ -205,8 +232,14 @@ async def get_block(
         },
     },
 )
-async def get_blocks(blocks: BlocksRequest) -> None:
+async def get_blocks(request: Request, blocks: BlocksRequest, database: ServedDatabase) -> Response:
     """The DAG-CBOR blocks of versions, each once, as any IPLD tool can verify them.
 
     What is not there is left out; 404 where that is all of them.
     """
+    session = session_of(headers_of(request.scope))
+    reading = read_blocks(database, await blocks.to_plan(), session, blocks.timeout_ms)
+    found = await while_connected(request.receive, reading)
+    if not found.blocks:
+        raise NotFound("There is none of these blocks")
+    return as_response(archive_answer(found.blocks, truncated=found.truncated))

@@ -8,24 +8,31 @@ from urllib.parse import unquote_to_bytes
 from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
 
 from cluster_core.errors import NotFound
-from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.fast_path import FastRoute
-from kotoba_server.gateway.paths import INDEXES_PATH
-from kotoba_server.gateway.rendering import as_response, index_json, json_answer
+from kotoba_server.gateway.dependencies import (
+    ServedDatabase,
+    no_parameters,
+)
+from kotoba_server.gateway.rendering import (
+    as_response,
+    index_json,
+    json_answer,
+)
+from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import indexes as schemas
 from kotoba_server.gateway.schemas.indexes import DropParameters, Index, IndexesAnswer, IndexRequest
 from kotoba_server.gateway.schemas.problems import problems
 
-__all__ = ["hot_router", "router"]
+__all__ = ["router"]
 
-hot_router: Final = APIRouter(route_class=FastRoute, tags=["indexes"])
-router: Final = APIRouter(tags=["indexes"])
+BODY_BYTES_MAX: Final = 16 << 10
+
+router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["indexes"])
 
 _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
 
 
-@hot_router.post(
-    INDEXES_PATH,
+@router.post(
+    "/v1/indexes",
     summary="Declare an index",
     response_model=Index,
     status_code=201,
@@ -44,17 +51,22 @@ _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "int
 )
 async def declare_index(
     index: Annotated[IndexRequest, Body(openapi_examples=schemas.EXAMPLES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """On one property of the nodes and edges with one label.
 
     It is built while writes go on; `GET /v1/indexes` says how far it is. From then on queries take
     it for `eq`, `in`, ranges and `starts_with`, and for `order_by` with a `limit`: ask
     `POST /v1/query/explain`. Where the property is missing it counts as null.
     """
+    declared, is_new = await database.declare_index(
+        index.label, *index.names(), unique=index.unique
+    )
+    return as_response(json_answer(index_json(declared), status=201 if is_new else 200))
 
 
 @router.get(
-    INDEXES_PATH,
+    "/v1/indexes",
     summary="The declared indexes",
     response_model=IndexesAnswer,
     responses=problems("invalid_request", *_UNAVAILABLE),
@@ -66,7 +78,7 @@ async def get_indexes(database: ServedDatabase) -> Response:
 
 
 @router.delete(
-    INDEXES_PATH + "/{label:text}/{property:text}",
+    "/v1/indexes/{label:text}/{property:text}",
     summary="Drop an index",
     response_model=Index,
     responses=problems("invalid_request", "not_found", "storage_full", "read_only", *_UNAVAILABLE),

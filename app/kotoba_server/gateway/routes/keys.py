@@ -6,23 +6,32 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Body, Depends, Path, Response
 
-from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.fast_path import FastRoute
-from kotoba_server.gateway.paths import KEYS_PATH
-from kotoba_server.gateway.rendering import as_response, json_answer, key_json
+from cluster_core.common.hlc import parse_timestamp
+from kotoba_server.gateway.access import digest_of, new_key
+from kotoba_server.gateway.dependencies import (
+    ServedDatabase,
+    no_parameters,
+)
+from kotoba_server.gateway.rendering import (
+    as_response,
+    json_answer,
+    key_json,
+)
+from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import keys as schemas
 from kotoba_server.gateway.schemas.problems import problems
 
-__all__ = ["hot_router", "router"]
+__all__ = ["router"]
 
-hot_router: Final = APIRouter(route_class=FastRoute, tags=["keys"])
-router: Final = APIRouter(tags=["keys"])
+BODY_BYTES_MAX: Final = 1 << 10
+
+router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["keys"])
 
 _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
 
 
-@hot_router.post(
-    KEYS_PATH,
+@router.post(
+    "/v1/keys",
     summary="Make an API key",
     response_model=schemas.CreatedKey,
     status_code=201,
@@ -33,16 +42,26 @@ _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "int
 )
 async def create_key(
     request: Annotated[schemas.KeyRequest, Body(openapi_examples=schemas.EXAMPLES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """`reader`: reads, queries and events; `writer`: writes as well; `admin`: everything.
 
     The first key of a cluster must be an `admin`'s and not expire: from then on everybody needs
     one.
     """
+    expires = request.expires_at
+    secret = new_key()
+    key = await database.create_key(
+        request.name,
+        request.role,
+        digest_of(secret),
+        expires_at=None if expires is None else parse_timestamp(expires, where="expires_at"),
+    )
+    return as_response(json_answer({**key_json(key), "key": secret}, status=201))
 
 
 @router.get(
-    KEYS_PATH,
+    "/v1/keys",
     summary="The API keys",
     response_model=schemas.KeysAnswer,
     responses=problems("invalid_request", *_UNAVAILABLE),
@@ -55,7 +74,7 @@ async def get_keys(database: ServedDatabase) -> Response:
 
 
 @router.delete(
-    KEYS_PATH + "/{id}",
+    "/v1/keys/{id}",
     summary="Revoke an API key",
     response_model=schemas.Key,
     responses=problems("invalid_request", "not_found", "storage_full", *_UNAVAILABLE),

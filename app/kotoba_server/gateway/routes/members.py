@@ -8,16 +8,17 @@ import msgspec
 from fastapi import APIRouter, Body, Depends, Path, Query, Response
 
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from kotoba_server.gateway.fast_path import FastRoute
-from kotoba_server.gateway.paths import MEMBER_PATH, REBALANCE_PATH
+from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import members as schemas
 from kotoba_server.gateway.schemas.problems import problems
 
-__all__ = ["hot_router", "router"]
+__all__ = ["router"]
 
-hot_router: Final = APIRouter(route_class=FastRoute, tags=["cluster"])
-router: Final = APIRouter(tags=["cluster"])
+BODY_BYTES_MAX: Final = 1 << 10
+
+router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["cluster"])
 
 _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "internal")
 _BODY: Final = ("too_large", "unsupported_media_type", "storage_full")
@@ -41,7 +42,7 @@ async def get_members(
 
 
 @router.delete(
-    MEMBER_PATH,
+    "/v1/members/{node_id}",
     summary="Let a member go",
     response_model=schemas.ListedMember,
     status_code=202,
@@ -63,8 +64,8 @@ async def remove_member(
     return as_response(json_answer(msgspec.to_builtins(member), status=202))
 
 
-@hot_router.patch(
-    MEMBER_PATH,
+@router.patch(
+    "/v1/members/{node_id}",
     summary="Keep or change a member",
     response_model=schemas.ListedMember,
     responses=problems("invalid_request", "not_found", "already_exists", *_BODY, *_UNAVAILABLE),
@@ -72,12 +73,26 @@ async def remove_member(
 async def change_member(
     node_id: _Name,
     change: Annotated[schemas.MemberChange, Body(openapi_examples=schemas.CHANGES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """`state` takes a removal back until it is done. Replicas and leaders follow the others."""
+    if change.state is None:
+        member = await database.change_member(
+            node_id,
+            zone=change.zone,
+            role=change.role,
+            virtual_nodes=change.virtual_nodes,
+            given_up=change.given_up,
+        )
+    elif change == schemas.MemberChange(state=change.state):
+        member = await database.keep_member(node_id)
+    else:
+        raise invalid("state", "goes without the others: what it takes back is one decision")
+    return as_response(json_answer(msgspec.to_builtins(member)))
 
 
 @router.get(
-    REBALANCE_PATH,
+    "/v1/rebalance",
     summary="What moves",
     response_model=schemas.Rebalancing,
     responses=problems("invalid_request", *_UNAVAILABLE),
@@ -88,11 +103,17 @@ async def get_rebalancing(database: ServedDatabase) -> Response:
     return as_response(json_answer(msgspec.to_builtins(await database.rebalancing())))
 
 
-@hot_router.post(
-    REBALANCE_PATH,
+@router.post(
+    "/v1/rebalance",
     summary="Pause the moving, or say where leaders stand",
     response_model=schemas.Rebalancing,
     responses=problems("invalid_request", *_BODY, *_UNAVAILABLE),
 )
-async def change_rebalancing(change: Annotated[schemas.RebalancingChange, Body()]) -> None:
+async def change_rebalancing(
+    change: Annotated[schemas.RebalancingChange, Body()], database: ServedDatabase
+) -> Response:
     """Replicas move by themselves where they belong, a few at a time."""
+    status = await database.change_rebalancing(
+        paused=change.paused, leader_zones=change.leader_zones
+    )
+    return as_response(json_answer(msgspec.to_builtins(status)))

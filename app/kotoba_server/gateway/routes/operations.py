@@ -3,12 +3,15 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
-from fastapi import APIRouter, Body, Header, Query
+from fastapi import APIRouter, Body, Depends, Header, Query, Request, Response
 
-from kotoba_server.gateway.fast_path import FastRoute
+from kotoba_server.gateway.dependencies import handlers_of
 from kotoba_server.gateway.paths import BATCH_PATH, OPERATIONS_PATH
+from kotoba_server.gateway.rendering import as_response
+from kotoba_server.gateway.route_classes import RawRoute
 from kotoba_server.gateway.schemas import operations
 from kotoba_server.gateway.schemas.operations import (
     BatchAnswer,
@@ -23,7 +26,7 @@ from kotoba_server.gateway.schemas.values import CID_PATTERN, Omissible, Timesta
 
 __all__ = ["router"]
 
-router: Final = APIRouter(route_class=FastRoute, tags=["writing"])
+router: Final = APIRouter(route_class=RawRoute, tags=["writing"])
 
 IdempotencyKey = Annotated[
     Omissible[str],
@@ -85,6 +88,17 @@ _NDJSON: Final[dict[str, Any]] = {
 }
 
 
+@dataclass
+class _OperationInputs:
+    """Inputs of a single operation, for OpenAPI."""
+
+    operation: Annotated[Operation, Body(openapi_examples=operations.EXAMPLES)]
+    parameters: Annotated[WriteParameters, Query()]
+    idempotency_key: IdempotencyKey = None
+    if_match: IfMatch = None
+    kotoba_session: SeenSession = None
+
+
 @router.post(
     OPERATIONS_PATH,
     summary="Execute one operation",
@@ -113,20 +127,26 @@ _NDJSON: Final[dict[str, Any]] = {
         200: {"headers": _HEADERS},
         307: _REDIRECT,
     },
+    dependencies=[Depends(_OperationInputs)],
 )
-async def execute_operation(
-    operation: Annotated[Operation, Body(openapi_examples=operations.EXAMPLES)],
-    parameters: Annotated[WriteParameters, Query()],
-    idempotency_key: IdempotencyKey = None,
-    if_match: IfMatch = None,
-    kotoba_session: SeenSession = None,
-) -> None:
+async def execute_operation(request: Request) -> Response:
     """Create, change or delete one node or edge.
 
     Any node takes it. Where another one leads the entity's partition, the answer is a redirect to
     it, or with `forward=true` the operation is passed on. 307 and 503 mean: certainly not executed.
     504 means that nobody knows: ask again with the same `Idempotency-Key`.
     """
+    return as_response(await handlers_of(request).operation(request.scope, request.receive))
+
+
+@dataclass
+class _BatchInputs:
+    """Inputs of a batch, for OpenAPI."""
+
+    batch: BatchRequest
+    parameters: Annotated[BatchParameters, Query()]
+    idempotency_key: IdempotencyKey = None
+    kotoba_session: SeenSession = None
 
 
 @router.post(
@@ -145,15 +165,12 @@ async def execute_operation(
         "timeout",
         "internal",
     ),
+    dependencies=[Depends(_BatchInputs)],
 )
-async def execute_batch(
-    batch: BatchRequest,
-    parameters: Annotated[BatchParameters, Query()],
-    idempotency_key: IdempotencyKey = None,
-    kotoba_session: SeenSession = None,
-) -> None:
+async def execute_batch(request: Request) -> Response:
     """Each operation succeeds or fails alone, a malformed one too.
 
     An operation may carry a `ref`, and later ones may say `"$ref"` where a CID is meant; who names
     a failed one fails with `dependency_failed`. As NDJSON, one operation a line.
     """
+    return as_response(await handlers_of(request).batch(request.scope, request.receive))

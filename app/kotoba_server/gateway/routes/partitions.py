@@ -10,17 +10,18 @@ from pydantic import BaseModel, ConfigDict
 
 from cluster_core.graph.cid import parse_cid
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from kotoba_server.gateway.fast_path import FastRoute
-from kotoba_server.gateway.paths import LEADER_PATH
+from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.values import CidText
 
-__all__ = ["hot_router", "router"]
+__all__ = ["router"]
 
-hot_router: Final = APIRouter(route_class=FastRoute, tags=["cluster"])
-router: Final = APIRouter(tags=["cluster"])
+BODY_BYTES_MAX: Final = 1 << 10
+
+router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["cluster"])
 
 _PROBLEMS: Final = problems("invalid_request", "not_found", "unavailable", "internal")
 
@@ -78,8 +79,8 @@ async def get_partition(
     return as_response(json_answer(msgspec.to_builtins(status)))
 
 
-@hot_router.post(
-    LEADER_PATH,
+@router.post(
+    "/v1/partitions/{partition}/leader",
     summary="Choose a leader",
     response_model=schemas.Partition,
     response_description="It leads.",
@@ -97,8 +98,13 @@ async def get_partition(
     ),
 )
 async def transfer_leadership(
-    partition: Annotated[str, Path(pattern="^[0-9]{1,4}$", examples=["17"])],
+    partition: Annotated[str, Path(json_schema_extra={"pattern": "^[0-9]{1,4}$"}, examples=["17"])],
     request: Annotated[schemas.LeaderRequest, Body()],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """Let a cluster node that has a vote in the partition lead it, and be the first that shall lead
     it from now on. Nothing that is being written is lost by it."""
+    if not schemas.PARTITION_NUMBER.fullmatch(partition):
+        raise invalid("path.partition", "is not the number of a partition")
+    status = await database.transfer_leadership(int(partition), request.node_id)
+    return as_response(json_answer(msgspec.to_builtins(status)))

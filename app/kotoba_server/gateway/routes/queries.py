@@ -2,23 +2,42 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Body, Header
+from fastapi import APIRouter, Body, Depends, Header, Request, Response
 
-from kotoba_server.gateway.fast_path import FastRoute
-from kotoba_server.gateway.paths import EXPLAIN_PATH, QUERY_PATH
+from kotoba_server.gateway.data_handlers import QUERY_BYTES_MAX, times_of
+from kotoba_server.gateway.dependencies import ServedDatabase, handlers_of
+from kotoba_server.gateway.paths import QUERY_PATH
+from kotoba_server.gateway.rendering import as_response, plan_answer
+from kotoba_server.gateway.requests import (
+    headers_of,
+)
+from kotoba_server.gateway.route_classes import RawRoute, json_route
 from kotoba_server.gateway.schemas import queries
 from kotoba_server.gateway.schemas.problems import problems
 from kotoba_server.gateway.schemas.queries import PlanAnswer, QueryAnswer, QueryRequest
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
 
-__all__ = ["router"]
+__all__ = ["fast_router", "router"]
 
-router: Final = APIRouter(route_class=FastRoute, tags=["reading"])
+fast_router: Final = APIRouter(route_class=RawRoute, tags=["reading"])
+router: Final = APIRouter(route_class=json_route(QUERY_BYTES_MAX), tags=["reading"])
 
 
-@router.post(
+@dataclass
+class _QueryInputs:
+    """Inputs of a query, for OpenAPI."""
+
+    query: Annotated[QueryRequest, Body(openapi_examples=queries.EXAMPLES)]
+    kotoba_session: Annotated[
+        Omissible[TimestampText],
+        Header(alias="Kotoba-Session", description="A timestamp that the answer must include."),
+    ] = None
+
+
+@fast_router.post(
     QUERY_PATH,
     summary="Ask the graph",
     response_model=QueryAnswer,
@@ -37,22 +56,18 @@ router: Final = APIRouter(route_class=FastRoute, tags=["reading"])
         "timeout",
         "internal",
     ),
+    dependencies=[Depends(_QueryInputs)],
 )
-async def execute_query(
-    query: Annotated[QueryRequest, Body(openapi_examples=queries.EXAMPLES)],
-    kotoba_session: Annotated[
-        Omissible[TimestampText],
-        Header(alias="Kotoba-Session", description="A timestamp that the answer must include."),
-    ] = None,
-) -> None:
+async def execute_query(request: Request) -> Response:
     """All partitions are read in one snapshot; `timestamp` says which.
 
     Every query is bounded. An answer that a bound has cut says `truncated`, and `bound` names it.
     """
+    return as_response(await handlers_of(request).query(request.scope, request.receive))
 
 
 @router.post(
-    EXPLAIN_PATH,
+    "/v1/query/explain",
     summary="Explain a query",
     response_model=PlanAnswer,
     response_description="The plan; nothing is read.",
@@ -61,11 +76,16 @@ async def execute_query(
     ),
 )
 async def explain_query(
+    request: Request,
     query: Annotated[QueryRequest, Body(openapi_examples=queries.EXAMPLES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """Which index the query would use, as this node knows the indexes now, or `as_of` a past time.
 
     A property index is taken where the condition bounds its property: single values before closed
     ranges and `starts_with`, these before half-open ranges; else where it has the order of
     `order_by`; else the index of the first label, so name the rarest first.
     """
+    times = times_of(query, headers_of(request.scope), database.config.limits)
+    plan = await database.explain_query(await query.to_plan(), as_of=times.as_of)
+    return as_response(plan_answer(plan))

@@ -5,21 +5,28 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 import msgspec
-from fastapi import APIRouter, Body, Depends, Path, Response
+from fastapi import APIRouter, Body, Depends, Path, Request, Response
 
+from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.status import RestoreStatus
 from cluster_core.jobs.ingest.restores import INITIAL_PATTERN
-from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.fast_path import FastRoute
-from kotoba_server.gateway.paths import INSIST_PATH, LOAD_FINISH_PATH, LOAD_PAGES_PATH, RESTORE_PATH
+from kotoba_server.gateway.dependencies import ServedBodies, ServedDatabase, no_parameters
 from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.requests import (
+    headers_of,
+    media_type_of,
+    parameters_of,
+)
+from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import restore as schemas
 from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.reads import NoParameters
 
-__all__ = ["hot_router", "router"]
+__all__ = ["router"]
 
-hot_router: Final = APIRouter(route_class=FastRoute, tags=["restore"])
-router: Final = APIRouter(tags=["restore"], dependencies=[Depends(no_parameters)])
+BODY_BYTES_MAX: Final = 4 << 10
+
+router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["restore"])
 
 _ALWAYS: Final = (
     "invalid_request",
@@ -35,14 +42,23 @@ _BODY: Final = ("too_large", "unsupported_media_type", "storage_full")
 _Initial = Annotated[
     str, Path(pattern=INITIAL_PATTERN, description="What you call this load.", examples=["first"])
 ]
+_StartedLoad = Annotated[
+    str,
+    Path(
+        json_schema_extra={"pattern": INITIAL_PATTERN},
+        description="What you call this load.",
+        examples=["first"],
+    ),
+]
+"""The database compares this name with that of the running load, so it is not validated here."""
 
 
 def _answer(status: RestoreStatus, code: int = 202) -> Response:
     return as_response(json_answer(msgspec.to_builtins(status), status=code))
 
 
-@hot_router.post(
-    RESTORE_PATH,
+@router.post(
+    "/v1/restore",
     summary="Restore a backup",
     response_model=schemas.Restore,
     status_code=202,
@@ -50,18 +66,28 @@ def _answer(status: RestoreStatus, code: int = 202) -> Response:
 )
 async def restore(
     request: Annotated[schemas.RestoreRequest, Body(openapi_examples=schemas.EXAMPLES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """Into a cluster without data, of as many partitions as the backup has, or a multiple.
 
     Until it is `done`, reads and writes get 503. It goes on whichever nodes fail.
     """
+    status = await database.restore(
+        request.target,
+        cluster=request.cluster,
+        as_of=None if request.as_of is None else parse_timestamp(request.as_of, where="as_of"),
+        with_keys=request.with_keys,
+        forget_keys=request.forget_keys,
+    )
+    return _answer(status)
 
 
 @router.get(
-    RESTORE_PATH,
+    "/v1/restore",
     summary="How far the restore is",
     response_model=schemas.Restore,
     responses=problems(*_ALWAYS),
+    dependencies=[Depends(no_parameters)],
 )
 async def get_restore(database: ServedDatabase) -> Response:
     """404 where there never was one."""
@@ -69,19 +95,20 @@ async def get_restore(database: ServedDatabase) -> Response:
 
 
 @router.delete(
-    RESTORE_PATH,
+    "/v1/restore",
     summary="Give the restore up",
     response_model=schemas.Restore,
     status_code=202,
     responses=problems(*_ALWAYS),
+    dependencies=[Depends(no_parameters)],
 )
 async def give_up_restore(database: ServedDatabase) -> Response:
     """What it has brought goes, and the cluster opens without data."""
     return _answer(await database.give_up_restore())
 
 
-@hot_router.post(
-    INSIST_PATH,
+@router.post(
+    "/v1/restore/insist",
     summary="Let the restore go on all the same",
     response_model=schemas.Restore,
     status_code=202,
@@ -89,9 +116,11 @@ async def give_up_restore(database: ServedDatabase) -> Response:
 )
 async def insist_on_restore(
     request: Annotated[schemas.Insistence, Body(openapi_examples=schemas.INSISTENCE_EXAMPLES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """One obstacle at a time: when it is `damaged`, such pages are passed over; when it `differs`,
     it opens with what it has; when it is `waiting`, Idempotency-Keys are forgotten."""
+    return _answer(await database.insist_on_restore(request.state))
 
 
 @router.put(
@@ -100,14 +129,15 @@ async def insist_on_restore(
     response_model=schemas.Restore,
     status_code=202,
     responses=problems("already_exists", *_ALWAYS),
+    dependencies=[Depends(no_parameters)],
 )
 async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
     """As `kotoba import --bulk` does. It is watched and given up like any restore."""
     return _answer(await database.begin_load(initial))
 
 
-@hot_router.put(
-    LOAD_PAGES_PATH,
+@router.put(
+    "/v1/loads/{initial}/pages",
     summary="Send a page of a first load",
     response_model=schemas.LoadedPage,
     responses=problems("conflict", *_BODY, *_ALWAYS),
@@ -120,20 +150,30 @@ async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
         }
     },
 )
-async def load_page(initial: _Initial) -> None:
+async def load_page(
+    initial: _StartedLoad, request: Request, bodies: ServedBodies, database: ServedDatabase
+) -> Response:
     """A page as backups have them, of first versions that are written at the load's `as_of`. Pages
     may come in any order, to any node, and again."""
+    headers = headers_of(request.scope)
+    media_type_of(headers, (schemas.PAGE_TYPE,))
+    parameters_of(request.scope["query_string"], NoParameters)
+    segment = await bodies.read(request.scope, request.receive, headers)
+    await bodies.turn(segment)
+    return as_response(json_answer({"rows": await database.load_page(initial, segment)}))
 
 
-@hot_router.post(
-    LOAD_FINISH_PATH,
+@router.post(
+    "/v1/loads/{initial}/finish",
     summary="End a first load",
     response_model=schemas.Restore,
     status_code=202,
     responses=problems(*_BODY, *_ALWAYS),
 )
 async def finish_load(
-    initial: _Initial,
+    initial: _StartedLoad,
     end: Annotated[schemas.LoadEnd, Body(openapi_examples=schemas.END_EXAMPLES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """The cluster indexes and checks what it has got, and opens when that has this sum."""
+    return _answer(await database.finish_load(initial, int(end.sum, 16)))

@@ -5,21 +5,24 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 import msgspec
-from fastapi import APIRouter, Body, Depends, Response
+from fastapi import APIRouter, Body, Depends, Request, Response
 
 from cluster_core.common.status import FollowStatus
-from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.fast_path import FastRoute
-from kotoba_server.gateway.paths import FOLLOW_PATH, PROMOTE_PATH, STOP_PATH, SWITCH_PATH
+from kotoba_server.gateway.dependencies import ServedBodies, ServedDatabase, no_parameters
+from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.requests import headers_of, media_type_of, parameters_of
+from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import standby
 from kotoba_server.gateway.schemas.problems import problems
+from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.peers.standby_client import FOLLOWERS_PATH, QUESTION_TYPE
 
-__all__ = ["hot_router", "router"]
+__all__ = ["router"]
 
-hot_router: Final = APIRouter(route_class=FastRoute, tags=["follow"])
-router: Final = APIRouter(tags=["follow"], dependencies=[Depends(no_parameters)])
+BODY_BYTES_MAX: Final = 1 << 10
+
+router: Final = APIRouter(route_class=json_route(BODY_BYTES_MAX), tags=["follow"])
 
 _ALWAYS: Final = (
     "invalid_request",
@@ -33,12 +36,18 @@ _BODY: Final = ("too_large", "unsupported_media_type")
 _BYTES: Final = {"content": {QUESTION_TYPE: {"schema": {"type": "string", "format": "binary"}}}}
 
 
+async def _ignored_body(request: Request, bodies: ServedBodies) -> None:
+    """Read and discard the body, so that only a complete request takes effect."""
+    parameters_of(request.scope["query_string"], NoParameters)
+    await bodies.read(request.scope, request.receive, headers_of(request.scope), BODY_BYTES_MAX)
+
+
 def _answer(status: FollowStatus, code: int = 202) -> Response:
     return as_response(json_answer(msgspec.to_builtins(status), status=code))
 
 
-@hot_router.post(
-    FOLLOW_PATH,
+@router.post(
+    "/v1/follow",
     summary="Follow another cluster",
     response_model=standby.Follow,
     status_code=202,
@@ -46,67 +55,77 @@ def _answer(status: FollowStatus, code: int = 202) -> Response:
 )
 async def follow(
     request: Annotated[standby.FollowRequest, Body(openapi_examples=standby.EXAMPLES)],
-) -> None:
+    database: ServedDatabase,
+) -> Response:
     """This cluster, which has no data and as many partitions, copies it and then takes its changes.
 
     It serves reads once the copy is complete, and no writes. The API keys of the source count here
     too from now on.
     """
+    return _answer(await database.follow(request.source))
 
 
 @router.get(
-    FOLLOW_PATH,
+    "/v1/follow",
     summary="How far the following is",
     response_model=standby.Follow,
     responses=problems("not_found", *_ALWAYS),
+    dependencies=[Depends(no_parameters)],
 )
 async def get_follow(database: ServedDatabase) -> Response:
     """404 where there never was another cluster."""
     return _answer(await database.following(), 200)
 
 
-@hot_router.post(
-    SWITCH_PATH,
+@router.post(
+    "/v1/follow/switch",
     summary="Change places with the source",
     response_model=standby.Follow,
     status_code=202,
     responses=problems("too_large", *_ALWAYS),
+    dependencies=[Depends(_ignored_body)],
 )
-async def switch() -> None:
+async def switch(database: ServedDatabase) -> Response:
     """Nothing is lost: the source stops writing, this cluster takes the rest and opens, and the old
     source follows it."""
+    return _answer(await database.switch())
 
 
-@hot_router.post(
-    PROMOTE_PATH,
+@router.post(
+    "/v1/follow/promote",
     summary="Open without the source",
     response_model=standby.Follow,
     status_code=202,
     responses=problems("too_large", *_ALWAYS),
+    dependencies=[Depends(_ignored_body)],
 )
-async def promote() -> None:
+async def promote(database: ServedDatabase) -> Response:
     """What the source wrote after `applied` is not here. It is fenced as soon as it is reached,
     unless the following was stopped before."""
+    return _answer(await database.promote())
 
 
-@hot_router.post(
-    STOP_PATH,
+@router.post(
+    "/v1/follow/stop",
     summary="Stop following",
     response_model=standby.Follow,
     status_code=202,
     responses=problems("too_large", *_ALWAYS),
+    dependencies=[Depends(_ignored_body)],
 )
-async def stop_following() -> None:
+async def stop_following(database: ServedDatabase) -> Response:
     """A follower stays read-only with what it has. At a source it takes back a switch that has not
     been handed over."""
+    return _answer(await database.stop_following())
 
 
 @router.delete(
-    FOLLOW_PATH,
+    "/v1/follow",
     summary="Stop following, and empty this cluster",
     response_model=standby.Follow,
     status_code=202,
     responses=problems(*_ALWAYS),
+    dependencies=[Depends(no_parameters)],
 )
 async def empty_follower(database: ServedDatabase) -> Response:
     """Only a follower, or a cluster that a promotion has fenced. It opens without data, and may
@@ -114,12 +133,20 @@ async def empty_follower(database: ServedDatabase) -> Response:
     return _answer(await database.stop_following(empty=True))
 
 
-@hot_router.post(
+@router.post(
     FOLLOWERS_PATH,
     summary="What a cluster asks that follows this one",
     response_class=Response,
     responses={200: _BYTES, **problems("not_found", "history_collected", *_BODY, *_ALWAYS)},
     openapi_extra={"requestBody": {"required": True, **_BYTES}},
 )
-async def answer_follower() -> None:
+async def answer_follower(
+    request: Request, bodies: ServedBodies, database: ServedDatabase
+) -> Response:
     """Between clusters, and for nobody else: pages, and the steps of a switch."""
+    headers, media_type = headers_of(request.scope), QUESTION_TYPE.encode()
+    parameters_of(request.scope["query_string"], NoParameters)
+    message = await bodies.read(request.scope, request.receive, headers, BODY_BYTES_MAX)
+    media_type_of(headers, (media_type,))
+    reply = await database.answer_follower(message)
+    return as_response(HttpResponse(200, [(b"content-type", media_type)], reply))

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Body, Query
+from fastapi import APIRouter, Body, Depends, Query, Request, Response
 
-from kotoba_server.gateway.fast_path import FastRoute
+from kotoba_server.gateway.dependencies import handlers_of
 from kotoba_server.gateway.paths import TRANSACTIONS_PATH
+from kotoba_server.gateway.rendering import as_response
+from kotoba_server.gateway.route_classes import RawRoute
 from kotoba_server.gateway.routes.operations import IdempotencyKey, SeenSession
 from kotoba_server.gateway.schemas import operations
 from kotoba_server.gateway.schemas.operations import (
@@ -19,7 +22,19 @@ from kotoba_server.gateway.schemas.problems import problems
 
 __all__ = ["router"]
 
-router: Final = APIRouter(route_class=FastRoute, tags=["writing"])
+router: Final = APIRouter(route_class=RawRoute, tags=["writing"])
+
+
+@dataclass
+class _TransactionInputs:
+    """Inputs of a transaction, for OpenAPI."""
+
+    transaction: Annotated[
+        TransactionRequest, Body(openapi_examples=operations.TRANSACTION_EXAMPLES)
+    ]
+    parameters: Annotated[TransactionParameters, Query()]
+    idempotency_key: IdempotencyKey = None
+    kotoba_session: SeenSession = None
 
 
 @router.post(
@@ -44,15 +59,9 @@ router: Final = APIRouter(route_class=FastRoute, tags=["writing"])
         "read_only",
         "internal",
     ),
+    dependencies=[Depends(_TransactionInputs)],
 )
-async def execute_transaction(
-    transaction: Annotated[
-        TransactionRequest, Body(openapi_examples=operations.TRANSACTION_EXAMPLES)
-    ],
-    parameters: Annotated[TransactionParameters, Query()],
-    idempotency_key: IdempotencyKey = None,
-    kotoba_session: SeenSession = None,
-) -> None:
+async def execute_transaction(request: Request) -> Response:
     """Over any partitions, at any node, without redirects.
 
     Each operation sees what those before it do, and may say `"$ref"` where the CID of an earlier
@@ -61,3 +70,4 @@ async def execute_transaction(
     is compared with the one before it. An `update_node` that changes nothing but has `if_version`
     makes the whole depend on an entity that it only reads.
     """
+    return as_response(await handlers_of(request).transaction(request.scope, request.receive))

@@ -1,0 +1,311 @@
+"""Request handlers of the data routes: writes, queries, Cypher and node reads.
+
+Each handler takes a raw ASGI request and does its own validation: media type, body limit,
+parameters and headers. The fast path and the FastAPI endpoint of a route call the same handler.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+from starlette.types import Receive, Scope
+
+from cluster_core.common.config import LimitConfig
+from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.types import Timestamp
+from cluster_core.graph.cid import parse_cid
+from cluster_core.graph.entities import Vertex
+from cluster_core.graph.keyed_operations import FindingOperation, MergeEdge, MergeNode
+from cluster_core.graph.operations import CreateEdge, CreateNode, Operation
+from kotoba_server.gateway.access import Access, identity_of
+from kotoba_server.gateway.batch import (
+    Batch,
+    keys_of,
+    read_json_batch,
+    read_ndjson_batch,
+    refuse_repeated_keys,
+)
+from kotoba_server.gateway.bodies import JSON_ONLY, Bodies, model_of, pause_after
+from kotoba_server.gateway.conditional import unless_cached
+from kotoba_server.gateway.cypher_results import cypher_answer
+from kotoba_server.gateway.entity_reads import (
+    names_strong,
+    of_the_present,
+    read_entity,
+    require_present,
+    timeout_of,
+)
+from kotoba_server.gateway.ports import Database
+from kotoba_server.gateway.problems import (
+    HttpResponse,
+    invalid,
+)
+from kotoba_server.gateway.rendering import (
+    batch_answer,
+    operation_answer,
+    query_answer,
+    transaction_answer,
+)
+from kotoba_server.gateway.requests import (
+    JSON,
+    NDJSON,
+    Headers,
+    headers_of,
+    idempotency_key_of,
+    if_match_of,
+    media_type_of,
+    parameters_of,
+    session_of,
+    while_connected,
+)
+from kotoba_server.gateway.schemas.cypher import CYPHER_REQUEST, CypherRequest
+from kotoba_server.gateway.schemas.operations import (
+    OPERATION,
+    BatchParameters,
+    TransactionParameters,
+    WriteParameters,
+    read_operation,
+)
+from kotoba_server.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
+from kotoba_server.gateway.schemas.reads import NodeParameters
+from kotoba_server.gateway.time_slice import TimeSlice
+from kotoba_server.gateway.transactions import read_transaction
+
+__all__ = ["QUERY_BYTES_MAX", "DataHandlers", "times_of"]
+
+_JSON_OR_LINES: Final = frozenset({JSON, NDJSON})
+_WRITE_DEFAULTS: Final = WriteParameters()
+_BATCH_DEFAULTS: Final = BatchParameters()
+_TRANSACTION_DEFAULTS: Final = TransactionParameters()
+_READ_DEFAULTS: Final = NodeParameters()
+
+QUERY_BYTES_MAX: Final = 2 << 20
+"""10,000 CIDs take 0.6 MB. (An entity takes at most six times its size: JSON may escape a byte.)"""
+CYPHER_BYTES_MAX: Final = 8 << 20
+"""Parameters may be the properties of an entity of the largest size, with every byte escaped."""
+REMEMBERED_BYTES_MAX: Final = 100
+
+
+class DataHandlers:
+    """One method for each data route. A method returns the response or raises a KotobaError."""
+
+    def __init__(
+        self, database: Database, access: Access, bodies: Bodies, *, forward_default: bool
+    ) -> None:
+        self._database = database
+        self._access = access
+        self._bodies = bodies
+        self._limits = database.config.limits
+        self._operation_bytes_max = 6 * self._limits.entity_bytes_max + (64 << 10)
+        self._forward_default = forward_default
+
+    async def operation(self, scope: Scope, receive: Receive) -> HttpResponse:
+        headers = headers_of(scope)
+        media_type_of(headers, JSON_ONLY)
+        parameters = _write_parameters(scope["query_string"])
+        body = await self._bodies.read(scope, receive, headers, self._operation_bytes_max)
+        await self._bodies.turn(body)
+        operation = _read_operation(body, self._limits.entity_items_max)
+        await pause_after(body)
+        if b"if-match" in headers:
+            operation = _with_version(operation, headers)
+        idempotency_key = idempotency_key_of(headers)
+        session = session_of(headers) or 0
+        forward = parameters.forward
+        if forward is None:
+            # Clients drop Authorization when they follow a redirect elsewhere, and a browser, which
+            # says its Origin, may not follow it at all.
+            forward = self._forward_default or bool(identity_of(scope).id) or b"origin" in headers
+        result = await self._database.execute_operation(
+            operation,
+            consistency=parameters.consistency,
+            idempotency_key=idempotency_key,
+            principal=self._access.principal(scope, idempotency_key),
+            nonce=_nonce_of(parameters, operation),
+            forward=forward,
+            timeout_ms=timeout_of(parameters.timeout_ms, self._limits),
+        )
+        return operation_answer(result, session, eventual=parameters.consistency == "eventual")
+
+    async def batch(self, scope: Scope, receive: Receive) -> HttpResponse:
+        headers = headers_of(scope)
+        media_type = media_type_of(headers, _JSON_OR_LINES)
+        query_string = scope["query_string"]
+        parameters = (
+            parameters_of(query_string, BatchParameters) if query_string else _BATCH_DEFAULTS
+        )
+        if b"if-match" in headers:
+            raise invalid("header.if-match", "a batch has if_version in its operations instead")
+        idempotency_key = idempotency_key_of(headers)
+        session = session_of(headers) or 0
+        timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
+        body = await self._bodies.read(scope, receive, headers)
+        pace = TimeSlice(self._bodies.turns)
+        read = read_ndjson_batch if media_type == NDJSON else read_json_batch
+        lines = await read(body, self._limits.batch_operations_max, self._operation_bytes_max, pace)
+        batch = Batch(self._limits.entity_items_max)
+        await batch.add_all(lines, pace)
+        if not batch.operations:
+            return await batch_answer(batch.results([]), session, pace)
+        tried = await self._database.execute_batch(
+            batch.operations,
+            consistency=parameters.consistency,
+            idempotency_key=idempotency_key,
+            principal=self._access.principal(scope, idempotency_key),
+            timeout_ms=timeout_ms,
+        )
+        await asyncio.sleep(0)
+        return await batch_answer(batch.results(tried), session, pace)
+
+    async def transaction(self, scope: Scope, receive: Receive) -> HttpResponse:
+        headers = headers_of(scope)
+        media_type_of(headers, JSON_ONLY)
+        query_string = scope["query_string"]
+        parameters = (
+            parameters_of(query_string, TransactionParameters)
+            if query_string
+            else _TRANSACTION_DEFAULTS
+        )
+        if b"if-match" in headers:
+            raise invalid("header.if-match", "a transaction has if_version in its operations")
+        idempotency_key = idempotency_key_of(headers)
+        session = session_of(headers) or 0
+        timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
+        body = await self._bodies.read(scope, receive, headers)
+        pace = TimeSlice(self._bodies.turns)
+        result = await self._database.execute_transaction(
+            await read_transaction(body, self._limits, self._operation_bytes_max, pace),
+            idempotency_key=idempotency_key,
+            principal=self._access.principal(scope, idempotency_key),
+            timeout_ms=timeout_ms,
+        )
+        return await transaction_answer(result, session, pace)
+
+    async def query(self, scope: Scope, receive: Receive) -> HttpResponse:
+        headers = headers_of(scope)
+        request = await self._bodies.request(scope, receive, QUERY_REQUEST, QUERY_BYTES_MAX)
+        times = times_of(request, headers, self._limits)
+        asking = self._database.execute_query(
+            await request.to_plan(),
+            consistency=request.consistency,
+            as_of=times.as_of,
+            session=times.session,
+            max_staleness_ms=request.max_staleness_ms,
+            timeout_ms=times.timeout_ms,
+        )
+        if names_strong(request):
+            asking = of_the_present(asking)
+        return await query_answer(
+            await while_connected(receive, asking), TimeSlice(self._bodies.turns)
+        )
+
+    async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse:
+        headers = headers_of(scope)
+        request = await self._bodies.request(scope, receive, CYPHER_REQUEST, CYPHER_BYTES_MAX)
+        times = times_of(request, headers, self._limits)
+        idempotency_key, pace = idempotency_key_of(headers), TimeSlice(self._bodies.turns)
+        parameters = await request.given(pace)
+        kind = await self._database.cypher_access(request.statement)
+        if kind == "read":  # clients send one with every statement, for they cannot tell
+            idempotency_key = None
+        elif request.session is not None:
+            raise invalid("session", "applies only to read-only statements")
+        with self._access.stating(scope, kind):
+            running = self._database.execute_cypher(
+                request.statement,
+                parameters,
+                consistency=request.consistency,
+                as_of=times.as_of,
+                session=times.session,
+                max_staleness_ms=request.max_staleness_ms,
+                idempotency_key=idempotency_key,
+                principal=self._access.principal(scope, idempotency_key),
+                timeout_ms=times.timeout_ms,
+            )
+            result = await (while_connected(receive, running) if kind == "read" else running)
+        if names_strong(request):
+            require_present(result.consistency)
+        as_lines = NDJSON in headers.get(b"accept", b"")
+        return await cypher_answer(result, pace, as_lines=as_lines)
+
+    async def node(self, scope: Scope, receive: Receive) -> HttpResponse:
+        query_string = scope["query_string"]
+        answer = await read_entity(
+            self._database,
+            Vertex,
+            scope["path"].rpartition("/")[2],
+            parameters_of(query_string, NodeParameters) if query_string else _READ_DEFAULTS,
+            session_of(headers_of(scope)),
+        )
+        return unless_cached(answer, scope)
+
+
+class Times(NamedTuple):
+    """What a query says of time, whether it is executed or explained."""
+
+    as_of: Timestamp | None
+    session: Timestamp | None
+    timeout_ms: int | None
+
+
+def times_of(request: QueryRequest | CypherRequest, headers: Headers, limits: LimitConfig) -> Times:
+    as_of, session = request.as_of, session_of(headers)
+    if request.session is not None:
+        session = max(session or 0, parse_timestamp(request.session, where="session"))
+    return Times(
+        None if as_of is None else parse_timestamp(as_of, where="as_of"),
+        session,
+        timeout_of(request.timeout_ms, limits),
+    )
+
+
+def _write_parameters(query_string: bytes) -> WriteParameters:
+    """Clients say the same thing again and again; remembering it saves 7 µs."""
+    if not query_string:
+        return _WRITE_DEFAULTS
+    if len(query_string) <= REMEMBERED_BYTES_MAX:
+        return _remembered_parameters(query_string)
+    return parameters_of(query_string, WriteParameters)
+
+
+@lru_cache(maxsize=256)
+def _remembered_parameters(query_string: bytes) -> WriteParameters:
+    return parameters_of(query_string, WriteParameters)
+
+
+def _read_operation(body: bytes, entity_items_max: int) -> Operation | FindingOperation:
+    model = model_of(OPERATION, body)
+    if keys_of(model) != body.count(b":"):
+        refuse_repeated_keys(body)
+    read = read_operation(model, entity_items_max)
+    return read if isinstance(read, FindingOperation) else read.operation
+
+
+def _with_version(
+    operation: Operation | FindingOperation, headers: Headers
+) -> Operation | FindingOperation:
+    """``operation`` with the version of If-Match, which must not contradict its own."""
+    text = if_match_of(headers)
+    assert text is not None
+    if isinstance(operation, FindingOperation):
+        if isinstance(operation.operation, MergeNode | MergeEdge):
+            raise invalid("header.if-match", "a merge takes what it finds")
+        changed = _with_version(operation.operation, headers)
+        return replace(operation, operation=changed)
+    if isinstance(operation, CreateNode | CreateEdge):
+        raise invalid("header.if-match", "a creation has no earlier version")
+    version = parse_cid(text, "header.if-match")
+    if operation.if_version not in (None, version):
+        raise invalid("header.if-match", "contradicts if_version")
+    return replace(operation, if_version=version)
+
+
+def _nonce_of(parameters: WriteParameters, operation: Operation | FindingOperation) -> bytes | None:
+    if parameters.nonce is None:
+        return None
+    if not isinstance(operation, CreateNode | CreateEdge):
+        raise invalid("query.nonce", "only a creation has a nonce")
+    return bytes.fromhex(parameters.nonce)
