@@ -139,7 +139,7 @@ class BoltHandler:
 
     def refuse(self, error: KotobaError) -> None:
         """Say why the connection ends."""
-        self._access.note_refusal(self._scope, error)
+        self._access.audit.note_refusal(self._scope, error)
         self._say(messages.failure(failure_of(error, self.session.version, commits=False)))
         self.end()
 
@@ -188,7 +188,7 @@ class BoltHandler:
 
     def _admit(self) -> None:
         """One more request of this key."""
-        with self._access.noting_refusals(self._scope):
+        with self._access.audit.noting_refusals(self._scope):
             if self._is_admitted:
                 self._access.admit_more(self._scope)
             else:
@@ -197,7 +197,7 @@ class BoltHandler:
             self._access.require_bytes(self._scope)
 
     def _check(self) -> None:
-        with self._access.noting_refusals(self._scope):
+        with self._access.audit.noting_refusals(self._scope):
             self._access.check(self._scope)
 
     def _let_go(self) -> None:

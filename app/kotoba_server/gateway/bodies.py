@@ -65,7 +65,7 @@ class Bodies:
             if not scope.get("whole"):
                 self._access.check(scope)
         except KotobaError as error:
-            self._access.note_refusal(scope, error)
+            self._access.audit.note_refusal(scope, error)
             raise
         return body
 

@@ -292,7 +292,7 @@ class Gateway:
             self._browsers.check(scope)
             self.access.admit(scope)
         except Exception as exception:
-            self.access.note_refusal(scope, exception)
+            self.access.audit.note_refusal(scope, exception)
             status, headers, body = error_answer(exception, scope)
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
@@ -303,7 +303,7 @@ class Gateway:
         await self._admitted(scope, receive, send)
 
     async def _admitted(self, scope: Scope, receive: Receive, send: Send) -> None:
-        send = self.access.audited(scope, send)
+        send = self.access.audit.audited(scope, send)
         try:
             if "request_id" in scope:
                 await with_id(self._serve, scope, receive, send)

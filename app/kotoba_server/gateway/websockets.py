@@ -48,7 +48,7 @@ async def serve_socket(
     except ClientGone:
         return
     except KotobaError as error:
-        access.note_refusal(scope, error)
+        access.audit.note_refusal(scope, error)
         await socket.refuse(error)
 
 

@@ -298,7 +298,7 @@ FEW = LimitConfig(
 def now(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """The time of the limits; it stands still."""
     time = [1_000.0]
-    monkeypatch.setattr(access, "monotonic", lambda: time[0])
+    monkeypatch.setattr(access.rate_limits, "monotonic", lambda: time[0])
     return time
 
 

@@ -174,7 +174,7 @@ async def test_a_key_is_asked_for_and_each_request_counts_once(node: Node) -> No
     assert status_of(await line.get(path)) == 401
     asked = (path, f"/v1/nodes/{NOBODY}", path, path)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("kotoba_server.gateway.access.monotonic", lambda: 0.0)
+        patch.setattr("kotoba_server.gateway.access.rate_limits.monotonic", lambda: 0.0)
         answers = [await line.get(one, "Authorization: Bearer secret") for one in asked]
     assert list(map(status_of, answers)) == [200, 404, 200, 429]
     await node.cluster.revoke_key(key.id)
@@ -223,7 +223,7 @@ async def test_a_refusal_for_want_of_a_place_costs_nothing(
 ) -> None:
     path, line, other = await node.create(), await node.known(), await node.known()
     await node.cluster.create_key("root", "admin", digest_of("root"))
-    monkeypatch.setattr("kotoba_server.gateway.access.monotonic", lambda: 0.0)
+    monkeypatch.setattr("kotoba_server.gateway.access.rate_limits.monotonic", lambda: 0.0)
     line.send(path, "Authorization: Bearer root")
     begin = await held.get()
     for _ in range(3):

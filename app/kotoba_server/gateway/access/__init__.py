@@ -1,0 +1,17 @@
+"""Access control for HTTP, WebSocket and Bolt: authentication, roles, rate limits and audit."""
+
+from kotoba_server.gateway.access.admission import Access
+from kotoba_server.gateway.access.authentication import digest_of, identity_of, new_key
+from kotoba_server.gateway.access.roles import OPEN, READ, ROLES, ROUTES, Need
+
+__all__ = [
+    "OPEN",
+    "READ",
+    "ROLES",
+    "ROUTES",
+    "Access",
+    "Need",
+    "digest_of",
+    "identity_of",
+    "new_key",
+]

@@ -1,0 +1,67 @@
+"""Audit policy: decides which requests are written to the audit log."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from starlette.types import Message, Scope, Send
+
+from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.errors import KotobaError, OutcomeUnknown
+from kotoba_server.audit import AuditLog
+from kotoba_server.gateway.access.authentication import VISITOR, identity_of
+from kotoba_server.gateway.access.roles import ADMIN
+from kotoba_server.gateway.problems import Forbidden, RateLimited, Unauthorized
+
+__all__ = ["Auditor"]
+
+
+class Auditor:
+    """Records refused requests and the outcome of every request that requires an admin."""
+
+    def __init__(self, log: AuditLog) -> None:
+        self._log = log
+
+    @contextmanager
+    def noting_refusals(self, scope: Scope) -> Iterator[None]:
+        """:meth:`note_refusal` of what is raised in here."""
+        try:
+            yield
+        except KotobaError as error:
+            self.note_refusal(scope, error)
+            raise
+
+    def note_refusal(self, scope: Scope, error: Exception) -> None:
+        """Write down that ``error`` kept a request out, where it is for what or whose that is."""
+        if isinstance(error, Unauthorized | Forbidden | RateLimited):
+            identity: ApiKey = scope.get("state", {}).get("identity", VISITOR)
+            self._log.refused(scope, error.code, identity.id)
+
+    def audited(self, scope: Scope, send: Send) -> Send:
+        """``send``, which writes down the outcome of what only an admin may do."""
+        state = scope["state"]
+        if state["need"] is not ADMIN:
+            return send
+
+        async def send_and_note(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                self._log.administered(scope, message["status"], state["identity"].id)
+            await send(message)
+
+        return send_and_note
+
+    @contextmanager
+    def statement(self, scope: Scope) -> Iterator[None]:
+        """Record the outcome of a Cypher statement if it requires an admin."""
+        need, identity = scope["state"]["need"], identity_of(scope)
+        status = OutcomeUnknown.status
+        try:
+            yield
+            status = 200
+        except KotobaError as error:
+            status = error.status
+            raise
+        finally:
+            if need is ADMIN:
+                self._log.administered(scope, status, identity.id)

@@ -1,0 +1,117 @@
+"""Rate limits and concurrency limits for each API key. Every server enforces them separately."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from math import ceil
+from time import monotonic
+from typing import Final, NamedTuple
+
+from cluster_core.catalog.api_keys import ApiKey
+from cluster_core.common.config import LimitConfig
+from kotoba_server.gateway.problems import RateLimited
+
+__all__ = ["KeyUsage", "RateLimits"]
+
+IDEMPOTENCY_S: Final = 3_600
+"""An Idempotency-Key is remembered for so long at most."""
+
+
+class RateLimits:
+    """Tracks the usage of every API key that this server has seen."""
+
+    def __init__(self, limits: LimitConfig) -> None:
+        self._limits = limits
+        self._usages: dict[str, KeyUsage] = {}
+
+    def usage_of(self, identity: ApiKey) -> KeyUsage:
+        usage = self._usages.get(identity.id)
+        if usage is None:
+            limits = self._limits
+            usage = self._usages[identity.id] = KeyUsage(
+                requests=TokenBucket("key_requests_per_s_max", limits.key_requests_per_s_max, 1),
+                bytes=TokenBucket("key_bytes_per_s_max", limits.key_bytes_per_s_max, 1),
+                idempotency_records=TokenBucket(
+                    "key_idempotency_max", limits.key_idempotency_max, IDEMPOTENCY_S
+                ),
+                reads=ConcurrencyLimit("key_reads_max", limits.key_reads_max),
+                subscribers=ConcurrencyLimit("key_subscribers_max", limits.key_subscribers_max),
+            )
+        return usage
+
+
+class TokenBucket:
+    """A token bucket: ``limit`` in ``seconds``, on average and at once. Who takes more than is left
+    gets it, and the next one waits until that is made up for."""
+
+    __slots__ = ("_at", "_left", "_limit", "_name", "_per_s")
+
+    def __init__(self, name: str, limit: int, seconds: float) -> None:
+        self._name = name
+        self._limit = limit
+        self._per_s = limit / seconds
+        self._left = float(limit)
+        self._at = monotonic()
+
+    def take(self, amount: int = 1) -> None:
+        """Raises RateLimited, and takes nothing, where there is none."""
+        now = monotonic()
+        left = min(self._limit, self._left + (now - self._at) * self._per_s)
+        self._at = now
+        self._left = left
+        if left < 1:
+            raise _limited(self._name, self._limit, ceil((1 - left) / self._per_s))
+        self._left = left - amount
+
+    def spend(self, amount: int) -> None:
+        """As :meth:`take`, of what has happened already."""
+        self._left -= amount
+
+
+class ConcurrencyLimit:
+    """So many at a time."""
+
+    __slots__ = ("_limit", "_name", "_taken")
+
+    def __init__(self, name: str, limit: int) -> None:
+        self._name = name
+        self._limit = limit
+        self._taken = 0
+
+    def require_free(self) -> None:
+        if self._taken >= self._limit:
+            raise _limited(self._name, self._limit, 1)
+
+    def enter(self) -> None:
+        self.require_free()
+        self._taken += 1
+
+    def leave(self) -> None:
+        assert self._taken > 0
+        self._taken -= 1
+
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        self.enter()
+        try:
+            yield
+        finally:
+            self.leave()
+
+
+class KeyUsage(NamedTuple):
+    """What one key takes of this node."""
+
+    requests: TokenBucket
+    bytes: TokenBucket
+    idempotency_records: TokenBucket
+    reads: ConcurrencyLimit
+    subscribers: ConcurrencyLimit
+
+
+def _limited(name: str, limit: int, retry_after_s: int) -> RateLimited:
+    error = RateLimited(f"This API key is at a limit of this node: {limit} ({name})")
+    error.extra.update(limit=limit, name=name)
+    error.retry_after_s = max(1, retry_after_s)
+    return error

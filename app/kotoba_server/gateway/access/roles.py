@@ -1,0 +1,187 @@
+"""Role-based authorization: the table of routes and the role that each requires.
+
+A route that is missing from the table is refused, even for an admin.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from starlette.convertors import StringConvertor, register_url_convertor
+from starlette.routing import BaseRoute, Match, Mount, compile_path
+from starlette.types import Scope
+
+from cluster_core.catalog.api_keys import ApiKey, Role
+from kotoba_server.gateway.problems import Forbidden
+
+__all__ = [
+    "ADMIN",
+    "OPEN",
+    "READ",
+    "ROLES",
+    "ROUTES",
+    "STATEMENTS",
+    "Need",
+    "RouteTable",
+    "require_role",
+]
+
+_RANK: Final[dict[Role, int]] = {"reader": 0, "writer": 1, "admin": 2}
+
+WEBSOCKET: Final = "WEBSOCKET"
+"""In place of a method."""
+
+
+class _AnyText(StringConvertor):
+    """Also with slashes and ends of lines. A ``path`` stops at the latter, so that two of them in a
+    route take minutes to find that a long path with both is none of theirs."""
+
+    regex = r"[\s\S]*"
+
+
+register_url_convertor("text", _AnyText())
+
+
+class Need(NamedTuple):
+    """The smallest role that a route is for; None: it is for everybody, without a key."""
+
+    role: Role | None
+    may_be_old: bool = False
+    """Also at a node that cannot know which keys were revoked: it must be able to say what is wrong
+    with it."""
+
+
+OPEN: Final = Need(None)
+WATCH: Final = Need("reader", may_be_old=True)
+READ: Final = Need("reader")
+WRITE: Final = Need("writer")
+ADMIN: Final = Need("admin")
+
+ROUTES: Final[dict[tuple[str, str], Need]] = {
+    ("GET", "/livez"): OPEN,
+    ("GET", "/readyz"): OPEN,
+    ("GET", "/docs"): OPEN,
+    ("GET", "/redoc"): OPEN,
+    ("GET", "/docs-static/{file:path}"): OPEN,
+    ("GET", "/openapi.json"): OPEN,
+    ("GET", "/asyncapi.json"): OPEN,
+    ("GET", "/dashboard"): OPEN,
+    ("GET", "/dashboard/{file:path}"): OPEN,
+    ("GET", "/"): WATCH,
+    ("GET", "/metrics"): WATCH,
+    ("GET", "/metrics/targets"): WATCH,
+    ("GET", "/v1/status"): WATCH,
+    ("GET", "/v1/health"): WATCH,
+    ("GET", "/v1/issues"): WATCH,
+    ("GET", "/v1/members"): WATCH,
+    ("GET", "/v1/rebalance"): WATCH,
+    ("GET", "/v1/distribution"): WATCH,
+    ("GET", "/v1/partitions"): WATCH,
+    ("GET", "/v1/partitions/of"): WATCH,
+    ("GET", "/v1/partitions/{partition}"): WATCH,
+    ("GET", "/v1/nodes/{cid}"): READ,
+    ("GET", "/v1/nodes/{cid}/edges"): READ,
+    ("GET", "/v1/nodes/{cid}/history"): READ,
+    ("GET", "/v1/edges/{cid}"): READ,
+    ("GET", "/v1/blocks/{cid}"): READ,
+    ("POST", "/v1/blocks"): READ,
+    ("POST", "/v1/query"): READ,
+    ("POST", "/v1/query/explain"): READ,
+    ("POST", "/v1/cypher"): READ,  # and then what its statement needs
+    ("GET", "/v1/indexes"): READ,
+    (WEBSOCKET, "/v1/events"): READ,
+    ("POST", "/v1/operations"): WRITE,
+    ("POST", "/v1/operations/batch"): WRITE,
+    ("POST", "/v1/transactions"): WRITE,
+    ("DELETE", "/v1/nodes"): WRITE,
+    ("DELETE", "/v1/edges"): WRITE,
+    ("POST", "/v1/indexes"): ADMIN,
+    ("DELETE", "/v1/indexes/{label:text}/{property:text}"): ADMIN,
+    ("DELETE", "/v1/members/{node_id}"): ADMIN,
+    ("PATCH", "/v1/members/{node_id}"): ADMIN,
+    ("POST", "/v1/rebalance"): ADMIN,
+    ("POST", "/v1/partitions/{partition}/leader"): ADMIN,
+    ("GET", "/v1/follow"): ADMIN,
+    ("POST", "/v1/follow"): ADMIN,
+    ("DELETE", "/v1/follow"): ADMIN,
+    ("POST", "/v1/follow/switch"): ADMIN,
+    ("POST", "/v1/follow/promote"): ADMIN,
+    ("POST", "/v1/follow/stop"): ADMIN,
+    ("POST", "/v1/followers"): ADMIN,
+    ("GET", "/v1/restore"): ADMIN,
+    ("POST", "/v1/restore"): ADMIN,
+    ("DELETE", "/v1/restore"): ADMIN,
+    ("POST", "/v1/restore/insist"): ADMIN,
+    ("PUT", "/v1/loads/{initial}"): ADMIN,
+    ("PUT", "/v1/loads/{initial}/pages"): ADMIN,
+    ("POST", "/v1/loads/{initial}/finish"): ADMIN,
+    ("GET", "/v1/backups"): ADMIN,
+    ("POST", "/v1/backups"): ADMIN,
+    ("DELETE", "/v1/backups/{id}"): ADMIN,
+    ("GET", "/v1/pins"): ADMIN,
+    ("GET", "/v1/pins/{name}"): ADMIN,
+    ("PUT", "/v1/pins/{name}"): ADMIN,
+    ("DELETE", "/v1/pins/{name}"): ADMIN,
+    ("GET", "/v1/archive"): ADMIN,
+    ("GET", "/v1/keys"): ADMIN,
+    ("POST", "/v1/keys"): ADMIN,
+    ("DELETE", "/v1/keys/{id}"): ADMIN,
+}
+
+STATEMENTS: Final = {"read": READ, "write": WRITE, "schema": ADMIN}
+
+ROLES: Final = {
+    (method, re.sub(":[a-z]+}", "}", path)): need.role for (method, path), need in ROUTES.items()
+}
+"""By the paths of the OpenAPI document."""
+
+
+class RouteTable:
+    """Looks up what a request requires in :data:`ROUTES`. ``routes`` are FastAPI's."""
+
+    def __init__(self, routes: Iterable[BaseRoute]) -> None:
+        self._routes = [route for route in routes if not isinstance(route, Mount)]
+        self._fixed = {route: need for route, need in ROUTES.items() if "{" not in route[1]}
+        self._patterns: list[tuple[str, re.Pattern[str], Need]] = [
+            (method, compile_path(path)[0], need)
+            for (method, path), need in sorted(ROUTES.items(), key=lambda row: row[1] is not READ)
+            if "{" in path
+        ]
+        """No two match the same path. Reads come first, for they come most often."""
+
+    def need_of(self, scope: Scope) -> Need:
+        need = self._fixed.get((scope.get("method", WEBSOCKET), scope["path"]))
+        return self._search(scope) if need is None else need
+
+    def _search(self, scope: Scope) -> Need:
+        method, path = scope.get("method", WEBSOCKET), _path_of(scope)
+        if method == "HEAD":
+            method, scope = "GET", {**scope, "method": "GET"}
+        if (method, path) in self._fixed:
+            return self._fixed[method, path]
+        for of, pattern, need in self._patterns:
+            if of == method and pattern.match(path):
+                return need
+        if any(route.matches(scope)[0] is Match.FULL for route in self._routes):
+            raise Forbidden("It is not set who may use this route")
+        if scope["type"] == "http" and method != "GET":
+            reading = self._search({**scope, "method": "GET"})
+            if reading is OPEN:  # then it is no secret either which methods it has
+                return OPEN
+        return WATCH  # there is nothing here, which is nobody's business without a key
+
+
+def require_role(identity: ApiKey, need: Need) -> None:
+    if need.role is not None and _RANK[identity.role] < _RANK[need.role]:
+        raise Forbidden(
+            f"This needs an API key of the role {need.role}; yours is a {identity.role}"
+        )
+
+
+def _path_of(scope: Scope) -> str:
+    """Without the prefix under which another application has mounted this one."""
+    path: str = scope["path"]
+    prefix: str = scope.get("root_path", "")
+    return path[len(prefix) :] if prefix and path.startswith(prefix + "/") else path
