@@ -36,7 +36,6 @@ from kotoba_server.gateway.access import READ
 from kotoba_server.gateway.main import Gateway
 from kotoba_server.gateway.nested_json import write_nested
 from kotoba_server.gateway.problems import Forbidden, Unauthorized, presentable
-from kotoba_server.gateway.time_slice import TimeSlice
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult, CypherTransaction
@@ -76,7 +75,7 @@ class BoltHandler:
         self._database = gateway.database
         self._access = gateway.access
         self._metrics = gateway.metrics
-        self._pace = TimeSlice(gateway.turns)
+        self._pace = gateway.time_slice()
         self._scope: dict[str, Any] = {
             "type": "bolt",
             "method": "BOLT",
@@ -119,7 +118,7 @@ class BoltHandler:
             self._fail(error, is_ignored=was_ignoring)
             self._metrics.observe("bolt", name, error.status, perf_counter() - started)
         if self.session.is_known:
-            self._access.answered(self._scope, len(self.out) - self._response_start)
+            self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
         if not self.session.holds:
             self._let_go()
 
@@ -129,7 +128,7 @@ class BoltHandler:
             return
         if may_refuse:
             self._access.require_bytes(self._scope)
-        self._access.answered(self._scope, size)
+        self._access.charge_bytes(self._scope, size)
 
     def interrupt(self) -> None:
         """Nobody waits for what is under way any more: give it up, unless it commits."""
@@ -152,7 +151,7 @@ class BoltHandler:
         try:
             while True:
                 next(reading)
-                await self._pace.turn()
+                await self._pace.yield_now()
         except StopIteration as read:
             return messages.request_of(read.value)
 
@@ -241,7 +240,7 @@ class BoltHandler:
 
     async def _execute(self, run: messages.Run) -> CypherResult:
         kind = await self._database.cypher_access(run.statement)
-        with self._access.stating(self._scope, kind):
+        with self._access.authorizing_statement(self._scope, kind):
             if kind != "read" and self._only_reads:
                 raise OnlyReads("Writing in read access mode not allowed: use a write transaction")
             if self._transaction is not None:
@@ -278,13 +277,13 @@ class BoltHandler:
         so ``key_reads_max`` bounds the results that slow readers keep in memory."""
         while True:
             for _ in write_nested(self._framed(self._records(rows)), self.out, _write):
-                await self._pace.turn()
+                await self._pace.yield_now()
             if len(self.out) < OUT_BYTES:
                 return
-            self._access.answered(self._scope, len(self.out) - self._response_start)
+            self._access.charge_bytes(self._scope, len(self.out) - self._response_start)
             self._response_start = 0
             await self._flush()
-            await self._pace.turn()
+            await self._pace.yield_now()
             if self.session.ignores:
                 raise Interrupted("The remaining rows were discarded, as the client asked")
 

@@ -16,6 +16,7 @@ import msgspec
 from pydantic import BaseModel, ValidationError
 from pydantic_core import from_json
 
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import DependencyFailed, KotobaError, TooLarge
 from cluster_core.graph.keyed_operations import FindingOperation
 from cluster_core.graph.operations import BatchOperation as CoreBatchOperation
@@ -28,7 +29,6 @@ from kotoba_server.gateway.schemas.operations import (
     BatchOperation,
     read_operation,
 )
-from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = [
     "Batch",
@@ -100,7 +100,7 @@ Line = BatchOperation | Malformed
 
 
 async def read_json_batch(
-    body: bytes, operations_max: int, bytes_max: int, pace: TimeSlice, *, what: str = "batch"
+    body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice, *, what: str = "batch"
 ) -> Sequence[Line]:
     """The operations of ``{"operations": […]}``, of at most ``bytes_max`` each."""
     if len(body) <= SHORT_BYTES:
@@ -108,15 +108,15 @@ async def read_json_batch(
         if lines is not None:
             _check_count(len(lines), operations_max, what)
             return lines
-    elif (lines := await _in_runs(body, operations_max, bytes_max, pace)) is not None:
+    elif (lines := await _in_runs(body, operations_max, bytes_max, time_slice)) is not None:
         return lines
-    await pace.turn()
+    await time_slice.yield_now()
     texts: list[bytes] = []
     for text in _texts(body, bytes_max):
         texts.append(text)
         _check_count(len(texts), operations_max, what)
-        await pace.before(_work_in(text))
-    return await _read_all(texts, _line, pace)
+        await time_slice.spend(_work_in(text))
+    return await _read_all(texts, _line, time_slice)
 
 
 def _all_at_once(body: bytes) -> Sequence[Line] | None:
@@ -132,7 +132,7 @@ def _all_at_once(body: bytes) -> Sequence[Line] | None:
 
 
 async def _in_runs(
-    body: bytes, operations_max: int, bytes_max: int, pace: TimeSlice
+    body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice
 ) -> Sequence[Line] | None:
     """A long body as several short ones; None where something is wrong, or an operation long.
 
@@ -141,14 +141,14 @@ async def _in_runs(
     """
     lines: list[Line] = []
     head, position = b"", 0
-    await pace.turn()
+    await time_slice.yield_now()
     while position < len(body):
         cut = _BETWEEN.search(body, position + RUN_BYTES, position + SHORT_BYTES)
         end, tail = (len(body), b"") if cut is None else (cut.start() + 1, b"]}")
         if end - position > min(SHORT_BYTES, bytes_max):
             return None
         text = head + body[position:end] + tail
-        await pace.before(_work_in(text) + text.count(b"{") + text.count(b"}"))
+        await time_slice.spend(_work_in(text) + text.count(b"{") + text.count(b"}"))
         try:
             run = _all_at_once(text)
         except KotobaError:
@@ -213,24 +213,24 @@ def _no_batch(body: bytes, why: str) -> KotobaError:
 
 
 async def read_ndjson_batch(
-    body: bytes, operations_max: int, bytes_max: int, pace: TimeSlice
+    body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice
 ) -> Sequence[Line]:
     """One operation a line, of at most ``bytes_max``; empty lines are nothing."""
     if len(body) > SHORT_BYTES:
-        await pace.turn()
+        await time_slice.yield_now()
     texts: list[bytes] = []
-    async for text in _lines(body, pace):
+    async for text in _lines(body, time_slice):
         texts.append(text)
         _check_count(len(texts), operations_max)
-    return await _read_all(texts, partial(_line_alone, bytes_max), pace)
+    return await _read_all(texts, partial(_line_alone, bytes_max), time_slice)
 
 
 async def _read_all(
-    texts: Sequence[bytes], read: Callable[[bytes], Line], pace: TimeSlice
+    texts: Sequence[bytes], read: Callable[[bytes], Line], time_slice: TimeSlice
 ) -> Sequence[Line]:
     lines: list[Line] = []
     for text in texts:
-        await pace.before(_work_in(text))
+        await time_slice.spend(_work_in(text))
         lines.append(read(text))
     return lines
 
@@ -239,7 +239,7 @@ def _work_in(text: bytes) -> int:
     return 1 + len(text) // BYTES_PER_OPERATION + text.count(b",") // VALUES_PER_OPERATION
 
 
-async def _lines(body: bytes, pace: TimeSlice) -> AsyncIterator[bytes]:
+async def _lines(body: bytes, time_slice: TimeSlice) -> AsyncIterator[bytes]:
     """The lines that are not empty, one after the other: who has enough need not see millions."""
     position = skipped = 0
     while position < len(body):
@@ -249,7 +249,7 @@ async def _lines(body: bytes, pace: TimeSlice) -> AsyncIterator[bytes]:
         position = begin
         if skipped >= BYTES_PER_TURN:
             skipped = 0
-            await pace.turn()
+            await time_slice.yield_now()
         if text is not None:
             position = body.find(b"\n", begin) + 1 or len(body)
             yield body[begin:position]
@@ -382,9 +382,9 @@ class Batch:
         self._known: set[str] = set()
         self._failed: set[str] = set()
 
-    async def add_all(self, lines: Sequence[Line], pace: TimeSlice) -> None:
+    async def add_all(self, lines: Sequence[Line], time_slice: TimeSlice) -> None:
         for line in lines:
-            await pace.before(work_of(line))
+            await time_slice.spend(work_of(line))
             self._add(line)
 
     def results(

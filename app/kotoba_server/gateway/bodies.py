@@ -10,6 +10,7 @@ from pydantic import TypeAdapter, ValidationError
 from starlette.types import Receive, Scope
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.batch import refuse_repeated_keys, refuse_very_many_values
@@ -26,7 +27,7 @@ from kotoba_server.gateway.requests import (
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import RequestModel
 
-__all__ = ["JSON_ONLY", "Bodies", "pause_after"]
+__all__ = ["JSON_ONLY", "OPERATIONS_PER_SLICE", "Bodies", "pause_after"]
 
 M = TypeVar("M", bound=RequestModel)
 
@@ -34,6 +35,8 @@ JSON_ONLY: Final = frozenset({JSON})
 
 PARSED_AT_ONCE_BYTES_MAX: Final = 64 << 10
 """Takes 20 ms at most."""
+OPERATIONS_PER_SLICE: Final = 500
+"""Parsing this many short operations takes 5 ms."""
 PAUSE_S: Final = 0.01
 """Some turns of the loop: an answer takes several."""
 
@@ -44,8 +47,12 @@ class Bodies:
     def __init__(self, access: Access, limits: LimitConfig) -> None:
         self._access = access
         self._limits = limits
-        self.turns: Final = asyncio.Lock()
-        """See :class:`~kotoba_server.gateway.time_slice.TimeSlice`."""
+        self._lock = asyncio.Lock()
+
+    def time_slice(self) -> TimeSlice:
+        """Return a time slice for one request. All of them share a lock: if many requests ran a
+        slice in the same iteration of the event loop, they would block it for seconds."""
+        return TimeSlice(OPERATIONS_PER_SLICE, self._lock)
 
     async def read(
         self, scope: Scope, receive: Receive, headers: Headers, bytes_max: int | None = None
@@ -87,7 +94,7 @@ class Bodies:
         """Return when ``body`` may be parsed in one piece: large ones one by one, with pauses.
         Many that came together would keep heartbeats back until others campaign."""
         if len(body) > PARSED_AT_ONCE_BYTES_MAX:
-            async with self.turns:
+            async with self._lock:
                 await asyncio.sleep(PAUSE_S)
 
 

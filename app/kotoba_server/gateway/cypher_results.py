@@ -11,13 +11,13 @@ import msgspec
 import orjson
 
 from cluster_core.common.hlc import format_timestamp
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.cypher.values import Datum, Element, Node, Path, Relationship
 from cluster_core.graph.values import value_to_json
 from kotoba_server.gateway.nested_json import write_nested
 from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering import NO_STORE, entity_json, session_header
 from kotoba_server.gateway.requests import JSON, NDJSON
-from kotoba_server.gateway.time_slice import TimeSlice
 
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
@@ -30,12 +30,14 @@ _SHORT: Final = 16
 _NO_NUMBER: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float":"-Infinity"}}'}
 
 
-async def cypher_answer(result: CypherResult, pace: TimeSlice, *, as_lines: bool) -> HttpResponse:
+async def cypher_answer(
+    result: CypherResult, time_slice: TimeSlice, *, as_lines: bool
+) -> HttpResponse:
     """Columns, rows and the rest; ``as_lines`` gives each of them, and each row, a line."""
     out = bytearray()
     parts = _lines(result, out) if as_lines else _document(result, out)
     for _ in write_nested(parts, out, _write):
-        await pace.turn()
+        await time_slice.yield_now()
     headers = [
         (b"content-type", NDJSON if as_lines else JSON),
         (b"content-length", b"%d" % len(out)),

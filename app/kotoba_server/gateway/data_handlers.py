@@ -71,7 +71,6 @@ from kotoba_server.gateway.schemas.operations import (
 )
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST, QueryRequest
 from kotoba_server.gateway.schemas.reads import NodeParameters
-from kotoba_server.gateway.time_slice import TimeSlice
 from kotoba_server.gateway.transactions import read_transaction
 
 __all__ = ["QUERY_BYTES_MAX", "DataHandlers", "times_of"]
@@ -143,13 +142,15 @@ class DataHandlers:
         session = session_of(headers) or 0
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
         body = await self._bodies.read(scope, receive, headers)
-        pace = TimeSlice(self._bodies.turns)
+        time_slice = self._bodies.time_slice()
         read = read_ndjson_batch if media_type == NDJSON else read_json_batch
-        lines = await read(body, self._limits.batch_operations_max, self._operation_bytes_max, pace)
+        lines = await read(
+            body, self._limits.batch_operations_max, self._operation_bytes_max, time_slice
+        )
         batch = Batch(self._limits.entity_items_max)
-        await batch.add_all(lines, pace)
+        await batch.add_all(lines, time_slice)
         if not batch.operations:
-            return await batch_answer(batch.results([]), session, pace)
+            return await batch_answer(batch.results([]), session, time_slice)
         tried = await self._database.execute_batch(
             batch.operations,
             consistency=parameters.consistency,
@@ -158,7 +159,7 @@ class DataHandlers:
             timeout_ms=timeout_ms,
         )
         await asyncio.sleep(0)
-        return await batch_answer(batch.results(tried), session, pace)
+        return await batch_answer(batch.results(tried), session, time_slice)
 
     async def transaction(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
@@ -175,14 +176,14 @@ class DataHandlers:
         session = session_of(headers) or 0
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
         body = await self._bodies.read(scope, receive, headers)
-        pace = TimeSlice(self._bodies.turns)
+        time_slice = self._bodies.time_slice()
         result = await self._database.execute_transaction(
-            await read_transaction(body, self._limits, self._operation_bytes_max, pace),
+            await read_transaction(body, self._limits, self._operation_bytes_max, time_slice),
             idempotency_key=idempotency_key,
             principal=self._access.principal(scope, idempotency_key),
             timeout_ms=timeout_ms,
         )
-        return await transaction_answer(result, session, pace)
+        return await transaction_answer(result, session, time_slice)
 
     async def query(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
@@ -198,22 +199,20 @@ class DataHandlers:
         )
         if names_strong(request):
             asking = of_the_present(asking)
-        return await query_answer(
-            await while_connected(receive, asking), TimeSlice(self._bodies.turns)
-        )
+        return await query_answer(await while_connected(receive, asking), self._bodies.time_slice())
 
     async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         request = await self._bodies.request(scope, receive, CYPHER_REQUEST, CYPHER_BYTES_MAX)
         times = times_of(request, headers, self._limits)
-        idempotency_key, pace = idempotency_key_of(headers), TimeSlice(self._bodies.turns)
-        parameters = await request.given(pace)
+        idempotency_key, time_slice = idempotency_key_of(headers), self._bodies.time_slice()
+        parameters = await request.given(time_slice)
         kind = await self._database.cypher_access(request.statement)
         if kind == "read":  # clients send one with every statement, for they cannot tell
             idempotency_key = None
         elif request.session is not None:
             raise invalid("session", "applies only to read-only statements")
-        with self._access.stating(scope, kind):
+        with self._access.authorizing_statement(scope, kind):
             running = self._database.execute_cypher(
                 request.statement,
                 parameters,
@@ -229,7 +228,7 @@ class DataHandlers:
         if names_strong(request):
             require_present(result.consistency)
         as_lines = NDJSON in headers.get(b"accept", b"")
-        return await cypher_answer(result, pace, as_lines=as_lines)
+        return await cypher_answer(result, time_slice, as_lines=as_lines)
 
     async def node(self, scope: Scope, receive: Receive) -> HttpResponse:
         query_string = scope["query_string"]

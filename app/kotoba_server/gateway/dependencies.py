@@ -10,6 +10,7 @@ from typing import Annotated
 from fastapi import Depends, Header, Request
 
 from cluster_core.common.hlc import parse_timestamp
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Timestamp
 from kotoba_server.gateway.bodies import Bodies
 from kotoba_server.gateway.data_handlers import DataHandlers
@@ -18,10 +19,9 @@ from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.requests import given_in, headers_of, parameters_of
 from kotoba_server.gateway.schemas.reads import NoParameters
 from kotoba_server.gateway.schemas.values import Omissible, TimestampText
-from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = [
-    "OwnPace",
+    "RequestTimeSlice",
     "ServedBodies",
     "ServedDatabase",
     "ServedMetrics",
@@ -52,8 +52,8 @@ def handlers_of(request: Request) -> DataHandlers:
     return handlers
 
 
-async def _pace(request: Request) -> TimeSlice:
-    return TimeSlice(request.app.state.bodies.turns)
+async def _time_slice(request: Request) -> TimeSlice:
+    return (await _bodies(request)).time_slice()
 
 
 async def _session(
@@ -80,7 +80,7 @@ async def no_parameters(request: Request) -> None:
 
 
 ServedDatabase = Annotated[Database, Depends(_database)]
-OwnPace = Annotated[TimeSlice, Depends(_pace)]
+RequestTimeSlice = Annotated[TimeSlice, Depends(_time_slice)]
 ServedBodies = Annotated[Bodies, Depends(_bodies)]
 ServedMetrics = Annotated[Metrics, Depends(_metrics)]
 Session = Annotated[Timestamp | None, Depends(_session)]

@@ -79,7 +79,7 @@ class FastPath:
                 status, headers, body = error_answer(exception, scope)
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
-            self._access.answered(scope, len(body))
+            self._access.charge_bytes(scope, len(body))
             observe(route, method, status, perf_counter() - started)
 
         return _with_span(handle, route, method) if is_traced() else handle

@@ -24,6 +24,7 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Match, Mount
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.tracing import is_traced
 from cluster_core.errors import KotobaError, NotFound
 from kotoba_server.audit import AuditLog
@@ -251,7 +252,7 @@ class Gateway:
     ) -> None:
         self.api = api
         self.database: Database = api.state.database
-        self.turns: asyncio.Lock = api.state.bodies.turns
+        self.time_slice: Callable[[], TimeSlice] = api.state.bodies.time_slice
         self.access = access
         self._hot = hot_path.by_method_and_path
         self._node = hot_path.node
@@ -333,7 +334,7 @@ class Gateway:
                 status = message["status"]
                 message = _not_to_be_kept(message)
             await send(message)
-            self.access.answered(scope, len(message.get("body", b"")))
+            self.access.charge_bytes(scope, len(message.get("body", b"")))
 
         try:
             await self.api(scope, receive, send_and_note)

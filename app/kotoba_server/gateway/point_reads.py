@@ -114,7 +114,7 @@ class PointReadHandler:
             scope["started"] = started
             asked.pass_to(self._admitted)
             return
-        self._access.answered(scope, size)
+        self._access.charge_bytes(scope, size)
         self._access.leave(scope)
         self._metrics.observe(NODE_PATH, "GET", 200, took_s)
 

@@ -15,6 +15,7 @@ from fastapi import Response
 from cluster_core.catalog.api_keys import ApiKey
 from cluster_core.common.hlc import format_timestamp, rfc3339
 from cluster_core.common.status import IndexStatus
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Digest, Timestamp
 from cluster_core.errors import KotobaError
 from cluster_core.graph.car import archive
@@ -39,7 +40,6 @@ from cluster_core.scan.results import (
 )
 from kotoba_server.gateway.problems import HttpResponse, presentable, problem_document
 from kotoba_server.gateway.schemas.values import written_properties
-from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = [
     "NO_STORE",
@@ -115,12 +115,12 @@ def operation_answer(
 
 
 async def batch_answer(
-    results: Sequence[OperationResult | KotobaError], session: Timestamp, pace: TimeSlice
+    results: Sequence[OperationResult | KotobaError], session: Timestamp, time_slice: TimeSlice
 ) -> HttpResponse:
     """The results of a batch in order, each with what it did or why it failed."""
     done = [result.timestamp for result in results if isinstance(result, OperationResult)]
     document = {
-        "results": await _array(results, _batch_result, pace),
+        "results": await _array(results, _batch_result, time_slice),
         "succeeded": len(done),
         "failed": len(results) - len(done),
     }
@@ -129,18 +129,18 @@ async def batch_answer(
 
 
 async def transaction_answer(
-    result: TransactionResult, session: Timestamp, pace: TimeSlice
+    result: TransactionResult, session: Timestamp, time_slice: TimeSlice
 ) -> HttpResponse:
     """What each operation of a transaction did, and when all of them happened."""
     document = {
-        "results": await _array(result.results, _result_json, pace),
+        "results": await _array(result.results, _result_json, time_slice),
         "timestamp": format_timestamp(result.timestamp),
     }
     return json_answer(document, session_header(max(result.timestamp, session)))
 
 
 async def _array(
-    items: Iterable[T], render: Callable[[T], Mapping[str, Any]], pace: TimeSlice
+    items: Iterable[T], render: Callable[[T], Mapping[str, Any]], time_slice: TimeSlice
 ) -> orjson.Fragment:
     """The JSON array of ``items``: with pauses, since 10,000 rows take a tenth of a second."""
     texts: list[bytes] = []
@@ -151,7 +151,7 @@ async def _array(
         size += len(texts[-1])
         if count >= ROWS_PER_TURN or size >= BYTES_PER_TURN:
             count = size = 0
-            await pace.turn()
+            await time_slice.yield_now()
     return orjson.Fragment(b"[%b]" % b",".join(texts))
 
 
@@ -184,10 +184,10 @@ def entity_answer(
     return json_answer(document, etag, session_header(session), consistency)
 
 
-async def query_answer(result: QueryResult, pace: TimeSlice) -> HttpResponse:
+async def query_answer(result: QueryResult, time_slice: TimeSlice) -> HttpResponse:
     """The rows of a query and what it cost."""
     document = {
-        "rows": await _rows_json(result.rows, pace),
+        "rows": await _rows_json(result.rows, time_slice),
         "cursor": result.cursor,
         "truncated": result.truncated,
         "bound": result.bound,
@@ -197,13 +197,13 @@ async def query_answer(result: QueryResult, pace: TimeSlice) -> HttpResponse:
     return json_answer(document, session_header(result.session))
 
 
-async def _rows_json(rows: Sequence[Row], pace: TimeSlice) -> Any:
+async def _rows_json(rows: Sequence[Row], time_slice: TimeSlice) -> Any:
     match rows:
         case [GraphRow() as graph]:  # thousands of entities in one row
-            nodes = await _array(graph.nodes, node_json, pace)
-            return [{"nodes": nodes, "edges": await _array(graph.edges, edge_json, pace)}]
+            nodes = await _array(graph.nodes, node_json, time_slice)
+            return [{"nodes": nodes, "edges": await _array(graph.edges, edge_json, time_slice)}]
         case _:
-            return await _array(rows, _row_json, pace)
+            return await _array(rows, _row_json, time_slice)
 
 
 def plan_answer(plan: Explanation) -> HttpResponse:

@@ -33,7 +33,8 @@ def json_route(bytes_max: int) -> type[APIRoute]:
             run_endpoint = super().get_route_handler()
             if self.body_field is None:
                 return run_endpoint
-            adapter: TypeAdapter[Any] = TypeAdapter(self.body_field.field_info.annotation)
+            model_type: Any = self.body_field.field_info.annotation
+            adapter: TypeAdapter[Any] = TypeAdapter(model_type)
 
             async def handle(request: Request) -> Response:
                 bodies: Bodies = request.app.state.bodies

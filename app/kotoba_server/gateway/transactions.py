@@ -5,27 +5,27 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cluster_core.common.config import LimitConfig
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest, KotobaError
 from cluster_core.graph.keyed_operations import FindingOperation
 from cluster_core.graph.operations import BatchOperation as CoreBatchOperation
 from cluster_core.graph.validation import work_of
 from kotoba_server.gateway.batch import Malformed, read_json_batch
 from kotoba_server.gateway.schemas.operations import BatchOperation, read_operation
-from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = ["read_transaction"]
 
 
 async def read_transaction(
-    body: bytes, limits: LimitConfig, bytes_max: int, pace: TimeSlice
+    body: bytes, limits: LimitConfig, bytes_max: int, time_slice: TimeSlice
 ) -> Sequence[CoreBatchOperation | FindingOperation]:
     """The operations of ``{"operations": […]}``. Raises what is wrong with the first bad one, with
     its ``index``."""
     operations_max = limits.transaction_operations_max
-    lines = await read_json_batch(body, operations_max, bytes_max, pace, what="transaction")
+    lines = await read_json_batch(body, operations_max, bytes_max, time_slice, what="transaction")
     operations = []
     for index, line in enumerate(lines):
-        await pace.before(work_of(line))
+        await time_slice.spend(work_of(line))
         try:
             if isinstance(line, Malformed):
                 raise line.error

@@ -8,6 +8,7 @@ from typing import Any
 import httpx
 import pytest
 
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest, KotobaError, NotFound, TooLarge
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.operations import BatchOperation, CreateEdge, CreateNode, OperationResult
@@ -23,11 +24,11 @@ from kotoba_server.gateway.batch import (
     refuse_repeated_keys,
     refuse_very_many_values,
 )
+from kotoba_server.gateway.bodies import OPERATIONS_PER_SLICE
 from kotoba_server.gateway.main import create_app
 from kotoba_server.gateway.rendering import batch_answer
 from kotoba_server.gateway.schemas.operations import BatchCreateNode
 from kotoba_server.gateway.schemas.values import LIMITS
-from kotoba_server.gateway.time_slice import TimeSlice
 from kotoba_server.gateway.transactions import read_transaction
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import TIMESTAMP, TIMESTAMP_TEXT, FakeDatabase, digest_of
@@ -52,7 +53,7 @@ async def send(client: httpx.AsyncClient, *operations: Any) -> dict[str, Any]:
 
 def alone() -> TimeSlice:
     """With nobody else at work."""
-    return TimeSlice(asyncio.Lock())
+    return TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock())
 
 
 def codes(document: dict[str, Any]) -> list[str]:

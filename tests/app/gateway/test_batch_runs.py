@@ -8,11 +8,12 @@ from collections.abc import Sequence
 
 import pytest
 
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest, TooLarge
 from kotoba_server.gateway import batch
 from kotoba_server.gateway.batch import Line, Malformed, read_json_batch
+from kotoba_server.gateway.bodies import OPERATIONS_PER_SLICE
 from kotoba_server.gateway.schemas.operations import BATCH
-from kotoba_server.gateway.time_slice import TimeSlice
 
 COUNT = 3_000
 
@@ -23,7 +24,9 @@ def body_with(value: object) -> bytes:
 
 
 async def read(body: bytes, operations_max: int = COUNT) -> Sequence[Line]:
-    return await read_json_batch(body, operations_max, 1 << 20, TimeSlice(asyncio.Lock()))
+    return await read_json_batch(
+        body, operations_max, 1 << 20, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock())
+    )
 
 
 async def test_no_operation_is_read_by_itself(monkeypatch: pytest.MonkeyPatch) -> None:

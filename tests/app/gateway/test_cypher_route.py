@@ -18,7 +18,6 @@ from kotoba_server.gateway.cypher_results import cypher_answer
 from kotoba_server.gateway.main import Gateway, create_app
 from kotoba_server.gateway.schemas.cypher import DEPTH_MAX, CypherAnswer
 from kotoba_server.gateway.schemas.values import CID_EXAMPLE
-from kotoba_server.gateway.time_slice import TimeSlice
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import FakeDatabase
 from tests.app.gateway.test_access import ROLES_OF_KEYS, add_key, bearer
@@ -121,4 +120,4 @@ async def test_an_answer_is_written_in_pauses_and_has_an_end(
     result = CypherResult(columns=["a"], rows=[[doubled]], access="read", timestamp=1)
     monkeypatch.setattr(nested_json, "ANSWER_BYTES_MAX", 200_000)
     with pytest.raises(TooLarge, match="was executed"):
-        await while_others_run(cypher_answer(result, TimeSlice(gateway.turns), as_lines=False))
+        await while_others_run(cypher_answer(result, gateway.time_slice(), as_lines=False))

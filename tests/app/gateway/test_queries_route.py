@@ -10,6 +10,7 @@ import httpx
 import pytest
 
 from cluster_core.common.hlc import format_timestamp
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.errors import InvalidRequest
 from cluster_core.graph.cid import cid_text
 from cluster_core.graph.entities import Vertex
@@ -37,10 +38,10 @@ from cluster_core.scan.results import (
     TraversedVertex,
 )
 from kotoba_server.gateway import bodies, rendering
+from kotoba_server.gateway.bodies import OPERATIONS_PER_SLICE
 from kotoba_server.gateway.main import create_app
 from kotoba_server.gateway.rendering import query_answer
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST
-from kotoba_server.gateway.time_slice import TimeSlice
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import (
     TIMESTAMP,
@@ -304,7 +305,9 @@ async def test_a_large_graph_leaves_others_their_turn() -> None:
     database = FakeDatabase()
     database.rows = [GraphRow(nodes=[vertex("alice")] * 2_500, edges=[KNOWS] * 2_500)]
     result = await database.execute_query(FindNodes())
-    await while_others_run(query_answer(result, TimeSlice(asyncio.Lock())), turns_min=20)
+    await while_others_run(
+        query_answer(result, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock())), turns_min=20
+    )
 
 
 @pytest.mark.parametrize("rows", [[vertex("alice")] * 5_000, [vertex("a", a="x" * 300_000)] * 20])
@@ -312,7 +315,9 @@ async def test_rows_that_are_many_or_large_leave_others_their_turn(rows: list[Ve
     database = FakeDatabase()
     database.rows = list(rows)
     result = await database.execute_query(FindNodes())
-    answer = await while_others_run(query_answer(result, TimeSlice(asyncio.Lock())))
+    answer = await while_others_run(
+        query_answer(result, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock()))
+    )
     document = json.loads(answer.body)
     assert len(document["rows"]) == len(rows)
     assert document["rows"][-1]["cid"] == cid_text(rows[-1].digest)

@@ -68,7 +68,9 @@ class Access:
             self._limits.usage_of(identity).requests.take()
 
     @contextmanager
-    def stating(self, scope: Scope, kind: Literal["read", "write", "schema"]) -> Iterator[None]:
+    def authorizing_statement(
+        self, scope: Scope, kind: Literal["read", "write", "schema"]
+    ) -> Iterator[None]:
         """Around a statement of Cypher, which needs a role by what it does. Raises Forbidden."""
         need, identity = STATEMENTS[kind], identity_of(scope)
         with self.audit.noting_refusals(scope):
@@ -106,7 +108,7 @@ class Access:
         if (identity := identity_of(scope)).id:
             self._limits.usage_of(identity).bytes.take(0)
 
-    def answered(self, scope: Scope, size: int) -> None:
+    def charge_bytes(self, scope: Scope, size: int) -> None:
         """So many bytes went to the client: they count for his next request."""
         identity = identity_of(scope)
         if identity.id:

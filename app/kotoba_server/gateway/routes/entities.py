@@ -15,7 +15,7 @@ from cluster_core.scan.results import VersionRow
 from kotoba_server.gateway.conditional import unless_cached
 from kotoba_server.gateway.data_handlers import QUERY_BYTES_MAX
 from kotoba_server.gateway.dependencies import (
-    OwnPace,
+    RequestTimeSlice,
     ServedDatabase,
     Session,
     given_once,
@@ -124,7 +124,7 @@ async def get_node_edges(
     parameters: Annotated[NeighbourParameters, Query()],
     session: Session,
     database: ServedDatabase,
-    pace: OwnPace,
+    time_slice: RequestTimeSlice,
 ) -> Response:
     """A page of the edges that begin or end at the node. A loop is one row."""
     query = Neighbours(
@@ -134,7 +134,9 @@ async def get_node_edges(
         limit=parameters.limit,
         cursor=parameters.cursor,
     )
-    return as_response(await query_answer(await read(database, query, parameters, session), pace))
+    return as_response(
+        await query_answer(await read(database, query, parameters, session), time_slice)
+    )
 
 
 @router.get(
@@ -148,7 +150,7 @@ async def get_node_history(
     parameters: Annotated[HistoryParameters, Query()],
     session: Session,
     database: ServedDatabase,
-    pace: OwnPace,
+    time_slice: RequestTimeSlice,
 ) -> Response:
     """The versions that are kept, newest first, deletions included."""
     query = History(digest=parse_cid(cid, "path.cid"), limit=parameters.limit)
@@ -156,7 +158,7 @@ async def get_node_history(
     kept = (row.entity for row in result.rows if isinstance(row, VersionRow))
     if any(isinstance(entity, entities.Edge) for entity in kept):
         raise NotFound(f"{cid} is no node", cid=cid)
-    return as_response(await query_answer(result, pace))
+    return as_response(await query_answer(result, time_slice))
 
 
 @router.get(

@@ -8,6 +8,7 @@ from fastapi.openapi.models import Example
 from pydantic import Field, TypeAdapter
 from typing_extensions import TypeAliasType
 
+from cluster_core.common.time_slice import TimeSlice
 from cluster_core.common.types import Consistency
 from cluster_core.cypher.values import Datum
 from cluster_core.graph.values import value_from_json
@@ -21,7 +22,6 @@ from kotoba_server.gateway.schemas.values import (
     RequestModel,
     TimestampText,
 )
-from kotoba_server.gateway.time_slice import TimeSlice
 
 __all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherRequest"]
 
@@ -76,7 +76,7 @@ CYPHER_REQUEST: TypeAdapter[CypherRequest] = TypeAdapter(CypherRequest)
 
 async def _datum(document: Any, where: str, depth: int, pace: TimeSlice) -> Datum:
     """A step of ``pace`` for each value: a date in a zone takes 20 µs."""
-    await pace.before(1)
+    await pace.spend(1)
     if depth > DEPTH_MAX:
         raise invalid(where, f"is nested more than {DEPTH_MAX} deep")
     match document:
