@@ -21,8 +21,7 @@ from cluster_core.topology.membership.handshake import SPOKEN
 from kotoba_server.peers.authentication import ClusterSecret
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.framing import FrameReader, frame_header
-from kotoba_server.peers.links import HELLO
-from kotoba_server.peers.transport import CALL
+from kotoba_server.peers.handshake import CALL, HELLO
 from tests.fuzz.mutation import mutated_bytes, mutated_message
 from tests.fuzz.runs import fuzz, serving
 

@@ -36,7 +36,13 @@ from hashlib import scrypt, sha256
 from secrets import token_hex
 from typing import Final, NamedTuple
 
-__all__ = ["CHALLENGE_HEADER", "PROOF_HEADER", "Asked", "ClusterSecret", "PeerAuthenticator"]
+__all__ = [
+    "CHALLENGE_HEADER",
+    "PROOF_HEADER",
+    "ClusterSecret",
+    "PeerAuthenticator",
+    "VerifiedProof",
+]
 
 PROOF_HEADER: Final = "kotoba-proof"
 CHALLENGE_HEADER: Final = "kotoba-challenge"
@@ -48,7 +54,7 @@ drawn."""
 _NONCE_BYTES: Final = 16
 
 
-class Asked(NamedTuple):
+class VerifiedProof(NamedTuple):
     """A proof that was accepted: for a body with this digest, to be answered with this proof."""
 
     proof: bytes
@@ -101,7 +107,7 @@ class PeerAuthenticator:
         """The newest one."""
         return next(reversed(self._seen))
 
-    def admit(self, proof: bytes, path: str) -> Asked | None:
+    def admit(self, proof: bytes, path: str) -> VerifiedProof | None:
         """None for one that is wrong, old or used. Each is admitted once."""
         claim, _, mac = proof.rpartition(b".")
         challenge, _, rest = claim.partition(b".")
@@ -114,7 +120,7 @@ class PeerAuthenticator:
         seen.add(mac)
         if len(self._seen[self.challenge]) >= CALLS_PER_CHALLENGE:
             self._draw()
-        return Asked(proof, rest.rpartition(b".")[2], secret)
+        return VerifiedProof(proof, rest.rpartition(b".")[2], secret)
 
     def _secret_of(self, mac: bytes, claim: bytes, path: str) -> ClusterSecret | None:
         for secret in self._secrets:

@@ -12,7 +12,21 @@ from cluster_core.errors import KotobaError, NoNode, error_from_fields
 from cluster_core.topology.membership.handshake import Welcome
 from kotoba_server.peers.duplex import port_of
 
-__all__ = ["NODE_HEADER", "decode_hello", "decode_welcome", "encode", "error_of", "problem_of"]
+__all__ = [
+    "CALL",
+    "HELLO",
+    "NODE_HEADER",
+    "STREAM",
+    "decode_hello",
+    "decode_welcome",
+    "encode",
+    "error_of",
+    "problem_of",
+]
+
+HELLO: Final = "/internal/v1/hello"
+STREAM: Final = "/internal/v1/stream"
+CALL: Final = "/internal/v1/call/"
 
 NODE_HEADER: Final = "kotoba-node"
 """Who sends a stream."""

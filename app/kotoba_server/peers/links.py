@@ -36,14 +36,18 @@ from cluster_core.errors import KotobaError, Refused, TooLarge, Unavailable, Unr
 from kotoba_server.peers.authentication import PROOF_HEADER, ClusterSecret
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.framing import FRAME_BYTES_MAX, KEEP_ALIVE, FrameReader, frame_header
-from kotoba_server.peers.handshake import NODE_HEADER, decode_welcome, encode, error_of
+from kotoba_server.peers.handshake import (
+    HELLO,
+    NODE_HEADER,
+    STREAM,
+    decode_welcome,
+    encode,
+    error_of,
+)
 
-__all__ = ["HELLO", "QUEUE_BYTES_MAX", "STREAM", "Inbound", "LinkContext", "Outbox", "PeerLink"]
+__all__ = ["QUEUE_BYTES_MAX", "Inbound", "LinkContext", "Outbox", "PeerLink"]
 
 log = logging.getLogger("kotoba.transport")
-
-HELLO: Final = "/internal/v1/hello"
-STREAM: Final = "/internal/v1/stream"
 
 QUEUE_BYTES_MAX: Final = 32 << 20
 """What may wait for one peer; beyond it frames are dropped, the newest first."""

@@ -16,16 +16,13 @@ both sides show the certificate of a node there.
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
 import secrets
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable
 from functools import partial
-from types import MappingProxyType
 from typing import Final
 
 import httpx
-import orjson
 
 from cluster_core.common import descriptors
 from cluster_core.common.config import RaftConfig
@@ -34,12 +31,9 @@ from cluster_core.common.supervision import Supervisor
 from cluster_core.common.types import NodeId, NodeName, name_of
 from cluster_core.common.wire import UNREADABLE
 from cluster_core.errors import (
-    InternalError,
     InvalidRequest,
-    KotobaError,
     NotFound,
     Refused,
-    TooLarge,
     Unavailable,
     Unreachable,
 )
@@ -47,33 +41,31 @@ from cluster_core.topology.membership.handshake import SESSION_BYTES, Welcome
 from kotoba_server.http.exchange import Prompt
 from kotoba_server.http.server import ASGIApp, EmbeddedServer, Receive, Reception, Scope, Send
 from kotoba_server.peers.authentication import (
-    CHALLENGE_HEADER,
     PROOF_HEADER,
-    Asked,
     ClusterSecret,
     PeerAuthenticator,
 )
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.duplex import CONNECT_TIMEOUT_S, DuplexTransport, socket_options
-from kotoba_server.peers.framing import FRAME_BYTES_MAX
-from kotoba_server.peers.handshake import NODE_HEADER, decode_hello, encode, problem_of
-from kotoba_server.peers.links import HELLO, STREAM, Inbound, LinkContext, PeerLink
+from kotoba_server.peers.handshake import CALL, NODE_HEADER, STREAM, decode_hello, encode
+from kotoba_server.peers.links import Inbound, LinkContext, PeerLink
+from kotoba_server.peers.routes import (
+    create_peer_app,
+    error_response,
+    ok_response,
+    refusal_response,
+)
 from kotoba_server.tls import NodeTls
 
 __all__ = ["HttpTransport"]
 
-log = logging.getLogger("kotoba.transport")
 
 PREFIX: Final = "/internal/"
-CALL: Final = "/internal/v1/call/"
 HELLO_TIMEOUT_S: Final = 1.0
 
 KEEP_ALIVE_TICKS: Final = 3
 """Between two looks whether a stream was silent since: so whoever holds it for dead after ten has
 missed three signs of life."""
-
-_PROBLEM: Final = b"application/problem+json"
-_BYTES: Final = b"application/octet-stream"
 
 
 class HttpTransport:
@@ -105,7 +97,8 @@ class HttpTransport:
         """Is offered plain requests before ``app``, and may be set as long."""
         self._secret = ClusterSecret(secret)
         also = [ClusterSecret(accepted_secret)] if accepted_secret else []
-        self._door = PeerAuthenticator(self._secret, *also)
+        authenticator = PeerAuthenticator(self._secret, *also)
+        self._peer_app = create_peer_app(authenticator, self._on_hello, self._on_call)
         self._random = random
         self._keep_alive_s = KEEP_ALIVE_TICKS * config.tick_ms / 1000
         self._silence_s = config.election_ticks * config.tick_ms / 1000
@@ -326,54 +319,28 @@ class HttpTransport:
             return
         if scope["method"] != "POST" or _header(scope, "origin"):
             # Browsers send Origin with every POST; by which name a peer knows us is its business.
-            await _answer_refusal(send, 403, "Forbidden", "this is between the nodes of a cluster")
+            detail = "this is between the nodes of a cluster"
+            await refusal_response(403, "Forbidden", detail)(scope, receive, send)
         elif scope["path"] == STREAM:
             await self._serve_stream(scope, receive, send)
-        elif asked := self._door.admit(_header(scope, PROOF_HEADER), scope["path"]):
-            await self._serve_call(asked, scope, receive, send)
         else:
-            detail = "a proof of the cluster secret is missing, old or wrong"
-            headers = {CHALLENGE_HEADER: self._door.challenge}
-            await _answer_refusal(send, 401, "Unauthorized", detail, headers)
+            await self._peer_app(scope, receive, send)
 
     async def _serve_stream(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
             await self._receive_stream(scope, receive)
-        except KotobaError as error:
-            await _answer_problem(send, error)
         except Exception as error:
-            await _answer_problem(send, _failure(scope, error))
+            response = error_response(STREAM, error)
         else:
-            await _answer(send, 200, _BYTES, b"", close=True)
+            response = ok_response(b"", close=True)
+        await response(scope, receive, send)
 
-    async def _serve_call(self, asked: Asked, scope: Scope, receive: Receive, send: Send) -> None:
-        status, kind, close = 200, _BYTES, False
-        try:
-            answer = await self._route(asked, scope, receive)
-        except Exception as caught:
-            error = caught if isinstance(caught, KotobaError) else _failure(scope, caught)
-            status, kind, close = error.status, _PROBLEM, True
-            answer = orjson.dumps(problem_of(error))
-        headers = {
-            PROOF_HEADER: asked.secret.answer(asked.proof, status, answer),
-            CHALLENGE_HEADER: self._door.challenge,
-        }
-        await _answer(send, status, kind, answer, headers, close=close)
+    async def _on_call(self, method: str, body: bytes, *, certified: NodeName | None) -> bytes:
+        if self._receiver is None or self._closed:
+            raise Unavailable("this node is stopping")
+        return await self._receiver.on_call(method, body, certified=certified)
 
-    async def _route(self, asked: Asked, scope: Scope, receive: Receive) -> bytes:
-        path, body = scope["path"], await _body(receive)
-        if not asked.is_for(body):
-            raise InvalidRequest("the proof is for another body", errors=[])
-        if path == HELLO:
-            return self._greeted(body, asked.secret, certified=scope.get("certified"))
-        if path.startswith(CALL):
-            if self._receiver is None or self._closed:
-                raise Unavailable("this node is stopping")
-            method = path.removeprefix(CALL)
-            return await self._receiver.on_call(method, body, certified=scope.get("certified"))
-        raise NotFound(f"there is no {path}")
-
-    def _greeted(self, body: bytes, secret: ClusterSecret, *, certified: NodeName | None) -> bytes:
+    def _on_hello(self, body: bytes, secret: ClusterSecret, *, certified: NodeName | None) -> bytes:
         """Accept a hello, or raise why not. ``certified``: the name in the peer's certificate,
         where the server speaks TLS and has put it into the scope."""
         try:
@@ -426,7 +393,9 @@ async def _receive_body(link: PeerLink, inbound: Inbound, scope: Scope, receive:
 
 async def _serve_nothing(scope: Scope, receive: Receive, send: Send) -> None:
     if scope["type"] == "http":
-        await _answer_problem(send, NotFound("nothing is served here"))
+        await error_response(scope["path"], NotFound("nothing is served here"))(
+            scope, receive, send
+        )
 
 
 def _check_certificate(node_id: NodeId, certified: NodeName | None) -> None:
@@ -435,67 +404,6 @@ def _check_certificate(node_id: NodeId, certified: NodeName | None) -> None:
         raise Refused(f"the certificate is of {certified}, not of {node_id}")
 
 
-async def _body(receive: Receive) -> bytes:
-    """The whole body of a request that is no stream."""
-    parts: list[bytes] = []
-    size = 0
-    while True:
-        message = await receive()
-        if message["type"] == "http.disconnect":
-            raise Unavailable("the request was not sent to its end")
-        parts.append(message["body"])
-        size += len(message["body"])
-        if size > FRAME_BYTES_MAX:
-            raise TooLarge(f"more than {FRAME_BYTES_MAX} bytes", limit=FRAME_BYTES_MAX)
-        if not message["more_body"]:
-            return b"".join(parts)
-
-
 def _header(scope: Scope, name: str) -> bytes:
     wanted = name.encode()
     return next((value for key, value in scope["headers"] if key == wanted), b"")
-
-
-async def _answer_problem(send: Send, error: KotobaError) -> None:
-    # Closed, for a refused stream would go on sending.
-    await _answer(send, error.status, _PROBLEM, orjson.dumps(problem_of(error)), close=True)
-
-
-def _failure(scope: Scope, error: Exception) -> InternalError:
-    error_id = secrets.token_hex(8)
-    log.error("internal request to %s failed (%s)", scope["path"], error_id, exc_info=error)
-    return InternalError("the request failed", id=error_id)
-
-
-async def _answer_refusal(
-    send: Send,
-    status: int,
-    title: str,
-    detail: str,
-    headers: Mapping[str, bytes] = MappingProxyType({}),
-) -> None:
-    problem = {
-        "type": "about:blank",
-        "title": title,
-        "status": status,
-        "code": title.lower(),
-        "detail": detail,
-    }
-    await _answer(send, status, _PROBLEM, orjson.dumps(problem), headers, close=True)
-
-
-async def _answer(
-    send: Send,
-    status: int,
-    kind: bytes,
-    body: bytes,
-    more: Mapping[str, bytes] = MappingProxyType({}),
-    *,
-    close: bool = False,
-) -> None:
-    headers = [(b"content-type", kind), (b"content-length", str(len(body)).encode())]
-    headers += [(name.encode(), value) for name, value in more.items()]
-    if close:
-        headers.append((b"connection", b"close"))
-    await send({"type": "http.response.start", "status": status, "headers": headers})
-    await send({"type": "http.response.body", "body": body})

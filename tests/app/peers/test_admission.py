@@ -19,8 +19,7 @@ from kotoba_server.http.server import Receive, Scope, Send
 from kotoba_server.peers.authentication import CHALLENGE_HEADER, PROOF_HEADER, ClusterSecret
 from kotoba_server.peers.calls import Calls
 from kotoba_server.peers.framing import FRAME_BYTES_MAX, frame_header
-from kotoba_server.peers.handshake import NODE_HEADER
-from kotoba_server.peers.links import HELLO, STREAM
+from kotoba_server.peers.handshake import HELLO, NODE_HEADER, STREAM
 from tests.app.peers.nodes import SECRET, Node, closing, exchange, known, pair, until
 
 pytestmark = pytest.mark.asyncio(loop_factories=["uvloop"])
