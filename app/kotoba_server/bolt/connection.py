@@ -18,8 +18,6 @@ from collections import deque
 from contextlib import suppress
 from typing import Any, Final
 
-from uvicorn.server import ServerState
-
 from cluster_core.common.supervision import spawn
 from cluster_core.errors import KotobaError
 from kotoba_server.bolt.framing import HANDSHAKE_BYTES, MAGIC, NO_VERSION, NOOP, Chunks, agree
@@ -27,7 +25,7 @@ from kotoba_server.bolt.handler import OUT_BYTES, BoltHandler
 from kotoba_server.bolt.messages import RESET
 from kotoba_server.bolt.session import State
 from kotoba_server.gateway.main import Gateway
-from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate
+from kotoba_server.http.connections import HEAD_S_MAX, Connections, MinimumRate, ServerRegistry
 from kotoba_server.http.protocol import Holding
 
 __all__ = ["BoltConnection"]
@@ -55,10 +53,10 @@ class BoltConnection(asyncio.Protocol):
 
     transport: Any
 
-    def __init__(self, gateway: Gateway, connections: Connections, server: ServerState) -> None:
+    def __init__(self, gateway: Gateway, connections: Connections, server: ServerRegistry) -> None:
         self._gateway = gateway
         self._all = connections
-        self._server: Any = server
+        self._server = server
         self._loop = asyncio.get_running_loop()
         self._handshake = b""
         self._conversation: BoltHandler | None = None

@@ -14,7 +14,7 @@ import socket
 from collections.abc import Collection, Iterator
 from typing import Any, Final, Protocol
 
-__all__ = ["HEAD_S_MAX", "Connections", "MinimumRate", "TrackedConnection"]
+__all__ = ["HEAD_S_MAX", "Connections", "MinimumRate", "ServerRegistry", "TrackedConnection"]
 
 IDLE_S_MAX: Final = 75.0
 """Longer than any client keeps an idle connection, so that none is closed under a request."""
@@ -39,6 +39,16 @@ class TrackedConnection(Protocol):
 
     def is_late(self, now: float) -> bool:
         """Whether the other end keeps us waiting for too long."""
+
+
+class ServerRegistry(Protocol):
+    """The connections and tasks that a server waits for when it stops.
+
+    This is the part of uvicorn's server state that protocols outside this package may use.
+    """
+
+    connections: set[Any]
+    tasks: set[asyncio.Task[None]]
 
 
 class MinimumRate:

@@ -14,12 +14,11 @@ from functools import partial
 from typing import Any, Final
 
 import uvicorn
-from uvicorn.server import ServerState
 
 from cluster_core.common import descriptors
 from cluster_core.common.supervision import Supervisor, spawn
 from cluster_core.errors import CannotListen
-from kotoba_server.http.connections import HEAD_S_MAX, Connections
+from kotoba_server.http.connections import HEAD_S_MAX, Connections, ServerRegistry
 from kotoba_server.http.exchange import Prompt
 from kotoba_server.http.protocol import BoundedHttp, BoundedWebSocket
 from kotoba_server.settings import parse_address
@@ -30,7 +29,7 @@ Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 ASGIApp = Callable[[Scope, Receive, Send], Awaitable[None]]
-Reception = Callable[[Connections, ServerState], Any]
+Reception = Callable[[Connections, ServerRegistry], Any]
 """Makes what is at our end of a new connection: a :class:`~kotoba_server.http.connections.TrackedConnection` that has
 ``shutdown()``, and enters itself and its tasks in the server's state as uvicorn's protocols do."""
 
@@ -169,7 +168,7 @@ class _Server(uvicorn.Server):
         self._connecting: set[asyncio.Task[None]] = set()
         self.prompt: Prompt | None = None
 
-    def receive_http(self, connections: Connections, state: ServerState) -> BoundedHttp:
+    def receive_http(self, connections: Connections, state: ServerRegistry) -> BoundedHttp:
         return BoundedHttp(
             connections, self.prompt, config=self.config, server_state=state, app_state={}
         )

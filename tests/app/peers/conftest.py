@@ -1,4 +1,4 @@
-"""Servers run on uvloop; people who embed a node may run it on asyncio's own loop."""
+"""Runs each test on uvloop, which servers use, and on the asyncio loop, which embedders may."""
 
 from __future__ import annotations
 

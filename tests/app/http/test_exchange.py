@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from kotoba_server.http import exchange
 from kotoba_server.http.exchange import Exchange, read_whole
 from kotoba_server.http.server import Receive, Scope, Send
-from tests.app.peers.test_http_protocol import connected
+from tests.app.http.test_protocol import connected
 
 FIRST = b"GET /first HTTP/1.1\r\nHost: x\r\n\r\n"
 """Only who has had an answer gets the next one in the short way."""
