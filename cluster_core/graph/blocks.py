@@ -1,23 +1,23 @@
-"""Blocks: every version of every entity as canonical DAG-CBOR, named by its sha2-256.
+"""Content-addressed blocks: each version of an entity as canonical DAG-CBOR, named by SHA-256.
 
-The first block of an entity, whose CID is the entity's own::
+The CID of an entity is that of its first block::
 
     {"kind": "node", "nonce": 16 bytes, "labels": [sorted], "properties": {…}}
     {"kind": "edge", "nonce": 16 bytes, "label": "…", "source": link, "target": link,
      "properties": {…}}
 
-Each later one has no nonce but ``entity``, the link to the first block, and ``prev``, the link to
-its predecessor: the history is a hash chain. A deletion has no block. Blocks hold no clock, so that
-every node makes the same CID of the same request.
+A later block has no nonce. It has ``entity``, a link to the first block, and ``prev``, a link to
+its predecessor, so the history is a hash chain. A deletion has no block. Blocks contain no
+timestamp, so every server computes the same CID for the same request.
 
-cbor2 writes and reads them, in 3 to 5 µs each. Its numbers, texts and lists are those of DAG-CBOR,
-but for -0.0, which is 0.0 there: equal numbers have equal bytes. What is left to us besides is the
-order of names, and links, which are a type of their own: bytes of a user that happen to parse as a
-CID stay bytes, and nobody can forge a link. A temporal value is a map of its type to its text,
-``{"date": "1984-10-11"}``: no other value is a map.
+cbor2 encodes and decodes a block in 3 to 5 µs. Its numbers, strings and lists match DAG-CBOR,
+except that -0.0 must become 0.0 so that equal numbers have equal bytes. This module also orders map
+keys and encodes links. Links are a distinct type: user bytes that happen to parse as a CID stay
+bytes, so a link cannot be forged. A temporal value is a map from its type to its text, ``{"date":
+"1984-10-11"}``; no other value is a map.
 
-First blocks are made for every creation. They are joined from pieces, and properties that are only
-texts, integers and booleans are written by libipld: the same bytes in 1.5 µs.
+Every creation needs a first block, so these are concatenated from constant pieces. If the
+properties are only strings, integers and booleans, libipld produces the same bytes in 1.5 µs.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ __all__ = [
 NONCE_BYTES: Final = 16
 
 LINK_TAG: Final = 42
-"""DAG-CBOR: a link is this tag on the bytes of a CID, behind a zero."""
+"""In DAG-CBOR, a link is this tag on a zero byte followed by the CID."""
 
 _LINK_HEAD: Final = dumps(CBORTag(LINK_TAG, b"\0" + PREFIX + bytes(32)))[:-32]
 _SOURCE_HEAD: Final = b"\x66source" + _LINK_HEAD
@@ -69,35 +69,33 @@ _SIMPLE: Final = frozenset((str, int, bool))
 _read_id: Final = Struct(">Q").unpack_from
 
 NODE_NONCE: Final = slice(18, 18 + NONCE_BYTES)
-"""Where the nonce lies in a first block of a vertex. Canonical maps put shorter names first, so
-only the map's head (1), ``kind`` with its value (10), the name (6) and a length (1) precede it."""
+"""Position of the nonce in a vertex's first block. Canonical maps put shorter keys first, so only
+the map header (1), ``kind`` and its value (10), the key (6) and a length (1) precede it.
+"""
 
 
 def digest_of(block: bytes) -> Digest:
-    """What names ``block``: its sha2-256."""
     return sha256(block).digest()
 
 
 def link_of(digest: Digest) -> Link:
-    """The link to our block with ``digest``."""
     return Link(PREFIX + digest)
 
 
 def linked_digest(link: Link) -> Digest:
-    """The digest in a link to one of our blocks."""
+    """Return the digest in a link to a block of this database."""
     assert link.cid[:4] == PREFIX
     return link.cid[4:]
 
 
 def present(properties: dict[str, Value]) -> dict[str, Value]:
-    """``properties`` without those that are null: at the top level null means absent."""
+    """Return ``properties`` without nulls. At the top level, null means absent."""
     if None not in properties.values():
         return properties
     return {name: value for name, value in properties.items() if value is not None}
 
 
 def first_node_block(labels: Iterable[str], properties: dict[str, Value], nonce: bytes) -> bytes:
-    """The block that creates a vertex."""
     assert len(nonce) == NONCE_BYTES
     return b"".join(
         (
@@ -112,8 +110,10 @@ def first_node_block(labels: Iterable[str], properties: dict[str, Value], nonce:
 
 
 def steer(block: bytes, partitions: Container[int], partition_count: int) -> tuple[bytes, Digest]:
-    """The first block of a vertex, with the end of its nonce such that it lives in one of
-    ``partitions``; and its digest. 0.6 µs a try, nearly all of it the hash."""
+    """Vary the end of the nonce until a vertex's first block hashes into one of ``partitions``.
+
+    Returns the block and its digest. An attempt takes 0.6 µs, nearly all of it hashing.
+    """
     tried, last = bytearray(block), NODE_NONCE.stop - 1
     for turn in range(1 << 24):
         for byte in range(256):
@@ -128,7 +128,6 @@ def steer(block: bytes, partitions: Container[int], partition_count: int) -> tup
 def first_edge_block(
     label: str, source: Digest, target: Digest, properties: dict[str, Value], nonce: bytes
 ) -> bytes:
-    """The block that creates an edge."""
     assert len(nonce) == NONCE_BYTES
     return b"".join(
         (
@@ -151,22 +150,22 @@ def encode_label(label: str) -> bytes:
 
 
 def encode_labels(labels: Iterable[str]) -> bytes:
-    """As a block has them: each once, in order."""
+    """Encode labels as a block stores them: sorted and without duplicates."""
     return encode_dag_cbor(sorted(set(labels)))
 
 
 def encode_properties(properties: dict[str, Value]) -> bytes:
-    """As a first block has them: without those that are null."""
+    """Encode properties as a first block stores them: without nulls."""
     if _SIMPLE.issuperset(map(type, properties.values())):
         try:
             return encode_dag_cbor(properties)
         except ValueError:
-            pass  # no values: whoever checks them says why
+            pass  # validation reports invalid values
     return encode_content(present(properties))
 
 
 def encode_columns(columns: Mapping[str, Sequence[Any]], count: int) -> list[bytes]:
-    """:func:`encode_properties` of ``count`` rows: each column has a value for each, or None."""
+    """Apply :func:`encode_properties` to ``count`` rows given as columns; None means absent."""
     parts: list[Iterable[bytes]] = []
     sizes = [len(columns)] * count
     for name in _ordered(dict.fromkeys(columns)):
@@ -183,13 +182,13 @@ def encode_columns(columns: Mapping[str, Sequence[Any]], count: int) -> list[byt
 
 
 def _map_head(size: int) -> bytes:
-    """It is that number, with another type in its first byte."""
+    """A CBOR map header is the encoded size with a different major type."""
     number = dumps(size)
     return bytes((number[0] | 0xA0,)) + number[1:]
 
 
 def next_block(content: dict[str, Any], entity: Digest, prev: Digest) -> bytes:
-    """The block of a later version: ``content`` is its predecessor's, with the changes made."""
+    """Encode a later version. ``content`` is the previous version with the changes applied."""
     version = {name: item for name, item in content.items() if name != "nonce"}
     version["entity"] = link_of(entity)
     version["prev"] = link_of(prev)
@@ -197,29 +196,29 @@ def next_block(content: dict[str, Any], entity: Digest, prev: Digest) -> bytes:
 
 
 def encode_content(content: Any) -> bytes:
-    """Canonical DAG-CBOR: equal bytes mean equal contents, types included."""
+    """Encode as canonical DAG-CBOR: equal bytes mean equal content, types included."""
     return dumps(_ordered(content))
 
 
 def _ordered(content: Any) -> Any:
-    """With the names of each map as DAG-CBOR has them, shorter ones first, then by their bytes;
-    without -0.0; and with links as tags, which takes a fraction of what a hook of the encoder
-    would."""
+    """Canonicalize for the encoder: sort map keys by length and then bytes, replace -0.0, and turn
+    links into tags, which is much faster than an encoder hook.
+    """
     if type(content) is dict:
-        names = sorted(content)  # texts have the order of their bytes
+        names = sorted(content)  # code point order equals UTF-8 byte order
         names.sort(key=len if "".join(names).isascii() else _byte_length)
         ordered = {}
-        for name in names:  # a third faster than a comprehension, and made for every creation
+        for name in names:  # hot path: a third faster than a comprehension
             item = content[name]
             ordered[name] = _ordered(item) if type(item) in _CHANGED else item
         return ordered
     if type(content) is list:
-        # Long ones have nothing but numbers, as a rule: one look at all of them.
+        # Long lists usually hold only numbers, so check the whole list at once.
         if 0.0 in content or not _NESTED.isdisjoint(map(type, content)):
             return [_ordered(item) if type(item) in _CHANGED else item for item in content]
         return content
     if type(content) is float:
-        return content + 0.0  # which makes 0.0 of -0.0, and nothing else of anything else
+        return content + 0.0  # turns -0.0 into 0.0 and changes nothing else
     if type(content) is Link:
         return CBORTag(LINK_TAG, b"\0" + content.cid)
     return {content.name: str(content)} if isinstance(content, Temporal) else content
@@ -234,7 +233,7 @@ def _byte_length(name: str) -> int:
 
 
 def decode_block(block: bytes) -> dict[str, Any]:
-    """The content of a block that this module wrote; links are :class:`Link`."""
+    """Decode a block written by this module. Links become :class:`Link` objects."""
     content: Any = loads(block, tag_hook=_read_link)
     if _ONE_KEY in block and _may_be_temporal(block):
         _read_temporals(content.get("properties", {}))
@@ -251,7 +250,7 @@ def decode_properties(encoded: bytes) -> dict[str, Value]:
 
 _ONE_KEY: Final = 0xA1
 _may_be_temporal: Final = re.compile(rb"\xa1[\x64-\x6d](?:date|time|local|duration)").search
-"""A look at the bytes is some tenths of a microsecond; one at all items of all lists is not."""
+"""Searching the bytes takes under a microsecond, far less than inspecting every list item."""
 
 
 def _read_temporals(properties: dict[str, Any]) -> None:

@@ -1,4 +1,4 @@
-"""CAR archives, version 1: blocks of IPLD one after another, each behind its CID.
+"""CAR (content-addressable archive) version 1: a sequence of IPLD blocks, each after its CID.
 
     header    varint(length)  DAG-CBOR {"roots": [links], "version": 1}
     section   varint(length of CID and block)  CID  block          …until the end of the file
@@ -21,11 +21,11 @@ __all__ = ["BadBlock", "CarWriter", "archive", "archived_blocks"]
 
 
 class BadBlock(Exception):
-    """Bytes that are not what their CID says, or no archive of such."""
+    """A block does not match its CID, or an archive is malformed."""
 
 
 def archive(blocks: Sequence[tuple[Digest, bytes]], roots: Sequence[Digest] = ()) -> bytes:
-    """An archive of blocks. Without ``roots`` they need not link each other: each is one."""
+    """Encode ``blocks`` as an archive. Without ``roots``, every block is a root."""
     parts = [_header(roots or [digest for digest, _ in blocks])]
     for digest, block in blocks:
         parts += (_section_head(len(block)), digest, block)
@@ -33,7 +33,7 @@ def archive(blocks: Sequence[tuple[Digest, bytes]], roots: Sequence[Digest] = ()
 
 
 def archived_blocks(content: bytes) -> Iterator[tuple[Digest, bytes]]:
-    """The blocks of an archive as they lie there, not verified. Raises BadBlock."""
+    """Yield the blocks of an archive without verifying their hashes. Raises BadBlock."""
     size, at = _read_varint(content, 0)
     at += size
     length, prefix_bytes = len(content), len(PREFIX)
@@ -41,8 +41,8 @@ def archived_blocks(content: bytes) -> Iterator[tuple[Digest, bytes]]:
         size = content[at]
         if size < 0x80:
             at += 1
-        elif at + 1 < length and (high := content[at + 1]) < 0x80:  # a call would take as long
-            size, at = size - 0x80 | high << 7, at + 2  # as all else here
+        elif at + 1 < length and (high := content[at + 1]) < 0x80:  # inlined, since a call would
+            size, at = size - 0x80 | high << 7, at + 2  # double the time of this loop
         else:
             size, at = _read_varint(content, at)
         digest_at, block_at, end = at + prefix_bytes, at + _CID_BYTES, at + size
@@ -53,10 +53,10 @@ def archived_blocks(content: bytes) -> Iterator[tuple[Digest, bytes]]:
 
 
 class CarWriter:
-    """Writes blocks to a stream that can seek, and in the end the one root.
+    """Writes an archive with a single root to a seekable stream.
 
-    The root stands first but is known last; since a CID of ours has a fixed length, the header's
-    place is kept free and filled in the end.
+    The root comes first in the file but is known last. Our CIDs have a fixed length, so the writer
+    reserves space for the header and fills it in at the end.
     """
 
     def __init__(self, stream: BinaryIO) -> None:
@@ -66,22 +66,21 @@ class CarWriter:
         stream.write(_header([_NO_ROOT]))
 
     def add(self, digest: Digest, block: bytes) -> None:
-        """A block that somebody else made. Raises BadBlock unless it is the one that ``digest``
-        names."""
+        """Append an encoded block. Raises BadBlock if it does not hash to ``digest``."""
         if sha256(block).digest() != digest:
             raise BadBlock(f"the block of {cid_text(digest)} has another hash")
         self._stream.write(_section_head(len(block)) + digest + block)
         self.blocks += 1
 
     def add_content(self, content: object) -> Digest:
-        """A block of our own; its digest."""
+        """Encode ``content``, append the block and return its digest."""
         block = encode_content(content)
         digest = digest_of(block)
         self.add(digest, block)
         return digest
 
     def finish(self, root: Digest) -> None:
-        """Name the root. Nothing can be added any more."""
+        """Write the root. No block may be added afterwards."""
         end = self._stream.tell()
         self._stream.seek(self._start)
         self._stream.write(_header([root]))
@@ -101,7 +100,7 @@ def _header(roots: Iterable[Digest]) -> bytes:
 
 @lru_cache(maxsize=1024)
 def _section_head(block_bytes: int) -> bytes:
-    """Remembered: blocks have few sizes, and this was half of a section's time."""
+    """Cached: blocks have few distinct sizes, and this is half the cost of a section."""
     return _varint(_CID_BYTES + block_bytes) + PREFIX
 
 
@@ -116,7 +115,7 @@ def _varint(number: int) -> bytes:
 
 
 def _read_varint(content: bytes, at: int) -> tuple[int, int]:
-    """The number at ``at``, and the place after it."""
+    """Return the varint at offset ``at`` and the offset after it."""
     number = 0
     for shift, byte in zip(range(0, _VARINT_BITS_MAX, 7), content[at : at + 9], strict=False):
         number |= (byte & 0x7F) << shift

@@ -1,10 +1,10 @@
-"""CIDs: the names of blocks, as bytes inside and as text at the edge.
+"""Content identifiers (CIDs): conversion between digests, raw CIDs and their text form.
 
-Our own CIDs are all CIDv1, dag-cbor, sha2-256, so inside the database an entity or a version is
-named by its 32-byte digest alone. Text is base32 in lower case (``bafyrei…``, 59 characters). A
-link among the values of a user may be any CID.
+The database's own CIDs are all CIDv1, dag-cbor, sha2-256, so internally the 32-byte digest alone
+identifies an entity or a version. The text form is lower-case base32 (``bafyrei…``, 59 characters).
+A link in a property value may be any CID.
 
-The text comes from libipld: 0.3 µs, where ``base64.b32encode`` and its trimming take 5.4 µs.
+libipld produces the text in 0.3 µs; ``base64.b32encode`` with trimming takes 5.4 µs.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ def cid_text(digest: Digest) -> str:
 
 
 def parse_cid(text: str, where: str = "cid") -> Digest:
-    """The digest in the text of one of our CIDs; ``where`` names the field in the error.
+    """Return the digest in one of our CIDs. ``where`` is the field name for the error.
 
-    Strict: one CID has one text, so upper case, other bases and stray bits are refused.
+    Each CID has exactly one text form, so upper case, other bases and stray bits are rejected.
     Raises :class:`~cluster_core.errors.InvalidRequest`.
     """
     if len(text) == _TEXT_LENGTH and text.startswith("bafyrei"):
@@ -53,7 +53,7 @@ def parse_cid(text: str, where: str = "cid") -> Digest:
 
 
 def is_cid(raw: bytes) -> bool:
-    """Whether ``raw`` is exactly one CID, of version 0 or 1, of any codec and hash."""
+    """Return True if ``raw`` is exactly one CID of version 0 or 1, with any codec and hash."""
     if len(raw) == 36 and raw[:4] == PREFIX:
         return True
     if raw[:2] == _V0_PREFIX:
@@ -88,7 +88,7 @@ def parse_any_cid(text: str, where: str = "") -> bytes:
 
 
 def _varint(raw: bytes, at: int) -> tuple[int, int]:
-    """The minimal unsigned varint at ``at``, and the place after it."""
+    """Return the minimally encoded unsigned varint at offset ``at`` and the offset after it."""
     number = 0
     for shift in range(0, 63, 7):
         if at >= len(raw):

@@ -1,8 +1,8 @@
-"""decompose(operation) -> parts: what an operation means for each partition that it touches.
+"""Decomposition of a write operation into parts for the partitions that it touches.
 
-Runs at the leader of the operation's home partition. It decides nothing: what it saw may be stale
-by the time the parts are evaluated under their locks, and then the evaluation refuses
-(``Conflict``), and the operation is decomposed anew.
+Decomposition runs at the leader of the operation's home partition and takes no locks. Its reads may
+be stale by the time the parts are evaluated under their locks. Evaluation then raises ``Conflict``,
+and the operation is decomposed again.
 """
 
 from __future__ import annotations
@@ -73,12 +73,13 @@ def decompose(
     *,
     among_others: bool = False,
 ) -> list[Placed]:
-    """The parts of ``operation``, at least one, the one that answers first.
+    """Return the parts of ``operation``. There is at least one, and the first yields the result.
 
-    ``view`` is the home partition's. ``nonce`` is that of a creation. ``among_others``: it is one
-    of several operations, so that all it does is done at once.
-    Raises :class:`~cluster_core.errors.TooLarge` for a creation with too large a block, and when a
-    vertex has too many edges to detach.
+    ``view`` shows the home partition. ``nonce`` is required for a creation. ``among_others`` marks
+    an operation of a multi-operation transaction, which cannot delete edges in chunks.
+
+    Raises :class:`~cluster_core.errors.TooLarge` if a new block is too large, or if a vertex has
+    too many edges to detach.
     """
     home = partition_of_group(view.group)
     match operation:
@@ -90,7 +91,7 @@ def decompose(
             made = _create_at(home, operation, nonce, partition_count)
             check_size(made.block, limits)
             if operation.only and not among_others:
-                require_only(view, operation)  # before anything is prepared elsewhere
+                require_only(view, operation)  # fail before any participant prepares
             return _create_edge(operation, view, made, partition_count)
         case UpdateNode(digest, properties, labels, if_version, added):
             before = keys_of(view, digest)
@@ -115,7 +116,7 @@ def decompose(
 def _create_at(
     home: int, operation: CreateNode | CreateEdge, nonce: bytes | None, partition_count: int
 ) -> Creation:
-    """The creation that another node has placed here."""
+    """Rebuild the creation from its nonce, and check that it belongs to this partition."""
     if nonce is not None and len(nonce) == NONCE_BYTES:
         made = create(operation, nonce, partition_count)
         if made.partition == home:
@@ -201,7 +202,7 @@ def _detach(
     for key in into:
         label, source, edge = keys.split_adjacency(key)
         if source == id_of(digest):
-            continue  # a loop is in both lists, and gone already
+            continue  # a self-loop is in both lists and was handled above
         drop = DropEdge(edge, label, source, digest, detached=True)
         parts.append((partition_of(source, partition_count), drop))
         parts.append((home, DropEdgeIn(edge, label, source, digest)))
@@ -209,20 +210,20 @@ def _detach(
 
 
 def too_many_edges(name: str, bound: int) -> TooLarge:
-    """What is said of a vertex that cannot be detached at a time."""
+    """Build the error for a vertex that has too many edges to detach."""
     detail = f"the node has more than {bound} edges; delete some of them first"
     return TooLarge.beyond(name, bound, detail)
 
 
 def read_adjacency(view: View, vertex: Digest, limit: int) -> tuple[Adjacency, Adjacency]:
-    """The OUT and the IN entries of ``vertex``, in key order; more than ``limit`` are cut short."""
+    """Return the sorted OUT and IN entries of ``vertex``, at most ``limit + 1`` of each."""
     out = view.edges(keys.out_prefix(view.group, vertex), limit + 1)
     into = view.edges(keys.in_prefix(view.group, vertex), limit + 1)
     return sorted(out), sorted(into)
 
 
 def adjacency_digest(out: Adjacency, into: Adjacency) -> bytes:
-    """Names a vertex's set of edges, so that a change of it is noticed."""
+    """Hash a vertex's set of edges, so that evaluation can detect a change."""
     hashing = sha256()
     for entries in (out, into):
         hashing.update(len(entries).to_bytes(8, "big"))

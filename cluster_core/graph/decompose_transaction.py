@@ -1,4 +1,10 @@
-"""Decomposition of a multi-operation transaction."""
+"""Decomposition of a multi-operation transaction into parts.
+
+Each operation sees the effects of the earlier ones. For example, the parts of a vertex deletion
+depend on the edges that the transaction itself creates or deletes. Decomposition runs on one
+server, in three steps: :func:`wanted` lists the state that it needs, each partition's leader
+returns that state with :func:`show`, and :func:`decompose_several` produces the parts.
+"""
 
 from __future__ import annotations
 
@@ -70,10 +76,12 @@ __all__ = [
 
 
 class PlacedOperation(msgspec.Struct, array_like=True, frozen=True):
-    """An operation and the partition that it belongs to. ``index`` is its place in the request.
+    """An operation with its home partition. ``index`` is its position in the request.
 
-    ``found`` are unique keys that led to vertices of it, with these. ``amends``: an update of what
-    an operation before it creates, whose CID was told and must stay."""
+    ``found`` holds the (unique key, vertex) pairs by which its vertices were looked up. ``amends``
+    marks an update of an entity created earlier in the transaction, whose CID has already been
+    exposed and must not change.
+    """
 
     index: int
     partition: Partition
@@ -84,9 +92,11 @@ class PlacedOperation(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Wanted(msgspec.Struct, array_like=True, frozen=True):
-    """What the decomposition has to know of one partition: records of edges that are deleted, of
-    vertices that may have unique keys, of what may have been created before; and all edges of
-    vertices that are detached."""
+    """The state that decomposition needs from one partition.
+
+    ``entities`` are edges to delete, vertices that may have unique keys, and creations that may be
+    retries. ``detached`` are vertices whose whole adjacency is needed.
+    """
 
     group: GroupId
     entities: list[Digest]
@@ -94,8 +104,10 @@ class Wanted(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Shown(msgspec.Struct, array_like=True, frozen=True):
-    """The answer: user keys of entities with their newest version, and of adjacency. It may be
-    stale at once; then an evaluation says Conflict."""
+    """A leader's response: the newest version of each entity key, and adjacency keys.
+
+    It may be stale immediately, in which case evaluation raises Conflict.
+    """
 
     records: list[tuple[bytes, tuple[Timestamp, bytes] | None]] = []
     adjacency: list[bytes] = []
@@ -109,11 +121,11 @@ def wanted(
     *,
     again: bool = False,
 ) -> list[Wanted]:
-    """What has to be looked up before ``operations`` can be decomposed; mostly nothing.
+    """List the lookups needed to decompose ``operations``. Usually there are none.
 
-    ``indexes`` are the unique ones that are known here. Creations are taken for new at first, where
-    they have no unique key. ``again``: that may have been wrong, and another partition may know of
-    an index that this one has not heard of. So everything is looked up.
+    ``indexes`` are the unique indexes known locally. The first attempt assumes that creations
+    without unique keys are new. ``again`` looks up everything, because that assumption may have
+    been wrong, or another partition may know an index that this one does not.
     """
     by_group: dict[GroupId, Wanted] = {}
 
@@ -144,7 +156,7 @@ def _may_have_keys(creation: CreateNode | CreateEdge, indexes: UniqueIndexes) ->
 
 
 def show(want: Wanted, view: View, limits: LimitConfig) -> Shown:
-    """What the leader of a partition knows of what is wanted."""
+    """Read the requested state at the partition's leader."""
     records = [keys.entity(view.group, entity) for entity in want.entities]
     bound = min(limits.detach_edges_max, limits.transaction_detach_edges_max) + 1
     adjacency: list[bytes] = []
@@ -156,7 +168,7 @@ def show(want: Wanted, view: View, limits: LimitConfig) -> Shown:
 
 
 class _Sight:
-    """A View of one partition as far as it was shown, with what the transaction does to it."""
+    """A View of the state fetched from one partition, overlaid with the transaction's changes."""
 
     def __init__(self, group: GroupId, shown: Shown) -> None:
         self.group = group
@@ -180,7 +192,7 @@ class _Sight:
         return sorted(self._adjacency.get(prefix, ()))[:limit]
 
     def note(self, part: Part) -> None:
-        """``part`` precedes what is decomposed next."""
+        """Apply ``part`` to the overlay, so that later operations see it."""
         group = self.group
         match part:
             case PutEdge(digest, label, source, target, block, known=False):
@@ -199,7 +211,7 @@ class _Sight:
                 self._note_vertex(part)
 
     def _note_vertex(self, part: PutVertex | ChangeVertex | DropVertex) -> None:
-        """What comes next may change its unique keys once more."""
+        """Track a vertex's content, because a later operation may change its unique keys again."""
         digest, key = part.digest, keys.entity(self.group, part.digest)
         found = self._records.get(key)
         if isinstance(part, PutVertex):
@@ -227,9 +239,9 @@ def decompose_several(
     partition_count: int,
     limits: LimitConfig,
 ) -> list[tuple[int, int, Part]]:
-    """``(index of the operation, partition, part)``, in the order of the operations.
+    """Return ``(operation index, partition, part)`` triples in operation order.
 
-    ``shown`` has what :func:`wanted` asked for. Raises what decompose raises, with ``index``.
+    ``shown`` holds the state that :func:`wanted` listed. Errors carry the operation's ``index``.
     """
     each = decompose_each(operations, shown, partition_count, limits)
     return parts_together([part for parts in each for part in parts])
@@ -241,7 +253,10 @@ def decompose_each(
     partition_count: int,
     limits: LimitConfig,
 ) -> Iterator[list[tuple[int, int, Part]]]:
-    """The same an operation at a time, for who pauses; :func:`parts_together` ends it."""
+    """Yield the parts one operation at a time, so that the caller can pause.
+
+    The caller must pass their concatenation to :func:`parts_together`.
+    """
     sights: dict[int, _Sight] = {}
 
     def sight(partition: int) -> _Sight:
@@ -278,13 +293,16 @@ def decompose_each(
 
 
 def parts_together(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int, Part]]:
-    """The parts of a transaction, of those of its operations."""
+    """Combine the parts of the individual operations into those of the transaction."""
     return _with_keys_as_left(parts)
 
 
 def _with_keys_as_left(parts: list[tuple[int, int, Part]]) -> list[tuple[int, int, Part]]:
-    """``parts``, with one for each unique key that changes its owner: two vertices may swap theirs,
-    and what is given back was never given. Raises AlreadyExists where two would have the same."""
+    """Reduce the key changes to one net ChangeKey for each unique key that changes owner.
+
+    Two vertices may thus swap keys, and a key that is released and retaken does not change. Raises
+    AlreadyExists if two vertices would end up with the same key.
+    """
     givers: dict[UniqueKey, dict[Digest, None]] = {}
     takers: dict[UniqueKey, dict[Digest, int]] = {}
     homes: dict[UniqueKey, tuple[int, int]] = {}

@@ -1,15 +1,15 @@
-"""The keys that follow from records: all that a graph needs beside them.
+"""Derived keys: the adjacency, index and version entries that follow from entity records.
 
-A write gets them one by one from ``evaluate.py``, under locks. Whoever has the records of another
-cluster gets the same from here, for any number of partitions:
+A normal write gets these keys from ``evaluate.py``, under locks. Code that ingests the records of
+another cluster derives the same keys here, for any partition count:
 
-- :func:`version_pairs` and :func:`edge_pairs` need nothing but one version. Their keys end in its
-  time, so they may be written in any order, and again.
-- :func:`entries_of` are those by which a version is found while it lives. A version that replaces
-  another one changes them by :func:`~cluster_core.graph.indexes.entry_changes`.
+- :func:`version_pairs` and :func:`edge_pairs` need only one version. Versioned keys end in its
+  timestamp, so they can be written in any order and more than once.
+- :func:`entries_of` gives the index entries of a live version. When one version replaces another,
+  :func:`~cluster_core.graph.indexes.entry_changes` gives the difference.
 
-Each key begins with its group. A unique key, and the entry that leads back from the target of an
-edge, are seldom of the partition that has the record.
+Each key begins with its group. A unique key and an edge's IN entry usually belong to a different
+partition than the record.
 """
 
 from __future__ import annotations
@@ -43,7 +43,9 @@ Pair = tuple[bytes, bytes]
 def version_pairs(
     group: GroupId, entity: Digest, version: Digest | None, written: Timestamp, record: bytes
 ) -> list[Pair]:
-    """Of a version in the entity's partition; a deletion has no ``version``, an empty record."""
+    """Return a version's pairs in the entity's partition. A deletion has no ``version`` and an
+    empty record.
+    """
     pairs = [(keys.versioned(keys.entity(group, entity), written), record)]
     if version is not None and version != entity:
         pairs.append((keys.version(group, version), id_of(entity)))
@@ -60,7 +62,7 @@ def edge_pairs(
     *,
     lives: bool,
 ) -> list[Pair]:
-    """The entries at both ends of an edge that is there from ``written`` on, or no longer."""
+    """Return the adjacency entries at both ends of an edge created or deleted at ``written``."""
     out, back = edge_keys(edge, label, source, target, partition_count)
     time, value = keys.versioned(b"", written), PRESENT if lives else b""
     return [(out + time, value), (back + time, value)]
@@ -69,7 +71,7 @@ def edge_pairs(
 def edge_keys(
     edge: Name, label: str, source: Name, target: Name, partition_count: int
 ) -> tuple[bytes, bytes]:
-    """Of those entries, without a time."""
+    """Return the OUT and IN keys of an edge, without timestamps."""
     near, far = (group_of(partition_of(end, partition_count)) for end in (source, target))
     return (
         keys.out_edge(near, source, label, target, edge),
@@ -85,8 +87,10 @@ def entries_of(
     unique: UniqueIndexes,
     partition_count: int,
 ) -> list[Pair]:
-    """Labels, values and unique keys of a version, keys without a time. Its properties are read
-    only where an index wants them."""
+    """Return a version's label, property and unique index entries, without timestamps.
+
+    The properties are decoded only if an index needs them.
+    """
     kind, labels = record_kind(record), record_labels(record)
     is_keyed = kind == VERTEX and not unique.keys().isdisjoint(labels)
     is_read = is_keyed or not indexes.keys().isdisjoint(labels)

@@ -1,7 +1,8 @@
-"""Whether there is an edge like the one that is to be made: at most one, for who merges.
+"""Duplicate check for ``merge_edge``: finds an existing edge with the same label and ends.
 
-The question is answered at the source, under a lock that stands for all edges of the label between
-the two vertices (``locks_of`` in ``parts.py``). Where their values matter, the edges are held too.
+The check runs in the source's partition, under a lock that covers all edges with that label between
+the two vertices (``locks_of`` in ``parts.py``). If the merge compares properties, the existing
+edges are locked too.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ __all__ = ["has_key", "key_values", "require_only"]
 
 
 def require_only(view: View, edge: CreateEdge | PutEdge) -> None:
-    """Raise AlreadyExists with the CID of the oldest edge that is like ``edge``."""
+    """Raise AlreadyExists with the CID of the oldest duplicate of ``edge``, if there is one."""
     prefix = keys.between(view.group, edge.source, edge.label, edge.target)
     wanted = key_values(_properties(edge), edge.like)
     alike = []
@@ -55,5 +56,5 @@ def has_key(properties: Mapping[str, Value], key: Mapping[str, Value]) -> bool:
 
 
 def key_values(properties: Mapping[str, Value], names: Iterable[str]) -> bytes:
-    """To be compared, as those of a unique key are: 1 is 1.0, and not true."""
+    """Encode the named values for comparison. As in a unique key, 1 equals 1.0 but not true."""
     return b"".join(order_key(properties.get(name)) for name in names)

@@ -1,4 +1,4 @@
-"""Vertices and edges as readers see them: one version each, with its times."""
+"""Vertex and edge types returned by reads: one version of an entity, with its timestamps."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __all__ = ["Edge", "Entity", "Vertex"]
 
 
 class Vertex(msgspec.Struct, array_like=True, frozen=True, tag=1):
-    """A node of the graph. ``digest`` names the vertex, ``version`` this state of it."""
+    """A node of the graph. ``digest`` identifies the vertex, and ``version`` this state of it."""
 
     digest: Digest
     version: Digest

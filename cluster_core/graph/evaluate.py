@@ -1,17 +1,16 @@
-"""evaluate(part, view) -> Outcome: what a part of an operation changes in its partition.
+"""Write evaluation: computes the key-value writes that one part makes in its partition.
 
-Pure: it reads the view, returns mutations, and touches nothing. It runs once, at the partition's
-leader, under the locks of :func:`~cluster_core.graph.parts.locks_of`. Every outcome is a function
-of the part and of what the view shows under those locks; commit timestamps are not needed, since a
-record says "when it was written" by leaving its time out.
+Evaluation is pure: it reads the view and returns mutations. It runs once, at the partition's
+leader, under the locks of :func:`~cluster_core.graph.parts.locks_of`. It needs no commit timestamp,
+because a record that omits a time refers to the timestamp of its own key.
 
-Keys call an entity by the first 8 bytes of its digest. Anybody can make two digests that begin
-alike, so every creation looks whether its id is free: where another entity has it, or had it within
-the history that is kept, the creation is refused (``NameTaken``), and tried with another nonce. And
-who names an entity by its whole digest is answered about that one, or that there is none.
+Keys identify an entity by the first 8 bytes of its digest, its id. A client can construct colliding
+ids, so every creation checks that its id is free. If another entity has the id, or had it within
+the retained history, the creation fails with ``NameTaken`` and is retried with another nonce. A
+request that gives a full digest never matches another entity with the same id.
 
-Measured without the view's own work: a new vertex 1.3 µs (after 4.5 µs of decomposition, 3.5 of
-them for its block and hash), each half of a new edge 3 µs, an update 12 µs.
+Excluding the view's work, a new vertex takes 1.3 µs (after 4.5 µs of decomposition, 3.5 of them for
+its block and hash), each half of a new edge 3 µs, and an update 12 µs.
 """
 
 from __future__ import annotations
@@ -102,12 +101,11 @@ _WITH_ARTICLE: Final = {VERTEX: "a node", EDGE: "an edge"}
 
 
 def evaluate(part: Part, view: View, limits: LimitConfig = _DEFAULT_LIMITS) -> Outcome:
-    """What ``part`` does to the partition that ``view`` shows.
+    """Compute the effect of ``part`` on the partition that ``view`` shows.
 
-    Raises NotFound, PreconditionFailed (with the ``version`` that the entity has), HasEdges,
-    InvalidRequest or TooLarge (an update that makes the entity too large), NameTaken (create it
-    with another nonce), and Conflict when the graph is no longer as the decomposition saw it:
-    decompose anew.
+    Raises NotFound, PreconditionFailed (with the current ``version``), HasEdges, InvalidRequest or
+    TooLarge (an update exceeds a limit), NameTaken (retry with another nonce), or Conflict (the
+    graph changed since decomposition, so decompose again).
     """
     match part:
         case PutVertex():
@@ -140,7 +138,7 @@ def _put_vertex(part: PutVertex, view: View) -> Outcome:
     key = keys.entity(view.group, digest)
     earlier = _earlier(view, key, digest)
     if earlier is not None:
-        check_moves(part, set())  # it has taken its keys before, and may have lost them since
+        check_moves(part, set())  # it took its keys earlier and may have lost them since
         return _repeated(part, earlier)
     if view.unique_indexes or part.moves:
         check_moves(part, keys_of_block(view, part.labels, part.block))
@@ -183,7 +181,7 @@ def _put_edge(part: PutEdge, view: View) -> Outcome:
 def _new_entries(
     view: View, kind: int, digest: Digest, labels: tuple[str, ...], block: bytes
 ) -> list[tuple[bytes, bytes]]:
-    """The index entries of a new entity. Its properties are read only where an index wants them."""
+    """Return a new entity's index entries. Properties are decoded only if an index needs them."""
     if not view.indexes or view.indexes.keys().isdisjoint(labels):
         return [(keys.labelled(view.group, kind, label, digest), PRESENT) for label in labels]
     properties = decode_block(block)["properties"]
@@ -192,14 +190,14 @@ def _new_entries(
 
 
 def _put_edge_in(part: PutEdgeIn, view: View) -> Outcome:
-    """Whether the edge is new is decided by the half that has its record."""
+    """Write the IN entry. The source half, which has the record, decides if the edge is new."""
     key = keys.in_edge(view.group, part.target, part.label, part.source, part.digest)
     _require_vertex(view, part.target, "target")
     return Outcome(writes=[(key, PRESENT)])
 
 
 def _earlier(view: View, key: bytes, digest: Digest) -> tuple[Timestamp, bytes] | None:
-    """What is left of an earlier try to create the very same. Raises NameTaken."""
+    """Return the newest version left by an earlier attempt at this creation. Raises NameTaken."""
     earlier = view.newest(key)
     if earlier is not None and view.owner(key) != digest:
         raise NameTaken("another entity has this id; try another nonce")
@@ -207,7 +205,7 @@ def _earlier(view: View, key: bytes, digest: Digest) -> tuple[Timestamp, bytes] 
 
 
 def _repeated(part: PutVertex | PutEdge, earlier: tuple[Timestamp, bytes]) -> Outcome:
-    """The first answer once more. Of a deleted entity only the time of its deletion is known."""
+    """Repeat the original result. For a deleted entity, only the deletion time is known."""
     timestamp, record = earlier
     created_at = record_created_at(record, timestamp) if record else timestamp
     return Outcome(
@@ -226,12 +224,12 @@ def _require_vertex(view: View, digest: Digest, end: str) -> None:
 
 
 class _Live(NamedTuple):
-    """The newest version of an entity that lives.
+    """The newest version of a live entity.
 
-    A transaction makes at most one new version of an entity. So where an earlier part of the same
-    transaction changed it already, ``version`` is still the one before the transaction: the new
-    version's predecessor, and what ``if_version`` is compared with. Of an entity that the
-    transaction itself creates it is the first version.
+    A transaction makes at most one new version of an entity. If an earlier part of the transaction
+    has changed the entity, ``version`` is still the one from before the transaction: it is the new
+    version's predecessor, and ``if_version`` is compared with it. For an entity that the
+    transaction creates, it is the first version.
     """
 
     timestamp: Timestamp
@@ -273,7 +271,7 @@ def _change_edge(part: ChangeEdge, view: View, limits: LimitConfig) -> Outcome:
 
 
 class _Indexed(NamedTuple):
-    """How a version of an entity is found: its labels, and the keys of its index entries."""
+    """The labels and index entry keys of one version of an entity."""
 
     labels: tuple[str, ...]
     entries: list[bytes]
@@ -285,7 +283,7 @@ def _indexed(view: View, kind: int, name: Name, content: dict[str, Any]) -> _Ind
 
 
 def _indexed_before(view: View, live: _Live) -> _Indexed:
-    """How an entity is found that goes away. Its properties are read only for an index."""
+    """Return the entries of an entity being deleted. Properties are decoded only for an index."""
     record = live.record
     labels = record_labels(record)
     properties = record_properties(record) if view.indexes else {}
@@ -296,7 +294,7 @@ def _indexed_before(view: View, live: _Live) -> _Indexed:
 
 
 def _changes_nothing(properties: dict[str, Value], changes: dict[str, Value]) -> bool:
-    """Compared as blocks are, since Python takes 1, 1.0 and True for equal."""
+    """Compare encoded values, because Python treats 1, 1.0 and True as equal."""
     before = [properties.get(name) for name in changes]
     return encode_content(before) == encode_content(list(changes.values()))
 
@@ -327,7 +325,7 @@ def _changed(
     op: OperationName,
     limits: LimitConfig,
 ) -> Outcome:
-    """``before`` is of the version that ``content`` replaces."""
+    """Write ``content`` as a new version. ``before`` describes the version that it replaces."""
     digest, record = part.digest, live.record
     is_new = live.timestamp == NOT_YET and live.version == digest and "prev" not in content
     if is_new and not part.amends:
@@ -410,12 +408,12 @@ def _drop_edge(part: DropEdge, view: View) -> Outcome:
 
 
 def _drop_edge_in(part: DropEdgeIn, view: View) -> Outcome:
-    """Whether the edge is there is decided by the half that has its record."""
+    """Delete the IN entry. The source half, which has the record, checks that the edge exists."""
     key = keys.in_edge(view.group, part.target, part.label, part.source, part.digest)
     return Outcome(writes=[(key, _TOMBSTONE)])
 
 
-# What must hold
+# Preconditions
 
 
 def _require_live(view: View, kind: int, name: Name, if_version: Digest | None) -> _Live:

@@ -1,4 +1,9 @@
-"""Evaluation of a multi-operation transaction."""
+"""Evaluation of a multi-operation transaction's parts in one partition.
+
+The partition's leader evaluates the parts in operation order, and each sees the writes of the
+earlier ones. All writes of a transaction share one timestamp, so an entity gets at most one new
+version, and only the last write of a key is kept.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +44,7 @@ __all__ = ["Evaluated", "evaluate_apart", "evaluate_several", "locks_of_several"
 
 
 def locks_of_several(parts: Iterable[Part]) -> list[Lock]:
-    """The locks that ``parts`` need together: the strongest on each entity."""
+    """Return the locks that ``parts`` need, keeping the strongest mode for each entity."""
     strongest: dict[EntityId, LockKind] = {}
     for part in parts:
         for entity, kind in locks_of(part):
@@ -51,17 +56,17 @@ def locks_of_several(parts: Iterable[Part]) -> list[Lock]:
 
 @dataclass(slots=True)
 class Evaluated:
-    """What parts yield together. Nothing has happened yet: the caller proposes it."""
+    """The combined effect of several parts, which the caller has yet to propose."""
 
     writes: list[tuple[bytes, bytes]] = field(default_factory=list)
     pointers: list[tuple[bytes, bytes]] = field(default_factory=list)
     changes: list[Change] = field(default_factory=list)
     answers: list[tuple[int, Answer]] = field(default_factory=list)
-    """By the index of the operation."""
+    """Results, each with the index of its operation."""
 
 
 class _Layer:
-    """The View of a part: its partition, and over it what the parts before it will write."""
+    """A View of a partition, overlaid with the writes of the transaction's earlier parts."""
 
     def __init__(self, below: View) -> None:
         self.group = below.group
@@ -71,7 +76,7 @@ class _Layer:
         self.writes: dict[bytes, bytes] = {}
         self.rewritten: set[bytes] = set()
         self._owners: dict[bytes, Digest | None] = {}
-        """Whose the ENTITY keys were that got a tombstone here."""
+        """The digests of the entities that were deleted in this overlay, by ENTITY key."""
         self._by_vertex: dict[bytes, dict[bytes, None]] = {}
 
     def newest(self, user_key: bytes) -> tuple[Timestamp, bytes] | None:
@@ -104,7 +109,7 @@ class _Layer:
         self.writes[user_key] = value
 
     def cancelled(self) -> set[bytes]:
-        """Keys that appeared and went away again: nobody will ever have seen them."""
+        """Return the keys that the transaction both created and deleted. They need no write."""
         return {key for key in self.rewritten if not self.writes[key] and not self._lives(key)}
 
     def _lives(self, user_key: bytes) -> bool:
@@ -115,11 +120,11 @@ class _Layer:
 def evaluate_several(
     parts: Sequence[Part], view: View, limits: LimitConfig, operations: Sequence[int] = ()
 ) -> Evaluated:
-    """What ``parts`` of one transaction do to the partition that ``view`` shows, in this order.
+    """Evaluate the ``parts`` of one transaction in order, in the partition that ``view`` shows.
 
-    ``operations`` has the index of the operation of each part. Raises what evaluate raises (then
-    with that ``index``, and AlreadyExists with all edges that are there, as ``alike``), and
-    TooLarge when the transaction would write too much here.
+    ``operations`` gives each part's operation index, which is attached to errors as ``index``.
+    AlreadyExists for an edge lists all duplicates found, as ``alike``. Raises TooLarge if the
+    transaction writes too much in this partition.
     """
     if len(parts) == 1 and not operations:
         return _evaluate_one(parts[0], view, limits)
@@ -142,7 +147,7 @@ def evaluate_several(
                 alike[index] = error
                 continue
             if alike:
-                break  # the first error is the one to tell
+                break  # report the first error
             raise
         for user_key, value in outcome.writes:
             layer.add(user_key, value)
@@ -172,8 +177,10 @@ def evaluate_several(
 def evaluate_apart(
     parts: Sequence[Part], view: View, limits: LimitConfig
 ) -> tuple[Evaluated, list[int]]:
-    """What ``parts`` write, of which none reads or writes what another one writes; and the
-    positions of those that fail."""
+    """Evaluate independent ``parts``, none of which reads or writes another's writes.
+
+    Returns their combined effect and the positions of those that failed.
+    """
     evaluated, failed = Evaluated(), []
     for position, part in enumerate(parts):
         try:
@@ -185,20 +192,19 @@ def evaluate_apart(
         evaluated.pointers += outcome.pointers
         if outcome.change is not None:
             evaluated.changes.append(outcome.change)
-    evaluated.writes.sort()  # the store finds the place of a key sooner beside the last one
+    evaluated.writes.sort()  # the store inserts keys faster in order
     return evaluated, failed
 
 
 def _all_alike(found: dict[int, AlreadyExists]) -> AlreadyExists:
-    """The first of these, with all edges that are there: who merges a thousand hears of them at
-    once."""
+    """Return the first error with all duplicates attached, so that one retry can resolve them."""
     first = next(iter(found.values()))
     first.extra["alike"] = {index: error.extra["existing"] for index, error in found.items()}
     return first
 
 
 def _joined(earlier: Change, later: Change) -> Change:
-    """What two changes of an entity are to those who see neither alone."""
+    """Combine two changes of an entity into the single change that the feed reports."""
     before = earlier.before
     labels = before if later.version is None else later.labels
     is_new = later.version is not None and earlier.op in ("create_node", "create_edge")
@@ -213,8 +219,10 @@ def _writes_too_much(limits: LimitConfig) -> TooLarge:
 
 
 def _evaluate_one(part: Part, view: View, limits: LimitConfig) -> Evaluated:
-    """The same for the one part that half an edge is: nothing can come before or after it, so it
-    needs no layer. Loading edges is made of this; it saves half of the evaluation."""
+    """Fast path for a single part, such as half an edge, which needs no overlay.
+
+    It halves the evaluation cost of loading edges.
+    """
     outcome = evaluate(part, view, limits)
     if _size(outcome) > limits.transaction_bytes_max:
         raise _writes_too_much(limits)
@@ -231,7 +239,7 @@ def _size(outcome: Outcome) -> int:
 
 
 def _final_answer(layer: _Layer, answer: Answer) -> Answer:
-    """The answer with the version that the transaction made, or else the one that it deleted."""
+    """Set the result's version to the one that the transaction finally wrote or deleted."""
     key = keys.entity(layer.group, answer.digest)
     record = layer.writes.get(key)
     if record is None or (not record and key not in layer.rewritten):

@@ -1,6 +1,6 @@
-"""What happens in the cluster and to the graph, as values.
+"""Event types: cluster events, and the changes and resolved timestamps of the change feed.
 
-A new type of event is a member of :class:`EventType`; the documents are made from it.
+To add a cluster event, add a member to :class:`EventType`. The documentation is generated from it.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ __all__ = ["Change", "ClusterEvent", "Event", "EventType", "Resolved", "SlowRead
 
 
 class EventType(StrEnum):
-    """What can happen to a cluster; ``meaning`` is how the documents put it."""
+    """The type of a cluster event. ``meaning`` is its description in the documentation."""
 
     meaning: str
 
@@ -60,13 +60,15 @@ class EventType(StrEnum):
 
 
 class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """Something that this node saw happen in the cluster. ``partition`` and ``term`` go with the
-    types whose meaning names them."""
+    """A cluster event observed by this server.
+
+    ``partition`` and ``term`` are set for the types whose ``meaning`` mentions them.
+    """
 
     type: EventType
     node_id: NodeName
     at: str
-    """RFC 3339, by this node's clock."""
+    """RFC 3339, by this server's clock."""
     id: str
     partition: int | None = None
     term: int | None = None
@@ -74,7 +76,7 @@ class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True
 
 
 class Change(msgspec.Struct, frozen=True, kw_only=True):
-    """One committed change of the graph, in the order of its partition's log."""
+    """One committed change to the graph, delivered in the order of its partition's log."""
 
     op: str
     cid: str
@@ -82,23 +84,23 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
     partition: int
     timestamp: Timestamp
     label: str | None = None
-    """Of an edge; labels of a node are in ``labels``."""
+    """The label of an edge. A node's labels are in ``labels``."""
     labels: tuple[str, ...] = ()
     lost_labels: tuple[str, ...] = ()
-    """Those that the change took from the node."""
+    """The labels that the change removed from the node."""
     record: bytes = b""
-    """The version as it is stored, for who subscribed with ``entities``; a deletion has none."""
+    """The stored version, if the subscriber asked for ``entities``. Empty for a deletion."""
 
     @property
     def entity(self) -> Entity | None:
-        """The node or edge as this change left it; it is decoded at each call."""
+        """The node or edge after this change. It is decoded on each access."""
         if not self.record:
             return None
         return decode_record(id_of(parse_cid(self.cid)), self.timestamp, self.record)
 
 
 class Resolved(msgspec.Struct, frozen=True, kw_only=True):
-    """Nothing with a timestamp up to ``timestamp`` will come any more."""
+    """A resolved timestamp: no further change at or below ``timestamp`` will be delivered."""
 
     timestamp: Timestamp
 
@@ -107,9 +109,9 @@ Event = ClusterEvent | Change | Resolved
 
 
 class SlowReader(Exception):
-    """A subscriber's queue overflowed and its subscription is over: it missed events.
+    """A subscriber's queue overflowed, so it missed events and its subscription has ended.
 
-    ``last_resolved`` is the last :class:`Resolved` that it was given, where there was one.
+    ``last_resolved`` is the last :class:`Resolved` timestamp that it received, if any.
     """
 
     def __init__(self, last_resolved: Timestamp | None) -> None:

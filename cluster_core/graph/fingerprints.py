@@ -1,4 +1,9 @@
-"""Request fingerprints and idempotency record names."""
+"""Request fingerprints and the names of idempotency records.
+
+A *name* is derived from the principal and the Idempotency-Key, and locates the idempotency record
+(``txn/idempotency.py``). A *fingerprint* is a hash of the request's content, and distinguishes a
+retry from a different request under the same key. Both are stored, so neither may change.
+"""
 
 from __future__ import annotations
 
@@ -41,22 +46,22 @@ __all__ = [
 
 OWNER_BYTES: Final = 4
 _BATCH: Final = (1 << 64) - 1
-"""In place of an operation's index."""
+"""Used in place of an operation index to name a whole batch."""
 
 
 # Fingerprints
 
 
 def fingerprint(operation: Operation) -> bytes:
-    """16 bytes that tell one request's content from another's.
+    """Return a 16-byte hash of the operation's content.
 
-    The order of properties and labels and an edge's source hint make no difference.
+    It ignores the order of properties and labels, and an edge's source hint.
     """
     return sha256(_content(operation)).digest()[:16]
 
 
 def fingerprint_among(one: BatchOperation) -> bytes:
-    """What tells the content of an operation from that of others, its refs included."""
+    """Fingerprint one operation of a batch or transaction, including its refs."""
     is_plain = one.ref is None and not one.refs
     names = _NO_NAMES if is_plain else encode_content([one.ref, dict(one.refs)])
     return fingerprint(one.operation) + names
@@ -66,20 +71,23 @@ _NO_NAMES: Final = encode_content([None, {}])
 
 
 def fingerprint_several(each: Iterable[bytes]) -> bytes:
-    """16 bytes that tell one transaction's content from another's, and from any operation's.
-    ``each`` has the fingerprints of its operations."""
+    """Combine the fingerprints of a transaction's operations into 16 bytes.
+
+    The result differs from the fingerprint of any single operation.
+    """
     return sha256(b"transaction" + b"".join(each)).digest()[:16]
 
 
 def fingerprint_of_batch(several: bytes, *, packed: bool = False) -> bytes:
-    """Of a batch with the same operations as the transaction whose fingerprint is ``several``.
-    ``packed``: its new vertices share partitions, and so have other CIDs."""
+    """Derive a batch's fingerprint from that of a transaction with the same operations.
+
+    ``packed`` means that the new vertices share partitions and therefore have different CIDs.
+    """
     return sha256((b"packed batch" if packed else b"batch") + several).digest()[:16]
 
 
 def _content(operation: Operation) -> bytes:
-    """What the request asks for, as a canonical list: one for equal requests. That of a creation is
-    joined from pieces, as its block is."""
+    """Encode the operation as a canonical list. A creation is concatenated, like its block."""
     if isinstance(operation, CreateNode):
         labels = encode_labels(operation.labels)
         return b"\x83\x01" + labels + encode_properties(operation.properties)
@@ -106,24 +114,26 @@ def _encode_end(digest: Digest) -> bytes:
 
 
 def request_name(principal: str, idempotency_key: str) -> bytes:
-    """Names what is remembered of a request under an idempotency key. Names of one principal
-    begin with the same ``OWNER_BYTES``."""
+    """Return the name of a request's idempotency record.
+
+    All names of one principal begin with the same ``OWNER_BYTES`` bytes.
+    """
     return _remembered_name(principal, idempotency_key, 0)
 
 
 def batch_name(principal: str, idempotency_key: str) -> bytes:
-    """As :func:`request_name`, for a batch."""
+    """Like :func:`request_name`, for a batch."""
     return _remembered_name(principal, idempotency_key, _BATCH)
 
 
 def format1_batch_name(principal: str, idempotency_key: str) -> bytes:
-    """The name that :func:`batch_name` had in format 1."""
+    """Return the name that :func:`batch_name` produced in format 1."""
     name: bytes = key_hash(principal, idempotency_key, _BATCH).digest()[:NONCE_BYTES]
     return name
 
 
 def answer_name(batch: bytes, index: int) -> bytes:
-    """Names the answer of one operation of a batch."""
+    """Return the name of the stored response for one operation of a batch."""
     return batch + index.to_bytes(4, "big")
 
 
@@ -138,12 +148,12 @@ def _owner(principal: str) -> bytes:
 
 
 def key_hash(principal: str, idempotency_key: str, index: int) -> Any:
-    """The hash of the three, each with its length before it, open for more."""
+    """Return a SHA-256 object over the three length-prefixed arguments, ready for more input."""
     return sha256(_seed_head(principal, idempotency_key) + index.to_bytes(8, "big"))
 
 
 @lru_cache(maxsize=16)
 def _seed_head(principal: str, idempotency_key: str) -> bytes:
-    """What all operations of a request share, up to the length of the index."""
+    """Return the hash input that all operations of a request share: everything before the index."""
     parts = (principal.encode(), idempotency_key.encode(), bytes(8))
     return b"".join(len(part).to_bytes(4, "big") + part for part in parts)[:-8]

@@ -1,21 +1,20 @@
-"""Indexes: the entries by which entities are found, and the definitions of property indexes.
+"""Secondary indexes: label and property index entries, and index definitions.
 
-The *label index* is always there: one LABEL entry for each label of an entity. A *property index*
-on (label, property) is declared; it has exactly one PROPERTY entry for each vertex and each edge
-with the label, under the property's value, or under null where the property is missing. Entries
-are versioned like the entities themselves (present, or a tombstone), so an index shows any snapshot
-in which it was complete.
+The *label index* always exists and has one LABEL entry for each label of an entity. A *property
+index* is declared on (label, property). It has exactly one PROPERTY entry for each vertex and edge
+with the label, under the property's value, or under null if the property is missing. Entries are
+versioned like entities, so an index can serve any snapshot at which it was complete.
 
-A definition lives twice. In the meta group it says what was declared; in the log of each partition
-it says what that partition does, and there its state only ever moves forward::
+A definition is stored in the meta group, which records the declaration, and in each partition's
+log, which records that partition's progress. There its state only moves forward::
 
     (none) ──▶ BUILDING ──▶ READY
-       └─────────┴──────────┴──▶ DROPPING ──▶ GONE (kept for ever, some bytes)
+       └─────────┴──────────┴──▶ DROPPING ──▶ GONE (a few bytes, kept forever)
 
-**Invariant.** Whatever a partition's log evaluates behind its own BUILDING entry maintains the
-index; whatever was evaluated before it is entered by the backfill; READY follows the backfill in
-the same log. So a read at or above READY's timestamp finds every entity, whoever led meanwhile: a
-leader evaluates with the definitions of its own log, all of which it has applied by then.
+**Invariant.** Every write evaluated after a partition's BUILDING entry maintains the index. The
+backfill covers all earlier writes, and READY follows the backfill in the same log. A read at or
+above READY's timestamp therefore finds every entity. This holds across leader changes, because a
+leader applies all definitions in its log before it evaluates a write.
 """
 
 from __future__ import annotations
@@ -49,19 +48,21 @@ __all__ = [
 ]
 
 PRESENT: Final = b"\1"
-"""The value of an entry; what matters is its key."""
+"""The value of a live entry. All information is in the key."""
 
 VALUE_BYTES_MAX: Final = 512
-"""Of a value's key in an entry; what is longer is cut, and compared in the record."""
+"""Maximum length of a value's key in an entry. Longer values are truncated, and compared against
+the record.
+"""
 
 Indexes = Mapping[str, tuple[tuple[str, int], ...]]
-"""What an evaluation maintains: for each label, (property, index)."""
+"""The property indexes that writes maintain: (property, index id) pairs for each label."""
 
 NO_INDEXES: Final[Indexes] = MappingProxyType({})
 
 
 class IndexState(IntEnum):
-    """See the module. In the meta group READY means: in every partition."""
+    """Lifecycle state of an index. In the meta group, READY means ready in every partition."""
 
     BUILDING = 1
     READY = 2
@@ -70,21 +71,22 @@ class IndexState(IntEnum):
 
 
 class IndexDefinition(msgspec.Struct, array_like=True, frozen=True):
-    """A property index, or a unique one (``graph/unique.py``). ``id`` is given once and never used
-    again."""
+    """Definition of a property index or a unique index (``unique.py``). An ``id`` is never
+    reused.
+    """
 
     id: int
     label: str
     property: str
     state: IndexState
     since: Timestamp
-    """When it came into this state. READY: reads from here on may use it."""
+    """The time at which it entered this state. Reads at or after the time of READY may use it."""
     unique: tuple[str, ...] = ()
-    """Of a unique index, all of its properties, sorted; ``property`` is the first."""
+    """All properties of a unique index, sorted. ``property`` is the first."""
     name: str = ""
-    """What Cypher calls it, where it was given a name."""
+    """The name given in Cypher, if any."""
     for_relationships: bool = False
-    """Cypher declared it for a relationship type. Only reported: it indexes vertices as well."""
+    """Declared in Cypher for a relationship type. Informational: it also indexes vertices."""
 
 
 encode_definition: Final = msgspec.msgpack.Encoder().encode
@@ -94,7 +96,7 @@ decode_definition: Final[Callable[[bytes], IndexDefinition]] = msgspec.msgpack.D
 
 
 def maintained(definitions: Iterable[IndexDefinition]) -> Indexes:
-    """What writes must keep up: every property index that is built or being built."""
+    """Return the property indexes that writes must maintain: those BUILDING or READY."""
     by_label: dict[str, list[tuple[str, int]]] = {}
     for definition in definitions:
         if not definition.unique and definition.state in (IndexState.BUILDING, IndexState.READY):
@@ -104,9 +106,9 @@ def maintained(definitions: Iterable[IndexDefinition]) -> Indexes:
 
 
 def value_key(value: Value) -> bytes:
-    """Where a value stands in an index: its order key, cut to :data:`VALUE_BYTES_MAX`.
+    """Return the order key of ``value``, truncated to :data:`VALUE_BYTES_MAX`.
 
-    Cut keys stay prefix-free among themselves and with whole ones, since whole keys are.
+    Full keys are prefix-free, so truncated and full keys together are too.
     """
     return order_key(value)[:VALUE_BYTES_MAX]
 
@@ -119,7 +121,7 @@ def entry_keys(
     properties: Mapping[str, Value],
     indexes: Indexes,
 ) -> list[bytes]:
-    """The keys of all index entries that an entity with this content has."""
+    """Return the keys of all index entries for an entity with this content."""
     found = [keys.labelled(group, kind, label, name) for label in labels]
     if indexes:
         for label in labels:
@@ -130,13 +132,13 @@ def entry_keys(
 
 
 def entry_changes(before: Sequence[bytes], after: Sequence[bytes]) -> list[tuple[bytes, bytes]]:
-    """The writes that turn the entries ``before`` into those ``after``."""
+    """Return the writes that turn the entries ``before`` into the entries ``after``."""
     left = [(key, b"") for key in before if key not in after]
     came = [(key, PRESENT) for key in after if key not in before]
     return left + came
 
 
 def content_labels(content: Mapping[str, Any]) -> Sequence[str]:
-    """The labels of a decoded block: a vertex's set, or an edge's one."""
+    """Return the labels in a decoded block. An edge has exactly one."""
     labels: Sequence[str] | None = content.get("labels")
     return (content["label"],) if labels is None else labels

@@ -1,9 +1,8 @@
-"""Who owns which unique key: what a decomposition sees of it, and what an evaluation makes sure of.
+"""Unique constraint enforcement: decomposition and evaluation of unique key ownership.
 
-A decomposition reads which keys a vertex gains and loses, and makes a :class:`ChangeKey` of each.
-The part for the vertex names them, and its evaluation compares them with the record as it is under
-its lock and with the indexes that its own log knows. So no write of a vertex leaves its keys
-behind.
+Decomposition reads which keys a vertex gains and loses, and emits a :class:`ChangeKey` for each.
+The vertex's own part lists the same keys. Its evaluation checks that list against the locked record
+and against the indexes in its partition's log, so a vertex never changes without its keys.
 """
 
 from __future__ import annotations
@@ -54,11 +53,11 @@ __all__ = [
 ]
 
 
-# What a decomposition sees
+# Decomposition
 
 
 def keys_of(view: View, vertex: Digest) -> set[UniqueKey]:
-    """The unique keys that a vertex has."""
+    """Return the current unique keys of a vertex."""
     return keys_after(view, vertex, {}, None)
 
 
@@ -69,8 +68,10 @@ def keys_after(
     labels: Collection[str] | None,
     added: Collection[str] = (),
 ) -> set[UniqueKey]:
-    """Those that it will have with these changes. None where there is no such vertex: its
-    evaluation says so."""
+    """Return the unique keys that a vertex will have after these changes.
+
+    The set is empty if the vertex does not exist; evaluation reports that error.
+    """
     if not view.unique_indexes:
         return set()
     found = view.newest(keys.entity(view.group, vertex))
@@ -85,31 +86,30 @@ def keys_after(
 def changes_of_keys(
     vertex: Digest, before: set[UniqueKey], after: set[UniqueKey], partition_count: int
 ) -> list[tuple[int, Part]]:
-    """What becomes of the keys that ``vertex`` loses and gains, each with its partition."""
+    """Return a (partition, part) pair for each key that ``vertex`` loses or gains."""
     given = [ChangeKey(key, (vertex,)) for key in sorted(before - after)]
     taken = [ChangeKey(key, (), vertex) for key in sorted(after - before)]
     return [(partition_of_key(part.key, partition_count), part) for part in given + taken]
 
 
-# What an evaluation makes sure of
+# Evaluation
 
 
 def check_moves(part: PutVertex | ChangeVertex | DropVertex, moves: set[UniqueKey]) -> None:
-    """Raise Conflict unless the other parts do what happens to the keys of this vertex: all is
-    decomposed anew."""
+    """Raise Conflict unless decomposition saw exactly the key changes ``moves``."""
     if part.moves != tuple(sorted(moves)):
         cid = cid_text(part.digest)
         raise Conflict(f"the unique keys of node {cid} are others than were seen")
 
 
 def keys_of_content(view: View, content: dict[str, Any]) -> set[UniqueKey]:
-    """Of a vertex with this decoded block."""
+    """Return the unique keys of a vertex with this decoded block."""
     indexes = view.unique_indexes
     return unique_keys(indexes, content["labels"], content["properties"]) if indexes else set()
 
 
 def keys_of_block(view: View, labels: tuple[str, ...], block: bytes) -> set[UniqueKey]:
-    """The block is read only where an index wants it, here and below."""
+    """Return the unique keys in a block, which is decoded only if an index needs it."""
     if view.unique_indexes.keys().isdisjoint(labels):
         return set()
     return keys_of_content(view, decode_block(block))
@@ -122,7 +122,7 @@ def keys_of_record(view: View, record: bytes) -> set[UniqueKey]:
 
 
 def evaluate_ownership(part: ChangeKey | KeepKey | KeepVertex, view: View) -> Outcome:
-    """Raises AlreadyExists with the CID of who has the key, KeyMoved, Conflict."""
+    """Evaluate an ownership part. Raises AlreadyExists (with the owner), KeyMoved or Conflict."""
     match part:
         case ChangeKey():
             return _change_key(part, view)
@@ -153,7 +153,7 @@ def _change_key(part: ChangeKey, view: View) -> Outcome:
 
 
 def key_taken(owner: Digest, index: IndexDefinition | None) -> AlreadyExists:
-    """It says of which index, where this partition has heard of it."""
+    """Build the constraint violation error. It names the index if this partition knows it."""
     cid = cid_text(owner)
     if index is None:
         return AlreadyExists(f"node {cid} has the same unique values", existing=cid)
@@ -163,6 +163,6 @@ def key_taken(owner: Digest, index: IndexDefinition | None) -> AlreadyExists:
 
 
 def owner_of(view: View, key: UniqueKey) -> Digest:
-    """Empty where nobody has it."""
+    """Return the vertex that owns ``key``, or ``b""`` if the key is free."""
     found = view.newest(keys.unique(view.group, key))
     return b"" if found is None else found[1]

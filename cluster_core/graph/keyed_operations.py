@@ -1,7 +1,8 @@
-"""Operations that find before they write: merges, and those that name vertices by unique keys.
+"""Keyed operations: merges (upserts), and operations that identify vertices by unique key.
 
-Nobody executes them as they are. Where they came in it is looked up what is there, and they become
-a creation or an update (``coordinator/write/merges.py``).
+They are never executed directly. The server that receives one looks up its keys and turns it into a
+plain operation (``coordinator/write/merges.py``). The names of the struct classes enter request
+fingerprints and must not change.
 """
 
 from __future__ import annotations
@@ -47,27 +48,29 @@ __all__ = [
 ]
 
 _UNKNOWN: Final = bytes(32)
-"""In place of a digest that has yet to be found."""
+"""Placeholder for a digest that has not been looked up yet."""
 
 
 class MergeResult(OperationResult, array_like=True, frozen=True, gc=False):
-    """What a merge answers: ``created`` says whether there was none."""
+    """The result of a merge. ``created`` is true if no matching entity existed."""
 
 
 class NodeKey(msgspec.Struct, frozen=True):
-    """A vertex by what is unique about it: the properties of a unique index on ``label``."""
+    """Identifies a vertex by the property values of a unique index on ``label``."""
 
     label: str
     key: dict[str, Value]
 
     def told(self) -> str:
-        """As people are told of it."""
+        """Format the key for an error message."""
         return ", ".join(f"{name} {value!r:.80}" for name, value in self.key.items())
 
 
 class MergeNode(msgspec.Struct, frozen=True, kw_only=True):
-    """The vertex with this key gets ``labels`` and ``properties`` as well; where there is none, one
-    is made, and ``on_create`` counts before ``properties``."""
+    """Upsert of a vertex: adds ``labels`` and ``properties`` to the vertex with this key.
+
+    If there is none, it is created, and ``on_create`` takes precedence over ``properties``.
+    """
 
     label: str
     key: dict[str, Value]
@@ -81,8 +84,10 @@ class MergeNode(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MergeEdge(msgspec.Struct, frozen=True, kw_only=True):
-    """The edge with ``label`` between the two gets ``properties``; where there is none, one is
-    made. With ``key`` there may be one for each value of these properties."""
+    """Upsert of an edge: sets ``properties`` on the edge with this label and ends, or creates it.
+
+    With ``key``, there may be one edge for each combination of values of those properties.
+    """
 
     label: str
     source: Digest = b""
@@ -92,9 +97,11 @@ class MergeEdge(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FindingOperation(msgspec.Struct, frozen=True):
-    """An operation that names vertices by unique keys, or merges. ``keys`` says which of its fields
-    (``cid``, ``source_cid``, ``target_cid``) stand for a key: until that vertex is found, the field
-    holds ``b""``. ``ref`` and ``refs`` are those of a BatchOperation."""
+    """A keyed operation: a merge, or an operation that identifies vertices by unique key.
+
+    ``keys`` maps fields (``cid``, ``source_cid``, ``target_cid``) to keys. Such a field holds
+    ``b""`` until its vertex is found. ``ref`` and ``refs`` are as in BatchOperation.
+    """
 
     operation: Operation | MergeNode | MergeEdge
     keys: dict[str, NodeKey] = {}
@@ -106,7 +113,7 @@ class FindingOperation(msgspec.Struct, frozen=True):
         return isinstance(self.operation, MergeNode | MergeEdge)
 
     def answer(self, result: OperationResult) -> OperationResult:
-        """``result``, as whoever asked for this is told it."""
+        """Return ``result`` as the caller receives it: a MergeResult for a merge."""
         fields = msgspec.structs.astuple(result)
         return MergeResult(*fields) if self.merges else result
 
@@ -116,12 +123,12 @@ class FindingOperation(msgspec.Struct, frozen=True):
 
 
 def fingerprint_of_finding(asked: FindingOperation) -> bytes:
-    """What tells its content, as it was typed: what it leads to may differ at the next try."""
+    """Fingerprint the operation as submitted, since a retry may resolve its keys differently."""
     return sha256(b"finding" + encode_content(_plain(asked))).digest()
 
 
 def _plain(value: Any) -> Any:
-    """Structs as lists of their names and fields."""
+    """Convert structs, recursively, to lists of their class name and fields."""
     if isinstance(value, msgspec.Struct):
         fields = [_plain(getattr(value, name)) for name in value.__struct_fields__]
         return [type(value).__name__, *fields]
@@ -133,7 +140,7 @@ def _plain(value: Any) -> Any:
 
 
 def check_finding(asked: FindingOperation, limits: LimitConfig, where: str = "") -> None:
-    """Check everything that can be checked before anything is found. Raises InvalidRequest."""
+    """Validate a keyed operation before its keys are looked up. Raises InvalidRequest."""
     operation, problems = asked.operation, list[Problem]()
     for field, node_key in asked.keys.items():
         _check_key(node_key, field, problems)
@@ -168,7 +175,7 @@ def _check_key(node_key: NodeKey, where: str, problems: list[Problem]) -> None:
 def _contradictions(
     given: Mapping[str, Value], key: Mapping[str, Value], where: str
 ) -> list[Problem]:
-    """What is in the key may be repeated, not changed."""
+    """Report properties that contradict the key. Repeating a key's value is allowed."""
     return [
         {"where": f"{where}.{name}", "why": "is another value than that in key"}
         for name, value in given.items()
@@ -204,8 +211,10 @@ def edge_update(merge: MergeEdge, found: Digest) -> UpdateEdge:
 def in_turns(
     batch: Sequence[tuple[int, FindingOperation]],
 ) -> list[list[tuple[int, FindingOperation]]]:
-    """Operations with their positions, as they may go on together: who names a vertex by a key that
-    was merged before waits for that, as for a ref."""
+    """Split (position, operation) pairs into at most two groups that run one after the other.
+
+    An operation that refers to a key merged earlier in the batch waits for it, as for a ref.
+    """
     if not any(one.keys for _, one in batch):
         return [list(batch)] if batch else []
     merged: set[tuple[str | bytes, ...]] = set()
@@ -226,7 +235,7 @@ def _identity(named: NodeKey) -> tuple[str | bytes, ...]:
 
 
 def with_refs(asked: FindingOperation, known: Mapping[str, Digest | None]) -> FindingOperation:
-    """With its refs replaced by what they name. Raises DependencyFailed."""
+    """Return ``asked`` with its refs replaced by digests. Raises DependencyFailed."""
     fields: dict[str, Digest] = {}
     for field, name in asked.refs.items():
         digest = known[name]
@@ -242,6 +251,6 @@ def with_refs(asked: FindingOperation, known: Mapping[str, Digest | None]) -> Fi
 def with_found(
     operation: Operation | MergeEdge, found: Mapping[str, Digest]
 ) -> Operation | MergeEdge:
-    """``operation`` with what was found in its fields."""
+    """Return ``operation`` with the digests of ``found`` in its CID fields."""
     changes = {CID_FIELDS[field]: digest for field, digest in found.items()}
     return msgspec.structs.replace(operation, **changes) if changes else operation

@@ -1,4 +1,10 @@
-"""Nonce search and placement of new entities."""
+"""Nonce search and placement: chooses the CID, and with it the partition, of a new entity.
+
+A vertex is stored in the partition that its digest hashes to, and the digest depends on the nonce
+in its first block. Trying nonces therefore steers a vertex into a chosen partition. An edge is
+stored with its source. Under an idempotency key the nonces are deterministic, so that every retry
+creates the same entity.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +46,7 @@ __all__ = [
 
 
 class Creation(msgspec.Struct, frozen=True, gc=False):
-    """A creation with its nonce: what it will be called and where it belongs."""
+    """A new entity with its nonce chosen: its first block, digest and partition."""
 
     nonce: bytes
     block: bytes
@@ -49,7 +55,7 @@ class Creation(msgspec.Struct, frozen=True, gc=False):
 
 
 def create(operation: CreateNode | CreateEdge, nonce: bytes, partition_count: int) -> Creation:
-    """The creation that ``operation`` becomes with ``nonce``. An edge lives with its source."""
+    """Build the creation for ``operation`` and ``nonce``. An edge is stored with its source."""
     if isinstance(operation, CreateNode):
         block = first_node_block(operation.labels, operation.properties, nonce)
         digest = digest_of(block)
@@ -60,10 +66,10 @@ def create(operation: CreateNode | CreateEdge, nonce: bytes, partition_count: in
 
 
 def renamed(operation: CreateNode | CreateEdge, nonce: bytes, partition_count: int) -> Creation:
-    """The creation to try when another entity has the id that this one would have with ``nonce``.
+    """Return the creation to try next after an id collision with ``nonce``.
 
-    It is in the same partition, and follows from ``nonce`` alone: so a retry that begins with the
-    first one again comes to the same entity.
+    It stays in the same partition and is deterministic, so a retry that starts from the first nonce
+    arrives at the same entity.
     """
     home = create(operation, nonce, partition_count).partition
     while True:
@@ -74,10 +80,10 @@ def renamed(operation: CreateNode | CreateEdge, nonce: bytes, partition_count: i
 
 
 def home_partition(operation: Operation, nonce: bytes | None, partition_count: int) -> int | None:
-    """The partition whose leader evaluates ``operation``; None when all must be asked for the edge.
+    """Return the partition whose leader evaluates ``operation``, or None for an unlocated edge.
 
-    ``nonce`` is that of a creation. A wrong ``source`` hint leads to a wrong partition, where the
-    edge is not found.
+    ``nonce`` is required for a new vertex. A wrong ``source`` hint leads to the wrong partition,
+    where the edge is not found.
     """
     if isinstance(operation, CreateNode):
         assert nonce is not None
@@ -90,9 +96,9 @@ def home_partition(operation: Operation, nonce: bytes | None, partition_count: i
 
 
 def entity_nonce(principal: str, idempotency_key: str, index: int, attempt: int) -> bytes:
-    """The nonce of a creation under an idempotency key: the same for every retry.
+    """Return the deterministic nonce of a creation under an idempotency key.
 
-    ``index`` is the operation's in its request, ``attempt`` counts the tries of
+    ``index`` is the operation's position in its request. ``attempt`` counts the attempts of
     :func:`place_creation`.
     """
     seed = key_hash(principal, idempotency_key, index)
@@ -102,7 +108,7 @@ def entity_nonce(principal: str, idempotency_key: str, index: int, attempt: int)
 
 
 def keyed_partition(principal: str, idempotency_key: str, index: int, partition_count: int) -> int:
-    """The partition in which a vertex created under an idempotency key must live."""
+    """Return the partition of a vertex created under an idempotency key."""
     return partition_of(key_hash(principal, idempotency_key, index).digest(), partition_count)
 
 
@@ -115,13 +121,13 @@ def place_creation(
     *,
     partition: int | None = None,
 ) -> Creation:
-    """The creation that every retry under this key makes, in the partition that the key chooses
-    (or in ``partition``, which must then depend on the key alone as well).
+    """Return the creation that every retry under this key produces.
 
-    A retry with another body must meet the dedupe record of the first one, so the partition of a
-    vertex has to depend on the key alone: its nonce is the first of a fixed sequence that puts its
-    digest there. That takes ``partition_count`` tries on average. The block is encoded once and the
-    nonces are put into it: 1.5 µs a try, 0.1 ms with 64 partitions.
+    A vertex goes to the partition that the key selects, or to ``partition``, which must also depend
+    only on the key: a retry with a different body has to meet the first idempotency record. The
+    nonce is the first of a fixed sequence that puts the digest there, which takes
+    ``partition_count`` attempts on average. The block is encoded once and the nonces are spliced
+    in, at 1.5 µs each, or 0.1 ms with 64 partitions.
     """
     if isinstance(operation, CreateEdge):
         nonce = entity_nonce(principal, idempotency_key, index, 0)
@@ -143,17 +149,17 @@ def place_creation(
 
 
 _TRY_BYTES: Final = 1 << 10
-"""To try a nonce costs as much as to hash its block and so many bytes more."""
+"""The fixed cost of trying a nonce, as a number of hashed bytes."""
 _SEARCH_BYTES_MAX: Final = 128 << 10
-"""Some 80 µs."""
+"""The budget of :func:`place_first`: about 80 µs."""
 
 
 def place_among(
     operation: CreateNode, partitions: Collection[int], nonce: bytes, partition_count: int
 ) -> Creation:
-    """The creation of a vertex in one of ``partitions``, with a nonce that begins like ``nonce``.
+    """Place a vertex in one of ``partitions`` by varying the end of ``nonce``.
 
-    Takes ``partition_count / len(partitions)`` tries on average.
+    Takes ``partition_count / len(partitions)`` attempts on average.
     """
     block = first_node_block(operation.labels, operation.properties, nonce)
     return _search(block, partitions, partition_count)
@@ -162,8 +168,10 @@ def place_among(
 def place_first(
     operation: CreateNode, partitions: Sequence[int], nonce: bytes, partition_count: int
 ) -> Creation:
-    """As :func:`place_among`, in the first of ``partitions``; where to hit it would cost more than
-    it saves, for the block is large or partitions are many, in one of the first few."""
+    """Like :func:`place_among`, but aim for the first of ``partitions``.
+
+    If a large block or many partitions make that too expensive, accept any of the first few.
+    """
     block = first_node_block(operation.labels, operation.properties, nonce)
     width = 1 + (len(block) + _TRY_BYTES) * partition_count // _SEARCH_BYTES_MAX
     return _search(block, partitions[:width], partition_count)

@@ -1,10 +1,10 @@
-"""The six operations: their shape, their checks, and where they belong.
+"""Write operations (create, update and delete, for vertices and edges) and their results.
 
-They travel between nodes as they are (see ``encode_message``). An operation that has passed
-:func:`check_operation` can only fail for what the graph holds, never for its shape.
+Operations are sent between servers as they are (see ``encode_message``). One that has passed
+``validation.py`` can fail only because of the graph's state, never because of its shape.
 
-In the properties of an update a null removes; in those of a creation it is nothing. Labels of an
-update replace all of the vertex's labels when they are given.
+A null property removes the property in an update and is ignored in a creation. If an update gives
+labels, they replace all labels of the vertex.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ __all__ = [
 DIGEST_BYTES: Final = 32
 
 _Whole = Annotated[Digest, msgspec.Meta(min_length=32)]
-"""Elsewhere an empty one stands for none."""
+"""A digest that must be present. Elsewhere an empty digest means none."""
 
 
 class CreateNode(msgspec.Struct, array_like=True, frozen=True, tag=1):
@@ -56,11 +56,11 @@ class UpdateNode(msgspec.Struct, array_like=True, frozen=True, tag=2):
     labels: tuple[str, ...] | None = None
     if_version: _Whole | None = None
     added: tuple[str, ...] = ()
-    """Labels that the vertex has in the end, beside its own or those given."""
+    """Labels to add to the existing ones, or to ``labels`` if that is given."""
 
 
 class DeleteNode(msgspec.Struct, array_like=True, frozen=True, tag=3):
-    """``detach`` deletes the vertex's edges with it; without it, edges are in the way."""
+    """Delete a vertex. ``detach`` also deletes its edges; otherwise it must have none."""
 
     digest: _Whole
     detach: bool = False
@@ -68,8 +68,11 @@ class DeleteNode(msgspec.Struct, array_like=True, frozen=True, tag=3):
 
 
 class CreateEdge(msgspec.Struct, array_like=True, frozen=True, tag=4):
-    """``only``: not where there is such an edge from ``source`` to ``target`` already, or one that
-    also has the same values of the properties ``like``."""
+    """Create an edge.
+
+    With ``only``, it fails if an edge with this label from ``source`` to ``target`` exists and has
+    the same values for the properties in ``like``.
+    """
 
     label: str
     source: _Whole
@@ -80,18 +83,18 @@ class CreateEdge(msgspec.Struct, array_like=True, frozen=True, tag=4):
 
 
 class UpdateEdge(msgspec.Struct, array_like=True, frozen=True, tag=5):
-    """``source`` is a hint: it says in which partition the edge lives."""
+    """Update an edge. ``source`` is a routing hint that identifies the edge's partition."""
 
     digest: _Whole
     properties: dict[str, Value] = {}
     source: _Whole | None = None
     if_version: _Whole | None = None
     having: dict[str, Value] = {}
-    """Values that the edge must still have: by these it was found."""
+    """The values by which the edge was found, and which it must still have."""
 
 
 class DeleteEdge(msgspec.Struct, array_like=True, frozen=True, tag=6):
-    """``source`` is a hint: it says in which partition the edge lives."""
+    """Delete an edge. ``source`` is a routing hint that identifies the edge's partition."""
 
     digest: _Whole
     source: _Whole | None = None
@@ -102,9 +105,9 @@ Operation = CreateNode | UpdateNode | DeleteNode | CreateEdge | UpdateEdge | Del
 
 
 class OperationResult(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What a successful operation answers. A deletion's ``version`` is the one that it deleted.
+    """The result of a successful operation. For a deletion, ``version`` is the deleted version.
 
-    ``timestamp`` is that of the version: earlier than the request where that changed nothing.
+    ``timestamp`` is the time of the write. It precedes the request if nothing changed.
     """
 
     digest: Digest
@@ -115,9 +118,9 @@ class OperationResult(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class TransactionResult(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What a transaction answers: one result for each operation, all written at ``timestamp``.
+    """The result of a transaction: one result for each operation, all written at ``timestamp``.
 
-    It makes at most one new version of an entity, which all results of that entity name.
+    A transaction makes at most one new version of an entity, and all results for it name that one.
     """
 
     results: list[OperationResult]
@@ -125,11 +128,11 @@ class TransactionResult(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class BatchOperation(msgspec.Struct, array_like=True, frozen=True):
-    """One of several operations.
+    """One operation of a batch or transaction.
 
-    ``ref`` names the entity that it creates or touches, for later ones. ``refs`` says which of its
-    own fields (``cid``, ``source_cid``, ``target_cid``) stand for such a name: until that is known,
-    the field holds ``b""``.
+    ``ref`` names the entity that it creates or touches, for use by later operations. ``refs`` maps
+    its own fields (``cid``, ``source_cid``, ``target_cid``) to such names. Those fields hold
+    ``b""`` until the names are resolved.
     """
 
     operation: Operation
@@ -138,7 +141,7 @@ class BatchOperation(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Referring(Protocol):
-    """One of several operations, as far as refs go."""
+    """An operation that can define and use refs."""
 
     @property
     def ref(self) -> str | None: ...
@@ -151,13 +154,14 @@ decode_result: Final = msgspec.msgpack.Decoder(OperationResult).decode
 
 
 CID_FIELDS: Final = {"cid": "digest", "source_cid": "source", "target_cid": "target"}
-"""The contract's names of the fields that hold CIDs, and ours."""
+"""Maps the API's names of CID fields to the struct field names."""
 
 
 def resolve_refs(item: BatchOperation, known: Mapping[str, Digest | None]) -> Operation:
-    """The operation with its refs replaced by what they name; None there stands for a failure.
+    """Return the operation with its refs replaced by digests.
 
-    Raises :class:`~cluster_core.errors.DependencyFailed`.
+    None in ``known`` marks a failed operation and raises
+    :class:`~cluster_core.errors.DependencyFailed`.
     """
     if not item.refs:
         return item.operation

@@ -1,9 +1,8 @@
-"""One total order over all values, as bytes: ``a`` comes before ``b`` when its key is smaller.
+"""Order-preserving (memcomparable) encoding: one total order over all values, as byte keys.
 
 null < bool < number < string < bytes < link < list < datetime < localdatetime < date < time <
-localtime < duration. A key is prefix-free (none begins another), so keys of several values may be
-joined, and the complement of a key sorts the other way around. Equal keys mean equal values in the
-sense of ``eq``: 1 and 1.0 are one number, 1 and true are not.
+localtime < duration. Keys are prefix-free, so they can be concatenated, and the complement of a key
+sorts in reverse. Equal keys mean equal values in the sense of ``eq``: 1 equals 1.0 but not true.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ _TEMPORAL: Final = {
 
 
 def order_key(value: Value) -> bytes:
-    """The bytes that sort as ``value`` does."""
+    """Return bytes that sort as ``value`` does."""
     if value is None:
         return _NULL
     if isinstance(value, bool):
@@ -60,8 +59,9 @@ def order_key(value: Value) -> bytes:
 
 
 def _temporal_part(part: int | str) -> bytes:
-    """A whole number of any size begins with its length, counted down from 128 where it is
-    negative."""
+    """Encode a string, or an integer of any size. An integer starts with 128 plus its length, or
+    128 minus its length if it is negative.
+    """
     if isinstance(part, str):
         return _terminated(part.encode())
     size = (part.bit_length() + 7) // 8
@@ -70,7 +70,7 @@ def _temporal_part(part: int | str) -> bytes:
 
 
 def _number(value: float) -> bytes:
-    """The nearest float, then what an int lost on the way to it (at most 512 up to 64 bits)."""
+    """Encode the nearest float, then an integer's rounding error (at most 512 for 64 bits)."""
     nearest = float(value)
     raw = _F64(nearest + 0.0)  # -0.0 + 0.0 is 0.0
     ordered = raw.translate(_COMPLEMENT) if raw[0] & 0x80 else bytes((raw[0] | 0x80,)) + raw[1:]
@@ -79,12 +79,14 @@ def _number(value: float) -> bytes:
 
 
 def _terminated(raw: bytes) -> bytes:
-    """A zero byte inside is followed by 255, the two that end it by nothing that sorts lower."""
+    """Escape each zero byte as ``00 ff`` and append the terminator ``00 00``, which sorts
+    lowest.
+    """
     return raw.replace(b"\0", b"\0\xff") + b"\0\0"
 
 
 def family_range(value: Value) -> tuple[bytes, bytes]:
-    """The keys of all values of the family of ``value``: from the first to below the second."""
+    """Return the half-open key range of all values in the type family of ``value``."""
     if isinstance(value, bool):
         return _FALSE, _NUMBER
     tag = order_key(value)[0]

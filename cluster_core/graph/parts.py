@@ -1,23 +1,23 @@
-"""Parts: what an operation means for one partition, and what its evaluation yields.
+"""Parts and their locks. A part is the share of an operation that falls into one partition.
 
-An operation is decomposed at its home partition's leader (:mod:`~cluster_core.graph.decompose`) and
-each part is evaluated at the leader of its own partition (:mod:`~cluster_core.graph.evaluate`).
-Parts travel between nodes, what they write rests in intents until their transaction is decided.
+An operation is decomposed at the leader of its home partition
+(:mod:`~cluster_core.graph.decompose`), and each part is evaluated at the leader of its own
+partition (:mod:`~cluster_core.graph.evaluate`). Parts are sent between servers. Their writes stay
+in write intents until the transaction is decided.
 
-Locks (rule: no edge dangles, hubs are not serialised) follow from a part alone, so that they can be
-checked *before* it is evaluated: whoever has to wait for a lock decomposes and evaluates anew.
-A unique key is locked where its entry is: EXCLUSIVE by who moves it, SHARED by who was led to a
-vertex by it, so that it does not pass to another one meanwhile.
+The locks prevent dangling edges without serializing writes to a hub vertex. They follow from the
+part alone, so they are checked *before* evaluation. An operation that had to wait for a lock is
+decomposed and evaluated again.
 
-An edge's lock is taken at both of its halves; whoever changes the adjacency of a vertex holds the
-vertex SHARED, so the deletion of the vertex, which must know its edges, waits for them.
-
-A vertex with very many edges is deleted under one lock in each partition: the vertex itself, held
-EXCLUSIVE there whether it lives there or not, stands for all of its edges (:class:`HoldEdges`).
-That is why whoever depends on an edge also holds the vertex at its far end (:func:`guards_of`).
-
-A lock is on an id, as keys are: two entities that want the same one wait for each other, and the
-later finds it taken.
+- A unique key is locked in the partition of its entry: EXCLUSIVE to change its owner, SHARED to
+  keep it from moving after it was used to find a vertex.
+- An edge is locked at both of its halves. A change to a vertex's adjacency holds the vertex SHARED,
+  so the deletion of the vertex, which must know its edges, waits for it.
+- A vertex with very many edges is deleted under one lock per partition: an EXCLUSIVE lock on the
+  vertex, wherever it is stored, covers all of its edges there (:class:`HoldEdges`). A part that
+  depends on an edge therefore also locks the vertex at the far end (:func:`guards_of`).
+- Locks, like keys, use ids. Two creations with the same id are serialized, and the later one finds
+  the id taken.
 """
 
 from __future__ import annotations
@@ -69,78 +69,87 @@ __all__ = [
 
 
 NOT_YET: Final[Timestamp] = 0
-"""The timestamp of a version that an earlier part of the same transaction writes: it will be the
-transaction's commit timestamp, which nobody knows yet."""
+"""Timestamp of a version written by an earlier part of the same transaction. It stands for the
+commit timestamp, which is not known yet.
+"""
 
 LARGE_DETACH: Final = b"\0"
-"""Held EXCLUSIVE by every deletion in chunks: two at a time could have an edge in common. No entity
-has an id of this length."""
+"""Held EXCLUSIVE by every chunked deletion, because two of them could share an edge. No entity id
+has this length.
+"""
 
 _HOLDING: Final = b"\1"
-"""Held SHARED by all who hold premises: who finds these in the way waits for its release."""
+"""Held SHARED by every intent with a read set. A writer blocked by a read set waits on this
+lock.
+"""
 
 ALIKE_MAX: Final = 1_000
-"""Edges of one label between two vertices that may be compared with one that is merged."""
+"""Maximum number of parallel edges with one label that a merge compares."""
 
 
 class View(Protocol):
-    """What an evaluation may see: one partition as its leader knows it, writes in flight included.
+    """One partition as its leader sees it during evaluation, including in-flight writes.
 
-    Keys are those of ``storage/keys.py`` without a timestamp, of versioned tables.
+    Keys are those of the versioned tables in ``storage/keys.py``, without a timestamp.
     """
 
     group: GroupId
     indexes: Indexes
-    """The property indexes that writes maintain here, as of this partition's own log."""
+    """The property indexes that writes maintain, according to this partition's log."""
     unique_indexes: UniqueIndexes
-    """The same of unique indexes."""
+    """The unique indexes that writes enforce, according to this partition's log."""
 
     def newest(self, user_key: bytes) -> tuple[Timestamp, bytes] | None:
-        """The newest version of ``user_key`` (value ``b""``: a tombstone), None if it has none.
+        """Return the newest version of ``user_key``, or None. The value ``b""`` is a tombstone.
 
-        Its timestamp is NOT_YET for what is written by the transaction that is being evaluated.
-        A tombstone that is no longer part of the history is none."""
+        A write of the transaction under evaluation has the timestamp NOT_YET. A tombstone older
+        than the retained history counts as absent.
+        """
         ...
 
     def owner(self, user_key: bytes) -> Digest | None:
-        """Whose the ENTITY key ``user_key`` is: of what :meth:`newest` finds, also where that is a
-        tombstone."""
+        """Return the full digest of the entity that :meth:`newest` finds under an ENTITY key, even
+        if it is deleted.
+        """
         ...
 
     def definition(self, index: int) -> IndexDefinition | None:
-        """What this partition's log knows of an index, also of one that was dropped."""
+        """Return an index's definition in this partition's log, even if it was dropped."""
         ...
 
     def edges(self, prefix: bytes, limit: int) -> list[bytes]:
-        """Up to ``limit`` live OUT or IN keys of a vertex, which begin with ``prefix``, in any
-        order. ``prefix`` may name a label and a far end as well."""
+        """Return up to ``limit`` live OUT or IN keys with ``prefix``, in any order.
+
+        The prefix names a vertex, and may also name a label and a neighbour.
+        """
         ...
 
 
 class LockKind(IntEnum):
-    """What a lock on an entity says; the greater includes the smaller."""
+    """Lock mode. A greater mode includes the lesser ones."""
 
     SHARED = 1
-    """The vertex must go on existing."""
+    """The vertex must continue to exist."""
     WRITE = 2
     """The entity's record changes."""
     EXCLUSIVE = 3
-    """The entity appears or goes away."""
+    """The entity is created or deleted."""
 
 
 Lock = tuple[EntityId, LockKind]
 
-# An edge takes seven locks, and to look up a member of an enum takes as long as to make one.
+# An edge takes seven locks, and looking up an enum member costs as much as building a lock.
 _SHARED: Final = LockKind.SHARED
 _WRITE: Final = LockKind.WRITE
 _EXCLUSIVE: Final = LockKind.EXCLUSIVE
 
 
 class PutVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
-    """Write a new vertex, unless this very one was written before.
+    """Write a new vertex, unless an earlier attempt already wrote it.
 
-    ``moves``, here and below: the unique keys that the vertex gains and loses by it, sorted, as the
-    decomposition saw them; for each there is a :class:`ChangeKey`."""
+    In all vertex parts, ``moves`` lists the unique keys that the vertex gains or loses, sorted, as
+    decomposition saw them. There is a :class:`ChangeKey` for each.
+    """
 
     digest: Digest
     labels: tuple[str, ...]
@@ -149,8 +158,11 @@ class PutVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
 
 
 class ChangeVertex(msgspec.Struct, array_like=True, frozen=True, tag=2):
-    """Merge ``properties`` (null removes), replace the labels when given. ``amends``, here and
-    below: the transaction itself creates it, and its first version will never have been seen."""
+    """Merge ``properties`` into a vertex (null removes), and replace its labels if given.
+
+    ``amends`` means that this transaction also creates the entity, so its first version is never
+    visible.
+    """
 
     digest: Digest
     properties: dict[str, Value]
@@ -162,9 +174,12 @@ class ChangeVertex(msgspec.Struct, array_like=True, frozen=True, tag=2):
 
 
 class DropVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
-    """Delete a vertex. It must have no edge, or, when ``adjacency`` is given, exactly those whose
-    :func:`~cluster_core.graph.decompose.adjacency_digest` this is; other parts delete them. With
-    ``chunked`` it may have any: they are deleted once this is committed (``txn/detach.py``)."""
+    """Delete a vertex.
+
+    It must have no edges or, if ``adjacency`` is given, exactly those with that
+    :func:`~cluster_core.graph.decompose.adjacency_digest`, which other parts delete. With
+    ``chunked`` it may have any edges; they are deleted after the commit (``txn/detach.py``).
+    """
 
     digest: Digest
     if_version: Digest | None = None
@@ -174,11 +189,11 @@ class DropVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
 
 
 class PutEdge(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):
-    """The source's half of a new edge: its record and the OUT entry.
+    """The source half of a new edge: its record and the OUT entry.
 
-    The edge may have been created before, which this half decides for both: each partition forgets
-    deleted edges at its own time. ``known``: the decomposition saw that it was, so there is no
-    other half.
+    This half decides for both if the edge was created before, because partitions garbage-collect
+    deleted edges at different times. ``known`` means that decomposition saw the earlier creation
+    and emitted no target half.
     """
 
     digest: Digest
@@ -188,7 +203,7 @@ class PutEdge(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):
     block: bytes
     known: bool = False
     only: bool = False
-    """There must be no edge like it, see :class:`~cluster_core.graph.operations.CreateEdge`."""
+    """Fail if a duplicate exists. See :class:`~cluster_core.graph.operations.CreateEdge`."""
     like: tuple[str, ...] = ()
 
 
@@ -202,8 +217,10 @@ class PutEdgeIn(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=5):
 
 
 class ChangeEdge(msgspec.Struct, array_like=True, frozen=True, tag=6):
-    """Merge ``properties`` (null removes) of the edge, if it is still one with the values
-    ``having``."""
+    """Merge ``properties`` into an edge (null removes), if it still has the values ``having``.
+
+    ``amends`` is as in :class:`ChangeVertex`.
+    """
 
     digest: Digest
     properties: dict[str, Value]
@@ -213,11 +230,11 @@ class ChangeEdge(msgspec.Struct, array_like=True, frozen=True, tag=6):
 
 
 class DropEdge(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=7):
-    """The source's half of an edge's deletion: its record and the OUT entry.
+    """The source half of an edge's deletion: its record and the OUT entry.
 
-    ``label``, ``source`` and ``target`` are what the decomposition saw; all are empty when it saw
-    no such edge. ``detached``: the edge goes because one of its vertices does, whose adjacency
-    knows it and its ends by their ids.
+    ``label``, ``source`` and ``target`` are as decomposition saw them, and empty if it found no
+    edge. ``detached`` means that the edge is deleted with one of its vertices; the edge and its
+    ends may then be given by the ids in that vertex's adjacency.
     """
 
     digest: Name
@@ -238,15 +255,18 @@ class DropEdgeIn(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=8):
 
 
 class HoldEdges(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=9):
-    """No edge of the vertex ``digest`` may come, change or go in this partition: they are deleted
-    with it, should its transaction commit."""
+    """Lock all edges of the vertex ``digest`` in this partition against creation, update and
+    deletion. They are deleted with the vertex if the transaction commits.
+    """
 
     digest: Digest
 
 
 class ChangeKey(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=10):
-    """A unique key passes from one of ``givers`` to ``taker``, or to nobody. Who does not own it
-    gives nothing away."""
+    """Transfer a unique key from one of ``givers`` to ``taker``, or free it if ``taker`` is empty.
+
+    A giver that does not own the key has no effect.
+    """
 
     key: UniqueKey
     givers: tuple[Digest, ...] = ()
@@ -254,14 +274,14 @@ class ChangeKey(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=10):
 
 
 class KeepKey(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=11):
-    """``owner`` must have this unique key, by which the operation found it."""
+    """Precondition: ``owner`` still has the unique key by which the operation found it."""
 
     key: UniqueKey
     owner: Digest
 
 
 class KeepVertex(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=12):
-    """The vertex must still have this version."""
+    """Precondition: the vertex still has this version."""
 
     digest: Digest
     version: Digest
@@ -285,7 +305,7 @@ Part = (
 
 
 def locks_of(part: Part) -> list[Lock]:
-    """The locks that ``part`` needs in its partition."""
+    """Return the locks that ``part`` needs in its partition."""
     if isinstance(part, PutEdge):
         return [
             (part.digest[:ID_BYTES], _EXCLUSIVE),
@@ -312,15 +332,20 @@ def locks_of(part: Part) -> list[Lock]:
 
 
 def _between(part: PutEdge) -> EntityId:
-    """Stands for all edges of a label from one vertex to another: what an undecided transaction
-    adds to them is not seen by who asks whether there is one."""
+    """Return the lock id that covers all edges with one label from one vertex to another.
+
+    The duplicate check needs it because it cannot see the edges of undecided transactions.
+    """
     return id_of(sha256(part.label.encode() + part.source + part.target).digest())
 
 
 def guards_of(parts: Iterable[Part], view: View) -> list[Lock]:
-    """The locks that ``parts`` need beside those of :func:`locks_of`: the far ends of the edges
-    that they depend on, so that a deletion in chunks of such a vertex comes before or after; and
-    the edges with which a merged one is compared, which an undecided transaction may change."""
+    """Return the locks that ``parts`` need in addition to those of :func:`locks_of`.
+
+    The far end of each edge that they depend on is locked, to serialize them with a chunked
+    deletion of that vertex. The edges that a merge compares are locked too, because an undecided
+    transaction may change them.
+    """
     guards: list[Name] = []
     compared: list[EntityId] = []
     for part in parts:
@@ -350,26 +375,26 @@ OperationName = Literal[
 
 
 class Change(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What the change feed tells of one entity. A deletion has no ``version``."""
+    """A change feed entry for one entity. A deletion has no ``version``."""
 
     op: OperationName
     entity: Digest
     version: Digest | None
     labels: tuple[str, ...]
-    """The vertex's labels after the change (before it, for a deletion), or the edge's one."""
+    """The labels after the change or, for a deletion, before it."""
     before: tuple[str, ...] = ()
-    """The same before the change; a creation has none."""
+    """The labels before the change. Empty for a creation."""
 
 
 class _StoredChange(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """The key has the id."""
+    """Stored form of a :class:`Change`. The entity's id is in the key."""
 
     op: int
     digest_rest: bytes
     labels: tuple[str, ...]
     before: tuple[str, ...] = ()
     version: Digest = b""
-    """Of an update; a creation's is the entity's digest, and a deletion has none."""
+    """Set only for an update. A creation's version is the entity's digest."""
 
 
 _OPERATIONS: Final[tuple[OperationName, ...]] = get_args(OperationName)
@@ -378,7 +403,7 @@ _decode_stored_change: Final = msgspec.msgpack.Decoder(_StoredChange).decode
 
 
 def encode_change(change: Change) -> bytes:
-    """The value of a CHANGE key."""
+    """Encode the value of a CHANGE key."""
     version = b"" if change.version in (None, change.entity) else change.version
     stored = _StoredChange(
         _OPERATIONS.index(change.op),
@@ -391,7 +416,7 @@ def encode_change(change: Change) -> bytes:
 
 
 def decode_change(entity: EntityId, value: bytes) -> Change:
-    """The change of the entity with this id that :func:`encode_change` wrote."""
+    """Decode the value of a CHANGE key for the entity with this id."""
     stored = _decode_stored_change(value)
     op, digest = _OPERATIONS[stored.op], entity + stored.digest_rest
     version = None if op.startswith("delete") else stored.version or digest
@@ -399,10 +424,10 @@ def decode_change(entity: EntityId, value: bytes) -> Change:
 
 
 class Answer(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """The fields of the operation's result that the evaluation knows.
+    """The fields of an operation's result that are known at evaluation.
 
-    ``timestamp`` is None when the answer is about the write itself, whose timestamp is not known
-    yet; an evaluation that writes nothing names that of the version it found.
+    ``timestamp`` is None for a write, whose timestamp is not assigned yet. An evaluation that
+    writes nothing gives the timestamp of the version that it found.
     """
 
     digest: Digest
@@ -412,17 +437,17 @@ class Answer(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Outcome(msgspec.Struct, frozen=True, gc=False):
-    """What evaluating a part yields. Nothing has happened yet: the caller proposes it.
+    """The effect of evaluating a part, which the caller has yet to propose.
 
-    Without ``writes`` the part changes nothing, and its answer has seen what may not be committed
-    yet: it is given like a strong read's.
+    If there are no ``writes``, the result may depend on uncommitted state, so it must be confirmed
+    like a strong read before it is returned.
     """
 
     writes: list[tuple[bytes, bytes]] = []
-    """Keys without timestamp, of versioned tables; the value ``b""`` is a tombstone."""
+    """Writes to versioned tables, with keys without timestamps. ``b""`` is a tombstone."""
     pointers: list[tuple[bytes, bytes]] = []
-    """Keys and values of tables without versions."""
+    """Writes to unversioned tables."""
     change: Change | None = None
-    """Comes with every write to an entity's record."""
+    """Set whenever an entity's record is written."""
     answer: Answer | None = None
-    """Comes from exactly one of an operation's parts, that of the entity it names."""
+    """Set by exactly one part of an operation: the one for the entity that it names."""

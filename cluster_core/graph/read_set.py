@@ -1,8 +1,9 @@
-"""Premises: what a statement has read of one partition, or has looked for there in vain.
+"""Read sets: the keys, adjacency lists and predicates that a statement read in one partition.
 
-A statement reads a snapshot and commits later. It happens as if all at once, at its commit, where
-nothing that touches its premises is written between the two (``txn/read_validation.py`` sees to that).
-Premises may say more than was read, never less: then a statement runs again that need not have.
+A read set includes lookups that found nothing. A statement reads a snapshot and commits later. It
+is serializable at its commit timestamp if no write in between touches its read set, which
+``txn/read_validation.py`` enforces. A read set may cover more than was read, which costs a needless
+retry, but never less.
 """
 
 from __future__ import annotations
@@ -21,27 +22,28 @@ from cluster_core.storage import keys
 __all__ = ["Footprint", "PredicateRead", "Ranges", "ReadSet"]
 
 Ranges = tuple[tuple[bytes, bytes], ...]
-"""Of the keys that values have in an index: disjoint, ascending, ``begin <= key < end``."""
+"""Ranges of index value keys: disjoint, ascending, ``begin <= key < end``."""
 
 _ADJACENCY: Final = keys.OUT + keys.IN
 _ENTRY_SHAPES: Final = ((keys.ENTITY, 3 + ID_BYTES), (keys.UNIQUE, 3 + 4 + 32))
-"""Table and length."""
+"""The table and key length of each kind of entry."""
 
 
 class PredicateRead(msgspec.Struct, array_like=True, frozen=True):
-    """The entities of ``kind`` that have all of ``labels``, and of each property in ``ranges`` a
-    value there; a missing one counts as null."""
+    """A predicate read: the entities of ``kind`` that have all ``labels`` and whose properties lie
+    in ``ranges``. A missing property counts as null.
+    """
 
     kind: int
     labels: tuple[str, ...] = ()
     ranges: dict[str, Ranges] = {}
 
     def admits(self, kind: int, labels: Sequence[str]) -> bool:
-        """Whether something of this kind and with these labels may be among them."""
+        """Return True if an entity with this kind and these labels could match."""
         return kind == self.kind and all(label in labels for label in self.labels)
 
     def passes(self, record: bytes) -> bool:
-        """A tombstone does not."""
+        """Return True if ``record`` matches. A tombstone never does."""
         if not record or record_kind(record) != self.kind:
             return False
         if self.labels and not self.admits(self.kind, record_labels(record)):
@@ -59,10 +61,11 @@ def _is_within(key: bytes, ranges: Ranges) -> bool:
 
 
 class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
-    """Of a snapshot at ``since``. As a part of a transaction it is the first in its partition.
+    """The reads of a statement in one partition, at the snapshot ``since``.
 
-    ``entries`` are user keys: of entities, and of unique keys. ``lists`` are what adjacency keys
-    begin with: a vertex, with a label too, or with a label and a far end.
+    In a transaction it is the first part of its partition. ``entries`` are user keys of entities
+    and unique keys. ``lists`` are adjacency key prefixes: a vertex, optionally with a label, or
+    with a label and a neighbour. ``sieves`` are predicate reads.
     """
 
     since: Timestamp
@@ -71,7 +74,7 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
     sieves: list[PredicateRead] = []
 
     def __post_init__(self) -> None:
-        """What is raised here says that the bytes of another node cannot be read."""
+        """Validate a read set from a peer. An error here surfaces as a decoding error."""
         if self.since >= keys.TIMESTAMP_MAX:
             raise ValueError("nothing is after its snapshot")
         if not all((key[2:3], len(key)) in _ENTRY_SHAPES for key in self.entries):
@@ -87,7 +90,7 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
 
 
 class Footprint:
-    """Premises, ready to be held against many writes."""
+    """A read set, indexed for testing many writes against it."""
 
     def __init__(self, read_set: ReadSet) -> None:
         self.read_set: Final = read_set
@@ -95,8 +98,10 @@ class Footprint:
         self._lists = frozenset(read_set.lists)
 
     def is_touched(self, user_key: bytes, value: bytes, before: Callable[[bytes], bytes]) -> bool:
-        """Whether who read these premises would have read otherwise after this write.
-        ``before(user_key)`` is the record that it replaces, or empty."""
+        """Return True if this write would have changed what was read.
+
+        ``before(user_key)`` returns the record that the write replaces, or ``b""``.
+        """
         if user_key[2] in _ADJACENCY:
             lists = self._lists
             return (

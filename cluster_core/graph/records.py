@@ -1,21 +1,20 @@
-"""Records: the value of an ENTITY key (``storage/keys.py``), which is one version of an entity.
+"""Record format: the stored value of an ENTITY key (``storage/keys.py``), one entity version.
 
-Most versions are the first of their entity. Of their block only that is stored which differs from
-one to the next; what remains is the same in all of them. It is cut and joined as bytes and never
-encoded again, so a CID holds whatever becomes of the encoder::
+Most versions are first versions. For these, only the variable parts of the block are stored. The
+block is cut and rejoined as bytes and never re-encoded, so a CID stays valid even if the encoder
+changes::
 
-    first, vertex   form (1) · digest but its id (24) · nonce (16)                           · rest
+    first, vertex   form (1) · digest after the id (24) · nonce (16)                         · rest
     first, edge     form (1) · nonce (16) · source (32) · target (32)                        · rest
                     where rest is the length of the labels (2) · labels · properties
     any other       form (1) · version (32) · entity (32) · created_at (8) · block
 
-The digest of an edge is not there: it is that of its block, which is joined and hashed in 1 µs. A
-vertex may be large, so it keeps its own.
+An edge's digest is not stored, because its block can be rejoined and hashed in 1 µs. A vertex may
+be large, so its digest is stored.
 
-``created_at`` 0 means "at the timestamp of this very version", as it does for all first versions: a
-creation is evaluated before its commit timestamp is known. Later versions carry the time that this
-resolved to. When a version was written is the timestamp of its key. An empty value is the tombstone
-of a deleted entity.
+The timestamp of a version is in its key. ``created_at`` 0 means the timestamp of this version, as
+for all first versions, because a creation is evaluated before its commit timestamp is known. Later
+versions carry the resolved time. An empty value is the tombstone of a deleted entity.
 """
 
 from __future__ import annotations
@@ -73,7 +72,7 @@ VERTEX: Final = 1
 EDGE: Final = 2
 
 _WHOLE: Final = 4
-"""Added to the kind in the form of a record that has its block whole."""
+"""Flag in the form byte of a record that stores its whole block."""
 _FORMS: Final = tuple(bytes((form,)) for form in range(8))
 
 _WHOLE_HEAD: Final = Struct(">B32s32sQ")
@@ -95,7 +94,7 @@ EDGE_RECORD_HEAD: Final = (1, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES, LABELS_LE
 
 _DIGEST_REST: Final = slice(1, 33 - ID_BYTES)
 _REST: Final = (0, sum(VERTEX_RECORD_HEAD[:-1]), sum(EDGE_RECORD_HEAD[:-1]))
-"""Where the length of the labels stands, by kind."""
+"""Offset of the labels' length field, by kind."""
 _SOURCE: Final = slice(1 + NONCE_BYTES, 33 + NONCE_BYTES)
 _TARGET: Final = slice(33 + NONCE_BYTES, 65 + NONCE_BYTES)
 _EDGE_PARTS: Final = Struct(f">B{NONCE_BYTES}s32s32sH")
@@ -103,16 +102,16 @@ _EDGE_LABEL: Final = _EDGE_PARTS.size
 
 _LABELS_BYTES_MAX: Final = (1 << 16) - 1
 _SHORT_LIST_MAX: Final = 0x98
-"""The first byte of a CBOR list of less than 256. Other limits than ours may allow more labels."""
+"""Largest first byte of a CBOR list with fewer than 256 items. Configured limits may allow more."""
 
 
 def _constants() -> tuple[bytes, ...]:
-    """What lies between the variable parts in the first blocks, taken from two of them."""
+    """Extract the constant segments of first blocks from two sample blocks."""
     nonce, source, target = b"\xf1" * NONCE_BYTES, b"\xf2" * 32, b"\xf3" * 32
     node_head, tail = first_node_block([], {}, nonce).split(nonce)
-    labels, properties = tail[:-1].rsplit(b"\x80", 1)  # an empty list, and the empty map behind it
+    labels, properties = tail[:-1].rsplit(b"\x80", 1)  # an empty list, then the empty map
     edge_head, tail = first_edge_block("", source, target, {}, nonce).split(nonce)
-    edge_head, nonce_name = edge_head.rsplit(b"\x60", 1)  # an empty text
+    edge_head, nonce_name = edge_head.rsplit(b"\x60", 1)  # an empty string
     source_name, tail = tail.split(source)
     target_name, tail = tail.split(target)
     assert tail[:-1] == properties
@@ -131,22 +130,22 @@ def _constants() -> tuple[bytes, ...]:
 _NODE_PLACES: Final = (NODE_NONCE.start, NODE_NONCE.stop, NODE_NONCE.stop + len(_LABELS_NAME))
 _EDGE_NAMES: Final = (_NONCE_NAME, _SOURCE_NAME, _TARGET_NAME, _PROPERTIES_NAME)
 EDGE_FIXED: Final = (_EDGE_HEAD, *_EDGE_NAMES)
-"""What stands before label, nonce, source, target and properties in the first block of an edge."""
+"""The constant bytes before label, nonce, source, target and properties in an edge's first
+block.
+"""
 VERTEX_BLOCK: Final = re.compile(
     b"%b(.{16})%b(.{1,258}?)%b(.*)"
     % (*map(re.escape, (_NODE_HEAD, _LABELS_NAME, _PROPERTIES_NAME)),),
     re.DOTALL,
 ).match
-"""The parts of any bytes that look like the first block of a vertex. They are one if labels and
-properties, which are not decoded, are that."""
+"""Splits bytes that look like a vertex's first block. Labels and properties are not validated."""
 
 
 # Writing
 
 
 def first_record(kind: int, digest: Digest, block: bytes) -> bytes:
-    """The record of a new entity. Where its block is not what the parts would be joined to, it is
-    stored whole."""
+    """Encode the record of a new entity. A block of unexpected shape is stored whole."""
     cut = _cut_node(digest, block) if kind == VERTEX else _cut_edge(block)
     return cut or next_record(kind, digest, digest, 0, block)
 
@@ -154,18 +153,20 @@ def first_record(kind: int, digest: Digest, block: bytes) -> bytes:
 def next_record(
     kind: int, entity: Digest, version: Digest, created_at: Timestamp, block: bytes
 ) -> bytes:
-    """The record of a later version."""
+    """Encode the record of a later version."""
     return _WHOLE_HEAD.pack(_WHOLE | kind, version, entity, created_at) + block
 
 
 def edge_form(label: bytes) -> bytes:
-    """The first block of edges with this encoded label, for ``%`` with nonce, source, target and
-    encoded properties."""
+    """Return a ``%`` template for the first blocks of edges with this encoded label.
+
+    Its arguments are the nonce, source, target and encoded properties.
+    """
     return _form(_EDGE_HEAD + label + _NONCE_NAME, _SOURCE_NAME, _TARGET_NAME, _PROPERTIES_NAME)
 
 
 def vertex_form(labels: bytes) -> bytes:
-    """As :func:`edge_form`, for ``%`` with nonce and encoded properties."""
+    """Like :func:`edge_form`, for vertices. The arguments are the nonce and encoded properties."""
     return _form(_NODE_HEAD, _LABELS_NAME + labels + _PROPERTIES_NAME)
 
 
@@ -174,7 +175,7 @@ def _form(*fixed: bytes) -> bytes:
 
 
 def _cut_node(digest: Digest, block: bytes) -> bytes:
-    """Empty for a block of another shape, here and below."""
+    """Return the compact record, or ``b""`` if the block has an unexpected shape."""
     nonce, name, labels = _NODE_PLACES
     if not block.startswith(_NODE_HEAD) or block[name:labels] != _LABELS_NAME:
         return b""
@@ -227,7 +228,7 @@ def _cut_edge(block: bytes) -> bytes:
 
 
 def _end_of_texts(block: bytes, at: int) -> int:
-    """Where a short CBOR list of texts ends."""
+    """Return the end offset of a short CBOR list of strings."""
     count = block[at] & 0x1F
     at += 1
     if count == 24:
@@ -239,7 +240,7 @@ def _end_of_texts(block: bytes, at: int) -> int:
 
 
 def _end_of_text(block: bytes, at: int) -> int:
-    """Where a CBOR text of less than 64 KiB ends."""
+    """Return the end offset of a CBOR string shorter than 64 KiB."""
     length = block[at] & 0x1F
     if length < 24:
         return at + 1 + length
@@ -253,29 +254,31 @@ def _end_of_text(block: bytes, at: int) -> int:
 
 
 def record_kind(record: bytes) -> int:
-    """``VERTEX`` or ``EDGE``."""
+    """Return ``VERTEX`` or ``EDGE``."""
     return record[0] & KIND_MASK
 
 
 def is_named(name: Name, record: bytes) -> bool:
-    """Whether ``record``, found under the id of ``name``, is of the entity with this name; a
-    tombstone is of none."""
+    """Return True if ``record``, found under the id of ``name``, belongs to that entity.
+
+    A tombstone never matches.
+    """
     if not record or len(name) == ID_BYTES:
         return bool(record)
-    if record[0] == VERTEX:  # asked of both ends of every new edge
+    if record[0] == VERTEX:  # hot path: both ends of every new edge
         return record[_DIGEST_REST] == name[ID_BYTES:]
     return record_entity(id_of(name), record) == name
 
 
 def is_first_version(record: bytes) -> bool:
-    """Whether it is the version that the entity is called after; a tombstone is not."""
+    """Return True if ``record`` is an entity's first version. A tombstone is not."""
     if not record or not record[0] & _WHOLE:
         return bool(record)
     return record[_VERSION] == record[_ENTITY]
 
 
 def record_entity(entity: EntityId, record: bytes) -> Digest:
-    """The whole digest of the entity with this id, of which ``record`` is a version."""
+    """Return the full digest of an entity, given its id and any of its versions."""
     return record[_ENTITY] if record[0] & _WHOLE else _first_digest(entity, record)
 
 
@@ -293,7 +296,7 @@ def _first_digest(entity: EntityId, record: bytes) -> Digest:
 
 
 def record_created_at(record: bytes, timestamp: Timestamp) -> Timestamp:
-    """When the entity was created; ``timestamp`` is the one in the record's key."""
+    """Return the entity's creation time. ``timestamp`` is the one in the record's key."""
     if not record[0] & _WHOLE:
         return timestamp
     created_at: Timestamp = _U64.unpack_from(record, _CREATED_AT)[0]
@@ -301,7 +304,7 @@ def record_created_at(record: bytes, timestamp: Timestamp) -> Timestamp:
 
 
 def record_block(record: bytes) -> bytes:
-    """The block, as it was written."""
+    """Return the block, byte for byte as it was written."""
     form = record[0]
     if form & _WHOLE:
         return record[_BLOCK:]
@@ -328,14 +331,14 @@ def record_block(record: bytes) -> bytes:
 
 
 def _rest(record: bytes) -> tuple[bytes, bytes]:
-    """The labels and the properties of a first version, as they are in its block."""
+    """Return the encoded labels and properties of a first version."""
     begin = _REST[record[0]]
     end = begin + 2 + record[begin] * 256 + record[begin + 1]
     return record[begin + 2 : end], record[end:]
 
 
 def record_labels(record: bytes) -> tuple[str, ...]:
-    """The labels of a vertex, or an edge's one."""
+    """Return the labels of a record. An edge has exactly one."""
     if record[0] & _WHOLE:
         content = decode_block(record[_BLOCK:])
         return tuple(content["labels"]) if record_kind(record) == VERTEX else (content["label"],)
@@ -344,7 +347,7 @@ def record_labels(record: bytes) -> tuple[str, ...]:
 
 @lru_cache(maxsize=256)
 def _decoded_labels(encoded: bytes) -> tuple[str, ...]:
-    """Remembered, since a graph has few of them: 0.1 µs instead of 1."""
+    """Cached, because a graph has few label sets: 0.1 µs instead of 1 µs."""
     labels = loads(encoded)
     return (labels,) if type(labels) is str else tuple(labels)
 
@@ -357,7 +360,7 @@ def record_properties(record: bytes) -> dict[str, Value]:
 
 
 def edge_ends(record: bytes) -> tuple[Digest, ...]:
-    """Source and target of an edge's record; of anything else nothing."""
+    """Return the source and target of an edge's record, or ``()`` for any other record."""
     if not record or record_kind(record) != EDGE:
         return ()
     if not record[0] & _WHOLE:
@@ -367,8 +370,8 @@ def edge_ends(record: bytes) -> tuple[Digest, ...]:
 
 
 def decode_record(entity: EntityId, timestamp: Timestamp, record: bytes) -> Entity:
-    """The entity with this id as written at ``timestamp``. The record must not be a tombstone."""
-    if record[0] == VERTEX:  # most are, and half the work is enough for them
+    """Decode the version written at ``timestamp``. The record must not be a tombstone."""
+    if record[0] == VERTEX:  # fast path for the most common form
         digest, (names, values) = entity + record[_DIGEST_REST], _rest(record)
         labels, properties = _decoded_labels(names), decode_properties(values)
         return Vertex(digest, digest, labels, properties, timestamp, timestamp)

@@ -1,16 +1,16 @@
-"""Unique keys: values that only one vertex may have.
+"""Unique indexes (uniqueness constraints): the keys that only one vertex may own.
 
-A *unique index* is on a label and one or several properties. A vertex with the label and all of the
-properties has a *unique key* there: the index, and the SHA-256 of the values' order keys. So 1 is
-1.0 and not true, and long values may begin alike. A missing value, or a list with null in it, makes
-none.
+A *unique index* covers a label and one or more properties. A vertex with the label and all of the
+properties has a *unique key*: the index id and the SHA-256 of the values' order keys. Thus 1 equals
+1.0 but not true, and long values with a common prefix stay distinct. A missing value, or a list
+that contains null, yields no key.
 
-Each key has an entry, whose value is the vertex that owns it. The entry lives in the partition that
-the key names, which is seldom the vertex's own. So a write that gives a vertex other keys is a
-transaction of both: the part for the vertex says which keys it moves, and each of them is a part.
+Each key has an entry whose value is the owning vertex. The entry is stored in the partition that
+the key hashes to, which is rarely the vertex's. A write that changes a vertex's keys is therefore a
+distributed transaction, with one part for the vertex and one for each key.
 
-**Invariant.** Once an index is ready, each vertex with its label and all its properties owns the
-entry of these values, and an entry has one owner.
+**Invariant.** Once an index is ready, each vertex with its label and all of its properties owns the
+entry for those values, and each entry has one owner.
 """
 
 from __future__ import annotations
@@ -39,21 +39,21 @@ __all__ = [
 ]
 
 UniqueKey = bytes
-"""The id of the index (4), and the hash of the values (32)."""
+"""The index id (4 bytes) and the hash of the values (32 bytes)."""
 
 _INDEX_BYTES: Final = 4
 
 UniqueIndexes = Mapping[str, tuple[tuple[int, tuple[str, ...]], ...]]
-"""For each label its unique indexes: id and properties."""
+"""The unique indexes of each label, as (id, properties)."""
 
 DROPPED: Final = "the unique index was dropped, and this is not known everywhere; try again"
-"""Said where a key is asked for by who has not heard of it: the index may have a successor."""
+"""Error for a lookup by a server that has not seen the drop. The index may have a successor."""
 
 NO_UNIQUE_INDEXES: Final[UniqueIndexes] = MappingProxyType({})
 
 
 def unique_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
-    """Those that writes must obey: every unique index that is built or being built."""
+    """Return the unique indexes that writes must enforce: those BUILDING or READY."""
     by_label: dict[str, list[tuple[int, tuple[str, ...]]]] = {}
     for one in definitions:
         if one.unique and one.state in (IndexState.BUILDING, IndexState.READY):
@@ -62,7 +62,9 @@ def unique_indexes(definitions: Iterable[IndexDefinition]) -> UniqueIndexes:
 
 
 def unique_key(index: int, values: Sequence[Value]) -> UniqueKey | None:
-    """The key of ``values``, in the order of the index's properties; None where they make none."""
+    """Return the key for ``values``, given in the index's property order, or None if one is
+    null.
+    """
     if any(value is None or (type(value) is list and None in value) for value in values):
         return None
     name = index.to_bytes(_INDEX_BYTES, "big")
@@ -72,7 +74,7 @@ def unique_key(index: int, values: Sequence[Value]) -> UniqueKey | None:
 def unique_keys(
     indexes: UniqueIndexes, labels: Iterable[str], properties: Mapping[str, Value]
 ) -> set[UniqueKey]:
-    """All keys of a vertex with this content."""
+    """Return all unique keys of a vertex with this content."""
     found = {
         unique_key(index, [properties.get(name) for name in names])
         for label in labels
@@ -86,8 +88,9 @@ def index_of(key: UniqueKey) -> int:
 
 
 def lock_of(key: UniqueKey) -> EntityId:
-    """What is locked for a key, among the ids of entities: none is likely to be the same, and who
-    meets one waits for nothing worse than another write."""
+    """Return the lock id of a key. It shares the space of entity ids; a collision is unlikely and
+    only causes a wait.
+    """
     return key[_INDEX_BYTES : _INDEX_BYTES + ID_BYTES]
 
 

@@ -1,4 +1,4 @@
-"""Folding of updates into creations."""
+"""Update folding: merges an update into the creation of its entity in the same transaction."""
 
 from __future__ import annotations
 
@@ -25,17 +25,18 @@ __all__ = ["fold_updates"]
 
 
 def fold_updates(operations: Sequence[BatchOperation]) -> list[tuple[BatchOperation, int]]:
-    """The operations, each with the index of the one that does its work.
+    """Pair each operation with the index of the operation that carries it out.
 
-    An update of what the transaction itself creates becomes a part of the creation (the entity has
-    one version then, its first), so it has the creation's index. All others have their own.
+    An update of an entity that the transaction creates is folded into the creation, so the entity
+    gets only its first version. Such an update has the creation's index; all other operations have
+    their own.
     """
     folded = list(operations)
     workers = list(range(len(operations)))
     names: dict[str, int | Digest] = {}
-    """What a ref names: the index of its creation, or what is there already."""
+    """The target of each ref: the index of its creation, or the digest of an existing entity."""
     created: dict[int, tuple[int | Digest | None, int | Digest | None]] = {}
-    """What exists only by this transaction, with the ends of an edge."""
+    """The entities that this transaction creates, with the ends of each edge."""
 
     def named(one: BatchOperation, name: str) -> int | Digest | None:
         ref = one.refs.get(name)
@@ -63,7 +64,7 @@ def fold_updates(operations: Sequence[BatchOperation]) -> list[tuple[BatchOperat
 
 
 def _merged(creation: Operation, update: Operation) -> Operation | None:
-    """The creation with the update in it; None when only its evaluation can say what is wrong."""
+    """Return the creation with the update applied, or None if the update must be evaluated."""
     if isinstance(creation, CreateNode) and isinstance(update, UpdateNode):
         labels = creation.labels if update.labels is None else update.labels
         labels = tuple(dict.fromkeys((*labels, *update.added)))

@@ -1,4 +1,7 @@
-"""Validation of operations."""
+"""Validation of write operations against the configured limits, and estimates of their cost.
+
+These checks need no access to the graph.
+"""
 
 from __future__ import annotations
 
@@ -55,12 +58,11 @@ _DELETIONS: Final = (DeleteNode, DeleteEdge)
 def check_operation(
     operation: Operation, limits: LimitConfig, where: str = "", refs: Collection[str] = ()
 ) -> None:
-    """Check everything that can be checked without the graph and without making the block, whose
-    size is checked where it is made (:func:`check_size`).
+    """Validate an operation, except for its block size, which :func:`check_size` checks later.
 
-    ``where`` is the operation's path in the request; the fields in ``refs`` are not known yet.
-    Raises :class:`~cluster_core.errors.InvalidRequest` with all that is wrong. Takes 3 µs with four
-    properties.
+    ``where`` is the operation's path in the request. The fields in ``refs`` are not resolved yet.
+    Raises :class:`~cluster_core.errors.InvalidRequest` with all problems, or TooLarge. Takes 3 µs
+    with four properties.
     """
     problems: list[Problem] = []
     if isinstance(operation, CreateEdge):
@@ -76,7 +78,7 @@ def check_operation(
 
 
 def check_size(block: bytes, limits: LimitConfig) -> None:
-    """Raise :class:`~cluster_core.errors.TooLarge` for an entity whose block is too large."""
+    """Raise :class:`~cluster_core.errors.TooLarge` if an entity's block exceeds the limit."""
     if len(block) > limits.entity_bytes_max:
         bound = limits.entity_bytes_max
         detail = f"an entity may take {bound} bytes, this takes {len(block)}"
@@ -84,8 +86,7 @@ def check_size(block: bytes, limits: LimitConfig) -> None:
 
 
 def check_items(properties: Mapping[str, object], items_max: int) -> None:
-    """Raise :class:`~cluster_core.errors.TooLarge` for lists that have more items, all together,
-    than an entity may have; nobody needs to look at them."""
+    """Raise :class:`~cluster_core.errors.TooLarge` if the lists have too many items in total."""
     _check_items(_size_of(properties)[0], items_max)
 
 
@@ -96,14 +97,14 @@ def _check_items(items: int, items_max: int) -> None:
 
 
 def _check_texts(size: int, bytes_max: int) -> None:
-    """Raise TooLarge for texts that fit into no block: a nonce is sought with many hashes of it."""
+    """Reject oversized strings early, because the nonce search hashes the block many times."""
     if size > bytes_max:
         detail = f"an entity may take {bytes_max} bytes, its texts alone take {size}"
         raise TooLarge.beyond("entity_bytes_max", bytes_max, detail)
 
 
 def _size_of(properties: Mapping[str, Any]) -> tuple[int, int]:
-    """How many items the lists have, all together, and how long all texts are."""
+    """Return the total number of list items and the total length of strings and bytes."""
     items = texts = 0
     for value in properties.values():
         kind = type(value)
@@ -119,9 +120,9 @@ _TEXTS: Final = frozenset((str, bytes))
 
 
 def check_batch(operations: Sequence[Referring], limits: LimitConfig) -> None:
-    """Check what concerns a batch as a whole: its size, and that each ref names an earlier one.
+    """Validate a batch as a whole: its size and its refs.
 
-    The operations themselves are checked one by one, since in a batch each fails for itself.
+    The operations are validated separately, because each one in a batch fails independently.
     """
     if len(operations) > limits.batch_operations_max:
         bound = limits.batch_operations_max
@@ -131,8 +132,10 @@ def check_batch(operations: Sequence[Referring], limits: LimitConfig) -> None:
 
 
 def check_refs(operations: Sequence[Referring]) -> None:
-    """Check that each ref names an earlier operation. Raises InvalidRequest with all mistakes, and
-    as ``index`` the operation of the first."""
+    """Check that each ref names an earlier operation.
+
+    Raises InvalidRequest with all problems; its ``index`` is the operation with the first.
+    """
     problems: list[Problem] = []
     first = -1
     names: set[str] = set()
@@ -157,14 +160,16 @@ def check_refs(operations: Sequence[Referring]) -> None:
 
 
 def values_in(operation: Operation) -> int:
-    """How many properties it has, and items in their lists."""
+    """Count the properties and list items of an operation."""
     properties: dict[str, Value] = getattr(operation, "properties", {})
     return len(properties) + _size_of(properties)[0]
 
 
 def work_of(operation: object) -> int:
-    """How many operations without properties are as much work, roughly: for whoever pauses after
-    so many. Also of one that is still to become an operation."""
+    """Estimate the cost of a plain or keyed operation, for time slicing.
+
+    The unit is one operation without properties.
+    """
     properties: dict[str, Value] = getattr(operation, "properties", {})
     items, texts = _size_of(properties)
     return 1 + (len(properties) + items) // _VALUES_PER_WORK + texts // _BYTES_PER_WORK
@@ -172,7 +177,7 @@ def work_of(operation: object) -> int:
 
 _VALUES_PER_WORK: Final = 10
 _BYTES_PER_WORK: Final = 4 << 10
-"""A nonce is sought with several hashes of the block."""
+"""Size matters because the nonce search hashes the block several times."""
 
 
 def _check_labels(labels: tuple[str, ...], limits: LimitConfig, problems: list[Problem]) -> None:

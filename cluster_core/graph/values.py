@@ -1,14 +1,14 @@
-"""Values: what a property may hold, how it is written as JSON, and how it travels.
+"""Property values: their types, validation, JSON form and wire encoding.
 
 A value is null, a bool, a 64-bit signed int, a finite float, a string, bytes, a link, a temporal
-value, or a list of these; lists do not nest. JSON spells bytes and links as DAG-JSON does, and
-temporal values in the same manner::
+value, or a list of these. Lists do not nest. In JSON, bytes and links follow DAG-JSON, and temporal
+values use the same style::
 
     {"/": {"bytes": "<base64, no padding>"}}      {"/": "<cid>"}      {"/": {"date": "1984-10-11"}}
 
-Between nodes values travel as msgpack, links and temporal values as extension types, so they are
-never taken for bytes. Equality of Python takes ``1``, ``1.0`` and ``True`` for the same: whoever
-compares contents compares their blocks.
+Servers exchange values as msgpack. Links and temporal values are extension types, so they are never
+confused with bytes. Python treats ``1``, ``1.0`` and ``True`` as equal, so compare content by its
+encoded blocks.
 """
 
 from __future__ import annotations
@@ -51,18 +51,18 @@ INT_MIN: Final = -(1 << 63)
 INT_MAX: Final = (1 << 63) - 1
 
 _LINK_CODE: Final = 42
-"""msgpack extension type of a link; the number is the CBOR tag that links have in blocks."""
+"""The msgpack extension type of a link. It equals the CBOR tag of links in blocks."""
 _TEMPORAL_CODE: Final = 43
-"""Of a temporal value: the name of its type, a space, and its text."""
+"""The extension type of a temporal value. The payload is its type name, a space and its text."""
 
 T = TypeVar("T")
 
 
 class Link:
-    """A reference to any block of the world: the raw bytes of a CID. Immutable.
+    """An immutable reference to any IPLD block: the raw bytes of a CID.
 
-    A plain class, since msgspec would write a Struct or a dataclass as a map and read it back as a
-    dict; this it writes as the extension type below, or, where that is forgotten, not at all.
+    It is a plain class because msgspec would encode a Struct or dataclass as a map and decode it as
+    a dict. A plain class is encoded as an extension type, or fails if the hook is missing.
     """
 
     __slots__ = ("cid",)
@@ -87,7 +87,7 @@ class Link:
 
 
 class Problem(TypedDict):
-    """One thing that is wrong with a request: the path of the field, and the reason."""
+    """One validation error in a request: the path of the field and the reason."""
 
     where: str
     why: str
@@ -97,30 +97,30 @@ if TYPE_CHECKING:
     Scalar: TypeAlias = bool | int | float | str | bytes | Link | Temporal | None
     Value: TypeAlias = Scalar | list[Scalar]
 else:
-    # msgspec refuses a union of str and bytes, which msgpack itself tells apart very well.
+    # msgspec rejects a union of str and bytes, although msgpack distinguishes them.
     Scalar = Any
     Value = Any
 
 
 def invalid(problems: list[Problem]) -> InvalidRequest:
-    """The error that carries ``problems``; its detail names the first few."""
+    """Build the error that carries ``problems``. Its detail lists the first three."""
     told = "; ".join(f"{p['where']}: {p['why']}" if p["where"] else p["why"] for p in problems[:3])
     more = len(problems) - 3
     return InvalidRequest(f"{told}; and {more} more" if more > 0 else told, errors=problems)
 
 
-# Checking
+# Validation
 
 
 def check_value(value: object, where: str = "") -> None:
-    """Raise :class:`~cluster_core.errors.InvalidRequest` unless ``value`` is a value."""
+    """Raise :class:`~cluster_core.errors.InvalidRequest` unless ``value`` is a valid value."""
     why = problem_of(value)
     if why is not None:
         raise invalid([{"where": where, "why": why}])
 
 
 def problem_of(value: object) -> str | None:
-    """Why ``value`` is no value; None when it is one."""
+    """Return the reason why ``value`` is invalid, or None."""
     check = _CHECKS.get(type(value))
     if check is not None:
         return check(value)
@@ -136,7 +136,7 @@ def problem_of(value: object) -> str | None:
 
 
 def are_simple(properties: dict[str, Any]) -> bool:
-    """Whether all are texts, numbers or booleans, and values: the same in JSON and here."""
+    """Return True if all are valid strings, numbers or booleans, which need no JSON conversion."""
     for value in properties.values():
         kind = type(value)
         if kind is int:
@@ -151,14 +151,16 @@ def are_simple(properties: dict[str, Any]) -> bool:
 
 
 def are_all_scalar(values: list[Any]) -> bool:
-    """:func:`are_simple`, of many values; at one look where texts are ASCII."""
+    """Like :func:`are_simple` for a list of values, with a fast path if all strings are ASCII."""
     are_scalars = set(map(type, values)) <= {str, int, float, bool}
     return are_scalars and (_is_plain(values) or not any(map(problem_of, values)))
 
 
 def _is_plain(items: list[Any]) -> bool:
-    """Whether ``items`` are common scalars, seen at a look at all of each kind: a tenth of what
-    one look at each item takes, and lists are long."""
+    """Return True if all ``items`` are valid common scalars.
+
+    Checking each type in bulk is ten times faster than checking each item, and lists are long.
+    """
     kinds = set(map(type, items))
     for kind in kinds:
         are_plain = _PLAIN.get(kind)
@@ -182,7 +184,7 @@ def _problem_of_float(value: float) -> str | None:
 
 
 def problem_of_text(value: str) -> str | None:
-    """Why ``value`` cannot be written as UTF-8; None when it can."""
+    """Return the reason why ``value`` cannot be encoded as UTF-8, or None."""
     if value.isascii():
         return None
     try:
@@ -233,7 +235,7 @@ _CHECKS: Final[dict[type, Callable[[Any], str | None]]] = {
 
 
 def value_from_json(document: object, where: str = "") -> Value:
-    """The value that a JSON document (already parsed) spells; ``where`` is its path.
+    """Convert a parsed JSON document to a value. ``where`` is its path, for errors.
 
     Raises :class:`~cluster_core.errors.InvalidRequest`.
     """
@@ -261,7 +263,7 @@ def _items_from_json(items: list[Any], where: str) -> list[Scalar]:
 
 
 def properties_from_json(document: object, where: str = "properties") -> dict[str, Value]:
-    """The properties that a JSON object spells. Raises with *all* that is wrong."""
+    """Convert a JSON object to properties. The error lists *all* invalid properties."""
     if not isinstance(document, dict):
         raise invalid([{"where": where, "why": "must be an object"}])
     properties: dict[str, Value] = {}
@@ -311,7 +313,7 @@ def _bytes_from_text(text: str, where: str) -> bytes:
 
 
 def value_to_json(value: Value) -> Any:
-    """The JSON document of ``value``: the inverse of :func:`value_from_json`."""
+    """Convert ``value`` to a JSON document: the inverse of :func:`value_from_json`."""
     kind = type(value)
     if kind is bytes:
         return {"/": {"bytes": _base64(value)}}  # type: ignore[arg-type]
@@ -328,7 +330,6 @@ _SPELLED: Final = frozenset((bytes, Link, *TEMPORAL_TYPES.values()))
 
 
 def properties_to_json(properties: dict[str, Value]) -> dict[str, Any]:
-    """The JSON object of ``properties``."""
     return {name: value_to_json(value) for name, value in properties.items()}
 
 
@@ -336,7 +337,7 @@ def _base64(raw: bytes) -> str:
     return b64encode(raw).rstrip(b"=").decode()
 
 
-# Between nodes
+# Wire encoding
 
 
 def _encode_extension(value: Any) -> msgspec.msgpack.Ext:
@@ -360,7 +361,7 @@ def _decode_extension(code: int, data: memoryview) -> Link | Temporal:
 
 
 encode_message: Final = msgspec.msgpack.Encoder(enc_hook=_encode_extension).encode
-"""Any Struct that holds values, as msgpack."""
+"""Encodes any Struct that holds values as msgpack."""
 
 
 @overload
@@ -368,5 +369,5 @@ def message_decoder(kind: type[T]) -> Callable[[bytes], T]: ...
 @overload
 def message_decoder(kind: Any) -> Callable[[bytes], Any]: ...
 def message_decoder(kind: Any) -> Callable[[bytes], Any]:
-    """A function that reads a ``kind`` (a Struct or a union of them) that holds values."""
+    """Return a decoder for ``kind``, a Struct or a union of Structs that holds values."""
     return msgspec.msgpack.Decoder(kind, ext_hook=_decode_extension).decode

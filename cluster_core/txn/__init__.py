@@ -1,0 +1,32 @@
+"""Distributed transactions: two-phase commit with parallel commits, over Raft groups.
+
+**Execution.** A write runs at the leader of its *home* partition (``executor.py`` for single
+operations, ``atomic.py`` for multi-operation transactions and statements). If it touches only that
+partition, it is one Raft log entry and needs no commit protocol. Transactions are one-shot: all
+their operations are known before the first lock is taken.
+
+**Two-phase commit** (``two_phase_commit.py``). The home's leader is the coordinator. Each other
+participant evaluates its parts and proposes a *write intent*, which holds their locks and
+provisional writes (``participant.py``). Without waiting for these to replicate, the coordinator
+picks the commit timestamp and proposes its own intent with a STAGING *transaction record*
+(``records.py``). Once all those entries are applied, the transaction is implicitly committed and
+the client gets its response, after one round of consensus. This is CockroachDB's *parallel
+commits*. In the background the record becomes COMMITTED, *intent resolution* turns the intents into
+MVCC versions, and the record is deleted (``resolution.py``).
+
+**Concurrency control.** Locks are held until their intent is resolved. *Wait-die* prevents
+deadlock: an older transaction waits briefly for a younger one, and a younger one aborts and retries
+(``backoff.py``) with its original begin timestamp. Single-partition writes hold no locks, so they
+may always wait. Statements read a snapshot without locks and are made serializable by optimistic
+*read-set validation* at commit (``read_validation.py``).
+
+**Recovery** (``recovery.py``, driven by ``sweep.py``). If a coordinator falls silent, the home's
+current leader decides from the record. A missing record means abort. A STAGING record means commit
+if every participant has prepared; one that has not first logs a refusal, so that it never can.
+
+**Exactly-once retries.** An *idempotency record* is logged with the write that it describes, and a
+retry returns the stored response (``idempotency.py``).
+
+``edge_batches.py`` commits many new edges in one transaction, ``detach.py`` deletes high-degree
+vertices in chunks, and ``edge_repair.py`` reconciles edges after quorum-loss recovery.
+"""

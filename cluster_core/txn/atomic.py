@@ -1,8 +1,9 @@
-"""Executes several operations as one, at the leader of the home partition of the first.
+"""Executor for multi-operation transactions and statements, at the home partition's leader.
 
-All in one partition: they are evaluated together, and are one entry of its log. Over several: a
-transaction (``two_phase_commit.py``), whose record lives here. Either way the whole request is tried
-until it succeeds, fails for what the graph holds, or its time is over.
+If all parts fall into one partition, they are evaluated together and become one log entry.
+Otherwise they go through two-phase commit (``two_phase_commit.py``), with the transaction record in
+the home partition. The whole request is retried until it succeeds, fails because of the graph's
+state, or reaches its deadline.
 """
 
 from __future__ import annotations
@@ -50,19 +51,19 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 __all__ = ["AtomicExecutor"]
 
 LOOKS_AT_ONCE: Final = 8
-"""Partitions that show what a large statement has to know, at some milliseconds each."""
+"""Partitions queried concurrently to decompose a large statement, at a few milliseconds each."""
 
 _encode_wanted = msgspec.msgpack.Encoder().encode
 _decode_shown = msgspec.msgpack.Decoder(Shown).decode
 
 Parts = list[tuple[int, int, Part]]
-"""Index of the operation, partition, part."""
+"""(operation index, partition, part) triples."""
 
 Begun = Transaction | Awaitable[TransactionResult]
 
 
 class AtomicExecutor:
-    """See the module."""
+    """Executes the operations of a :class:`TransactionItem` atomically, retrying on conflicts."""
 
     def __init__(
         self,
@@ -83,10 +84,10 @@ class AtomicExecutor:
         self._transactions = transactions
 
     async def execute(self, item: TransactionItem, deadline: float) -> TransactionResult:
-        """Execute ``item``, which must have its home here.
+        """Execute ``item``, whose home partition must be led by this server.
 
-        Raises the error of the first operation that failed, with its ``index``; NoLeader (certainly
-        not executed); Conflict when it lost against others until ``deadline``; OutcomeUnknown.
+        Raises the error of the first failed operation with its ``index``, NoLeader (certainly not
+        executed), Conflict (contention lasted until ``deadline``), or OutcomeUnknown.
         """
         backoff = Backoff(self._random, deadline)
         looks = wanted(item.operations, self._partition_count, self._indexes_at(item))
@@ -103,7 +104,7 @@ class AtomicExecutor:
                 await confirm(replica)
                 raise
             except Conflict:
-                pass  # the edges are not those that were seen, or not new: look again
+                pass  # the decomposition was stale: look up again
             else:
                 if not isinstance(begun, Transaction):
                     return await begun
@@ -116,16 +117,18 @@ class AtomicExecutor:
             looks = wanted(item.operations, self._partition_count, again=True)
 
     def _indexes_at(self, item: TransactionItem) -> UniqueIndexes:
-        """The unique indexes that the home knows."""
+        """Return the unique indexes known to the home partition."""
         return self._router.leading(group_of(item.partition))[1].unique_indexes
 
     async def _decompose(
         self, item: TransactionItem, looks: list[Wanted], deadline: float
     ) -> Callable[[], Parts]:
-        """What gives the parts in the turn in which they are begun, or raises why there are none.
+        """Fetch remote state, and return a function that gives the parts or raises an error.
 
-        As a rule they are made only then, of the home as it is. A statement may be too much for one
-        turn: its parts are made before, and their evaluation finds out whether they still fit."""
+        Normally that function decomposes against the home's current state, in the event-loop turn
+        that begins the transaction. A large statement is decomposed in advance instead, and
+        evaluation detects if its parts have become stale.
+        """
         count, home = self._partition_count, group_of(item.partition)
         is_large = len(item.operations) > PARTS_PER_TURN or any(one.detached for one in looks)
         if item.answer is not None and is_large:
@@ -155,11 +158,11 @@ class AtomicExecutor:
                     paused_at = len(parts)
                     await asyncio.sleep(0)
         except RequestError as error:
-            return partial(_raise, error)  # an earlier try may have been answered otherwise
+            return partial(_raise, error)  # deferred: a stored response takes precedence
         return partial(parts_together, parts)
 
     async def _look(self, looks: list[Wanted], deadline: float) -> dict[GroupId, Shown]:
-        """What the leaders of these groups show for the decomposition."""
+        """Fetch the state that decomposition needs from the leaders of these groups."""
         found = await asyncio.gather(*(self._look_at(want, deadline) for want in looks))
         return {want.group: shown for want, shown in zip(looks, found, strict=True)}
 
@@ -171,7 +174,7 @@ class AtomicExecutor:
                 body = _encode_wanted(want)
                 return await self._router.rpc.request(node, "txn.show", body, deadline=deadline)
             except OutcomeUnknown as error:
-                raise NoLeader(error.detail) from error  # a question: nothing was executed
+                raise NoLeader(error.detail) from error  # only a read, so safe to retry
 
         return _decode_shown(await self._router.at_leader(want.group, deadline, ask))
 
@@ -184,8 +187,10 @@ class AtomicExecutor:
         begin: Timestamp,
         deadline: float,
     ) -> Begun:
-        """Evaluate and propose in this turn, or begin a transaction. Raises the error of an
-        operation, LocksHeld, or Conflict when what was shown is not so any more."""
+        """Evaluate and propose without yielding, or begin a two-phase commit.
+
+        Raises an operation's error, LocksHeld, or Conflict if the fetched state is stale.
+        """
         draft = replica.draft()
         if item.dedupe:
             entry = recall(evaluation, item.dedupe, item.fingerprint)
@@ -218,7 +223,7 @@ class AtomicExecutor:
         evaluation: Evaluation,
         replica: Replica,
     ) -> Begun:
-        """This request was executed before, or is about to be."""
+        """Handle a retry: return the stored response, or resume the undecided earlier attempt."""
         if entry.transaction and self._transactions.undecided(evaluation, entry.transaction):
             return self._transactions.resume(item.partition, entry)
         return _when_confirmed(replica, entry.result())
@@ -226,7 +231,7 @@ class AtomicExecutor:
     def _remember(
         self, item: TransactionItem, replica: Replica, draft: Draft, deadline: float
     ) -> Awaitable[TransactionResult]:
-        """What was asked, and with which error it ended, where it has."""
+        """Write only an idempotency record: the fingerprint and any error or statement response."""
         now = self._clock.now()
         draft.advance(now)
         entry = IdempotencyRecord(
@@ -244,7 +249,7 @@ class AtomicExecutor:
         draft: Draft,
         deadline: float,
     ) -> Awaitable[TransactionResult]:
-        """Everything is in one partition: one entry of its log, and nothing to be decided."""
+        """Commit a single-partition transaction as one log entry."""
         own = [part for _, _, part in parts]
         if (read_set := read_set_among(own)) is not None:
             require_untouched(evaluation, read_set)
@@ -290,7 +295,7 @@ def _fill(draft: Draft, evaluated: Evaluated, timestamp: Timestamp) -> None:
 
 
 def _when_confirmed(replica: Replica, result: TransactionResult) -> Awaitable[TransactionResult]:
-    """What "now" is, is taken at this call; see ``confirm``."""
+    """Return ``result`` once confirmed. The confirmation starts at this call; see ``confirm``."""
     confirmed = confirm(replica)
 
     async def wait() -> TransactionResult:

@@ -1,4 +1,4 @@
-"""One attempt at a transaction: what it is about, its parts by partition, and how it stands."""
+"""The coordinator's in-memory state for one attempt at a distributed transaction."""
 
 from __future__ import annotations
 
@@ -18,27 +18,30 @@ __all__ = ["Request", "Transaction"]
 
 
 class Request(msgspec.Struct, frozen=True, gc=False):
-    """What a transaction is about. ``places`` has the index of each operation and the partition of
-    its entity; with ``indexed`` an error says the index of the operation that failed."""
+    """The description of a transaction, apart from its parts.
+
+    ``places`` holds each operation's index and the partition of its entity. With ``indexed``, an
+    error carries the index of the failed operation.
+    """
 
     home: int
-    """The partition of the first operation, where the record is."""
+    """The partition that holds the transaction record."""
     places: list[tuple[int, int]]
     dedupe: bytes = b""
     fingerprint: bytes = b""
     indexed: bool = False
     detach: EntityId = b""
-    """The vertex that is deleted, and whose edges follow in chunks."""
+    """The vertex being deleted, if its edges are deleted in chunks."""
     batch: bytes = b""
-    """The key of the dedupe entry that the operations of a batch share."""
+    """The name of the idempotency record that the operations of a batch share."""
     bundle: bool = False
-    """New edges that know nothing of each other (``edge_batches.py``)."""
+    """The operations are independent edge creations (``edge_batches.py``)."""
     answer: bytes = b""
-    """Of a statement, to be remembered."""
+    """A statement's response, to be stored in the idempotency record."""
 
 
 class _Share:
-    """The parts of one group, in the order of the operations whose indexes stand beside them."""
+    """The parts for one group, in operation order, and the operation index of each."""
 
     __slots__ = ("operations", "parts")
 
@@ -48,7 +51,7 @@ class _Share:
 
 
 class Transaction:
-    """One attempt. In the end it has a result or an error, or is to be tried ``again``."""
+    """One attempt at a transaction. It ends with a result, an error, or ``again`` set."""
 
     __slots__ = (
         "again",
@@ -77,27 +80,27 @@ class Transaction:
         self.own = _Share()
         self.remote: dict[GroupId, _Share] = {}
         self.answers: dict[int, Answer] = {}
-        """By the index of the operation."""
+        """Results by operation index."""
         self.commit: Timestamp = 0
         self.applied: list[asyncio.Future[Any]] = []
-        """Done when a participant's prepare is applied."""
+        """Each future completes when a participant's prepare is applied."""
         self.holding: set[GroupId] = set()
-        """Participants that were asked to prepare, and may hold an intent of it now or later."""
+        """Participants that were asked to prepare, and may hold an intent now or later."""
         self.refused: set[int] = set()
-        """Of a bundle, the operations that some partition cannot take."""
+        """The operations of a bundle that some partition rejected."""
         self.resumed = False
         self.again = False
         self.result: TransactionResult | None = None
         self.error: KotobaError | None = None
         self.finishing: asyncio.Task[None] | None = None
-        """What the answer waits for although it is decided."""
+        """Post-commit work that the response waits for."""
 
     @property
     def open(self) -> bool:
         return self.error is None and not self.again
 
     def add(self, index: int, partition: int, part: Part) -> None:
-        """``part`` is one of the operation with ``index``."""
+        """Add a part of the operation at ``index``."""
         share = self.own if partition == self.request.home else self.remote.get(group_of(partition))
         if share is None:
             share = self.remote[group_of(partition)] = _Share()
@@ -105,21 +108,26 @@ class Transaction:
         share.operations.append(index)
 
     def refuse(self, group: GroupId, error: KotobaError) -> None:
-        """``group`` answered its prepare with ``error``. That it is locked, or cannot be, is said
-        where nothing was proposed, and a prepare arrives at most once: no intent is or will be
-        there. Any other error may follow a proposal, of a leader that moved."""
+        """Record that ``group`` failed its prepare with ``error``.
+
+        Conflict and RequestError mean that nothing was proposed. Since a prepare is delivered at
+        most once, the group will never hold an intent. Any other error may follow a proposal by a
+        deposed leader.
+        """
         if isinstance(error, Conflict | RequestError):
             self.holding.discard(group)
         self.fail(error)
 
     def leave_out(self, operations: list[int]) -> None:
-        """A bundle is to be tried again without these."""
+        """Mark a bundle for a retry without ``operations``."""
         self.refused.update(operations)
         self.again = True
 
     def fail(self, error: KotobaError) -> None:
-        """Lost against another transaction, or a leader that moved: again; else for good. Of
-        several operations that fail, the first is the one to tell."""
+        """Record a failure. A conflict or a leader change causes a retry; other errors are final.
+
+        If several operations fail, the earliest one's error is reported.
+        """
         if isinstance(error, Conflict | NoLeader):
             self.again = True
         elif self.error is None:
@@ -131,7 +139,9 @@ class Transaction:
             self.error = first
 
     def answer(self) -> TransactionResult:
-        """Raises Conflict when a participant was prepared before and its answers are gone."""
+        """Build the result. Raises Conflict if a participant had already prepared and so returned
+        no results.
+        """
         results = []
         for index, partition in self.request.places:
             answer = self.answers.get(index)
@@ -155,6 +165,6 @@ class Transaction:
 
 
 def _index_of(error: KotobaError) -> int:
-    """Of the operation that failed. Premises come before all: what is outdated fails for that."""
+    """Return the failed operation's index. A stale read set sorts first, as the root cause."""
     index: int = error.extra.get("index", 0)
     return -1 if isinstance(error, Outdated) else index

@@ -1,8 +1,7 @@
-"""How whoever lost against another transaction waits before it tries again.
+"""Retry backoff after a transaction conflict.
 
-A single lock in the way tells when it is released. Where no single one is, nobody tells: pauses
-grow then, so that many who want the same leave each other room, and are drawn, so that no two of
-them keep step.
+An operation that is blocked by a specific lock waits for its release. Otherwise it uses exponential
+backoff to reduce contention, with jitter so that contenders do not retry in step.
 """
 
 from __future__ import annotations
@@ -15,13 +14,13 @@ from cluster_core.common.ports import Random
 __all__ = ["PAUSE_S", "PAUSE_S_MAX", "Backoff"]
 
 PAUSE_S: Final = 0.02
-"""The first pause at most: a transaction over two partitions takes some milliseconds."""
+"""Upper bound of the first pause. A two-partition transaction takes a few milliseconds."""
 PAUSE_S_MAX: Final = 0.32
-"""A sixteenth of the time that a request has by default: there is time for tries until the end."""
+"""A sixteenth of the default request timeout, so that retries continue until the deadline."""
 
 
 class Backoff:
-    """The pauses of one operation, until ``deadline``, a time of the event loop."""
+    """The backoff state of one operation. ``deadline`` is in event-loop time."""
 
     __slots__ = ("_deadline", "_pause_s", "_random")
 
@@ -31,7 +30,7 @@ class Backoff:
         self._pause_s = PAUSE_S
 
     async def pause(self, released: asyncio.Future[None] | None) -> bool:
-        """Wait until the lock in the way is released, or for a while. False at the deadline."""
+        """Wait for ``released`` if given, else for a random pause. Return False at the deadline."""
         clock = asyncio.get_running_loop().time
         remaining = max(0.0, self._deadline - clock())
         if released is None:
@@ -39,6 +38,6 @@ class Backoff:
             self._pause_s = min(2 * self._pause_s, PAUSE_S_MAX)
         else:
             await asyncio.wait([released], timeout=remaining)
-            # It fails when leadership was lost: the next try finds out.
+            # The future fails if leadership was lost, which the next attempt detects.
             released.cancel()
         return clock() < self._deadline

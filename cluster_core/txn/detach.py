@@ -1,21 +1,21 @@
-"""Deleting a vertex that has very many edges: one transaction, whose edges follow in chunks.
+"""Chunked detach delete: atomically deletes a high-degree vertex and then its edges in chunks.
 
-The transaction itself is small. Its home deletes the vertex, and every other partition holds the
-vertex EXCLUSIVE (``HoldEdges``), which stands for all its edges there: nothing that depends on one
-of them can be prepared, and a read that meets one waits. From prepare on, the edges are those that
-the vertex's adjacency lists in its home partition, and no others.
+The transaction itself is small. Its home deletes the vertex, and every other partition locks the
+vertex EXCLUSIVE (``HoldEdges``), which covers all its edges there: nothing that depends on one of
+them can prepare, and a read that meets one waits. From the prepare on, the vertex's adjacency in
+its home partition lists exactly the edges to delete.
 
-Once the record is COMMITTED, and not before, the vertex is deleted, and what is left of its home's
-intent holds the edges there as well. The home's leader walks that adjacency page by page:
+The vertex is deleted only once the record is COMMITTED. The rest of the home's intent then locks
+the edges there as well, and the home's leader walks the adjacency page by page:
 
-1. The halves of the page's edges in other partitions are deleted, at the commit timestamp.
-2. When all of that is applied, so are the halves at home. What the adjacency still lists is what
-   remains to be done: any later leader goes on from there.
-3. When nothing is left, the intents go, and the record (``resolution.py``).
+1. The remote halves of the page's edges are deleted at the commit timestamp.
+2. Once that is applied, the local halves are deleted. The adjacency thus lists the remaining work,
+   and any later leader can resume from it.
+3. When no edge is left, the intents are resolved and the record is deleted (``resolution.py``).
 
-A chunk may come twice, or late: it is evaluated only while the intent of its partition is there,
-and of edges that are still there. No entry of a log has more than ``detach_chunk_keys_max`` keys
-(and those of one edge), and nobody holds more in memory than a page.
+A chunk may arrive twice or late. It is evaluated only while its partition holds the intent, and
+only for edges that still exist. A log entry has at most ``detach_chunk_keys_max`` keys plus those
+of one edge, and at most one page is held in memory.
 """
 
 from __future__ import annotations
@@ -48,23 +48,28 @@ __all__ = ["EdgeDeletion"]
 log = logging.getLogger("kotoba.detach")
 
 PAGE_CHUNKS: Final = 4
-"""Edges of a page, in multiples of the keys of a chunk: with 64 partitions each gets some 60 edges
-of a page by default, which are one entry of its log."""
+"""Edges per page, as a multiple of the keys per chunk. By default, each of 64 partitions gets about
+60 edges of a page, which make one log entry.
+"""
 
 PARTITIONS_AT_ONCE: Final = 8
-"""Partitions that delete their part of a page at the same time: 60 edges each are a millisecond or
-two of evaluation, and all of it may be at one node, in one turn of the event loop."""
+"""Partitions that delete their share of a page concurrently. Each takes 1 to 2 ms to evaluate, and
+all of them may be led by one server and run in one event-loop turn.
+"""
 
 LOOK_ENTRIES: Final = 1_000
-"""Entries of an adjacency read between two pauses: a millisecond or two. Of deleted edges, too: a
-vertex may have had a million, whose tombstones stay as long as history is kept."""
+"""Adjacency entries read between yields, in 1 to 2 ms. Tombstones count too: a vertex may have a
+million, which remain as long as history is retained.
+"""
 
 REMEMBERED_MAX: Final = 64
-"""Deletions of which this node remembers how far it came."""
+"""Maximum number of resume positions that this server keeps."""
 
 
 class EdgesRequest(msgspec.Struct, array_like=True, frozen=True):
-    """Delete these halves of edges in ``group``, as ``transaction`` did at ``commit``."""
+    """Request to delete edge halves in ``group`` for ``transaction``, at its ``commit``
+    timestamp.
+    """
 
     group: GroupId
     transaction: bytes
@@ -76,7 +81,7 @@ _decode_request = message_decoder(EdgesRequest)
 
 
 class EdgeDeletion:
-    """See the module."""
+    """Deletes the edges of a deleted vertex in chunks, and serves such chunks for other servers."""
 
     def __init__(
         self,
@@ -93,12 +98,13 @@ class EdgeDeletion:
         self._partition_count = partition_count
         self._running: set[bytes] = set()
         self._reached: dict[tuple[bytes, bytes], bytes] = {}
-        """By transaction and table: up to here nothing is left, so who tries again begins here."""
+        """Resume position by transaction and table. All edges up to it are deleted."""
         router.rpc.handle("txn.edges", self._serve_edges)
 
     async def require_countable(self, home: GroupId, vertex: EntityId) -> None:
-        """Raise TooLarge for a vertex with more edges than may be deleted with it, as of some
-        moment of this call."""
+        """Raise TooLarge if the vertex has more than ``detach_edges_max`` edges during this
+        call.
+        """
         replica, _ = self._router.leading(home)
         await confirm(replica)
         bound, count = self._limits.detach_edges_max, 0
@@ -114,9 +120,9 @@ class EdgeDeletion:
     async def delete_edges(
         self, home: GroupId, transaction: bytes, vertex: EntityId, commit: Timestamp
     ) -> bool:
-        """Delete all edges of ``vertex``, whose deletion is COMMITTED; True when none is left.
+        """Delete all edges of ``vertex``, whose deletion is COMMITTED. Return True if none remain.
 
-        What fails on the way is left to the next sweep, here or at the next leader.
+        Failures are left to the next sweep, here or at the next leader.
         """
         if transaction in self._running:
             return False
@@ -167,10 +173,10 @@ class EdgeDeletion:
             del self._reached[next(iter(self._reached))]
 
     async def _page(self, prefix: bytes, after: bytes, count: int) -> list[bytes]:
-        """The next live entries of an adjacency, as many as ``count``; none when it is at its end.
+        """Return the next ``count`` live adjacency entries, or fewer at the end of the list.
 
-        Each look is one of its own, since an open scan would keep the store from letting go of what
-        is overwritten.
+        Each read opens a new scan, because an open scan keeps the store from freeing overwritten
+        data.
         """
         page: list[bytes] = []
         end = keys.after(prefix)
@@ -192,8 +198,11 @@ class EdgeDeletion:
     def _halves(
         self, home: GroupId, vertex: EntityId, page: list[bytes], *, outward: bool
     ) -> tuple[list[Part], dict[GroupId, list[Part]]]:
-        """What is to be deleted at home, and in other partitions. The half that is listed comes
-        last, also where both are at home: until it goes, whoever goes on finds the other one."""
+        """Split the edges of a page into local parts and remote parts by group.
+
+        The listed half is deleted last even if both are local, because a resumed deletion finds the
+        other half through it.
+        """
         here: list[Part] = []
         elsewhere: dict[GroupId, list[Part]] = {}
         for key in page:
@@ -207,10 +216,10 @@ class EdgeDeletion:
             here.append(own)
         return here, elsewhere
 
-    # A chunk.
+    # Chunks.
 
     async def _delete_at(self, request: EdgesRequest, turns: asyncio.Semaphore) -> None:
-        """At the leader of the request's group, wherever that is, when it has its turn."""
+        """Send a chunk to the leader of its group, once ``turns`` admits it."""
 
         async def ask(node: NodeId) -> bytes:
             if node == self._router.node_id:
@@ -228,13 +237,15 @@ class EdgeDeletion:
         return b""
 
     async def _delete_here(self, request: EdgesRequest) -> None:
-        """Returns when it is applied, or was before. Raises NoLeader, StorageFull and the like."""
+        """Delete a chunk and wait until it is applied. Raises NoLeader, StorageFull and the
+        like.
+        """
         parts = iter(request.parts)
         more = bool(request.parts)
         while more:
             replica, evaluation = self._router.leading(request.group)
             if evaluation.intent(request.transaction) is None:
-                await confirm(replica)  # all of it was done, and the intent is gone
+                await confirm(replica)  # the intent is resolved, so the deletion is complete
                 return
             self._require_room(replica)
             draft = replica.draft()
@@ -246,8 +257,11 @@ class EdgeDeletion:
                 await confirm(replica)
 
     def _require_room(self, replica: Replica) -> None:
-        """What is committed holds up closed times, and so feeds, backups and followers, until it is
-        done: it may use half of the reserve. The rest is for terms, votes and decisions."""
+        """Check disk space, allowing the deletion to use half of the reserve.
+
+        An unfinished deletion holds back closed timestamps, and with them change feeds, backups and
+        standbys. The other half is kept for terms, votes and transaction decisions.
+        """
         if replica.room != "nowhere" or 2 * self._engine.room_bytes() < self._engine.reserve_bytes:
             replica.require_room()
 
@@ -258,7 +272,7 @@ class EdgeDeletion:
         commit: Timestamp,
         parts: Iterator[Part],
     ) -> bool:
-        """Put the next of ``parts`` into ``draft``; False when they are at an end."""
+        """Add the next chunk of ``parts`` to ``draft``. Return False if they are exhausted."""
         written = 0
         for part in parts:
             written += self._delete(draft, evaluation, commit, part)
@@ -267,7 +281,7 @@ class EdgeDeletion:
         return False
 
     def _delete(self, draft: Draft, evaluation: Evaluation, commit: Timestamp, part: Part) -> int:
-        """How many keys it took: none, where the edge went with an earlier try."""
+        """Delete one edge half and return the number of keys written: 0 if it is already gone."""
         try:
             outcome = evaluate(part, evaluation, self._limits)
         except Conflict:

@@ -1,13 +1,13 @@
-"""The new edges of a batch in bundles: each is one transaction, as far as failures allow.
+"""Batched edge creation: commits the new edges of a batch in *bundles*, one transaction each.
 
-Alone, an edge between two partitions costs a record, two intents and their settlement. A bundle has
-one record, and one intent in each partition. The node that was asked coordinates it, in a partition
-that it leads.
+By itself, a cross-partition edge costs a transaction record, two intents and their resolution. A
+bundle has one record, and one intent per partition. The server that received the batch coordinates
+it from a partition that it leads.
 
-A bundle only ever says that its edges are made. All else is left to the way that an edge goes alone
-(``executor.py``), with the same nonce: so errors, namesakes, earlier tries and the wait for a lock
-have one home. Participants name the edges that they cannot take at once, and the bundle is tried
-again without them; after any other trouble all go alone.
+A bundle only reports successful creations. Every other case falls back to individual execution
+(``executor.py``) with the same nonce, so errors, id collisions, retries and lock waits are handled
+in one place. Participants report the edges that they cannot accept immediately, and the bundle is
+retried without them. After any other failure, all its edges are executed individually.
 """
 
 from __future__ import annotations
@@ -44,31 +44,31 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 __all__ = ["Bundled", "Bundles"]
 
 EDGES_MIN: Final = 8
-"""Fewer gain less than the round of consensus that a bundle takes more."""
+"""A smaller bundle saves less than its extra round of consensus costs."""
 
 EDGES_MAX: Final = 2_500
-"""A node evaluates its share of so many in some 20 ms, and applies all of them in 50."""
+"""A server evaluates its share of this many edges in about 20 ms, and applies all in 50 ms."""
 
 BYTES_MAX: Final = 1 << 20
-"""Of blocks, after which a bundle ends: all of them may be one entry of one log."""
+"""Total block size that ends a bundle, since all its blocks may land in one log entry."""
 
 EDGES_PER_TURN: Final = 500
-"""Made between two pauses, at 5 µs each."""
+"""Edges encoded between yields, at 5 µs each."""
 
 TRIES: Final = 2
-"""The first finds all that is in the way. If there is more by the second, others are at work."""
+"""The first attempt finds all obstacles. New ones in the second indicate concurrent writers."""
 
 FIND_LEADER_S: Final = 0.02
-"""Enough to ask who leads a partition that has no replica here; no election is waited for."""
+"""Long enough to look up the leader of a remote partition, but not to wait for an election."""
 
 
 @dataclass(slots=True)
 class Bundled:
-    """What became of items, by their positions. All without a result are still to be executed."""
+    """The outcome of bundling, by item position. Items without a result must still be executed."""
 
     results: dict[int, OperationResult] = field(default_factory=dict)
     unsure: set[int] = field(default_factory=set)
-    """Their bundle may have been committed, or may yet."""
+    """Positions whose bundle may have committed or may still commit."""
 
 
 class _Edge(msgspec.Struct, frozen=True, gc=False):
@@ -76,12 +76,15 @@ class _Edge(msgspec.Struct, frozen=True, gc=False):
     digest: Digest
     partition: int
     parts: list[tuple[int, int, Part]]
-    """Each with ``position`` and its partition."""
+    """(position, partition, part) triples."""
 
 
 class _Company:
-    """The edges of a batch so far. The parts of a bundle do not see each other, so an edge that has
-    to know of an earlier one goes alone, after all bundles."""
+    """The edges seen so far in a batch, for detecting dependencies between them.
+
+    The parts of a bundle do not see each other, so an edge that depends on an earlier one is
+    executed individually after all bundles.
+    """
 
     def __init__(self) -> None:
         self._ids: set[EntityId] = set()
@@ -96,7 +99,7 @@ class _Company:
 
 
 class Bundles:
-    """See the module."""
+    """Groups the edge creations of a batch into bundles and commits them."""
 
     def __init__(
         self,
@@ -113,8 +116,7 @@ class Bundles:
         self._partition_count = partition_count
 
     async def execute(self, items: Sequence[Item], deadline: float) -> Bundled:
-        """Make those new edges among ``items`` that nothing is in the way of. Never raises for an
-        item."""
+        """Create the edges among ``items`` that can be bundled. Never raises an item's error."""
         done = Bundled()
         if len(items) >= EDGES_MIN and _only_create(items):
             for bundle in await self._cut(items):
@@ -140,8 +142,11 @@ class Bundles:
         return bundles
 
     def _is_promising(self, edge: PutEdge, partition: int) -> bool:
-        """Who refreshes a graph merges edges of which nearly all are there. A replica at hand tells
-        that, however old it is: it is only a guess which way is shorter."""
+        """Return False for an edge that is too large, or a merge whose edge probably exists.
+
+        When a graph is reloaded, nearly all merged edges exist. Any local replica can answer that,
+        however stale, because the result only chooses the faster path.
+        """
         if len(edge.block) > self._limits.entity_bytes_max:
             return False
         replica = self._router.host.replicas.get(group_of(partition)) if edge.only else None
@@ -162,7 +167,7 @@ class Bundles:
         return _Edge(position, put.digest, item.partition, parts)
 
     async def _commit(self, edges: list[_Edge], done: Bundled, deadline: float) -> bool:
-        """False after trouble that was none of single edges: the next bundle would meet it too."""
+        """Commit one bundle. Return False after a failure that would also hit the next bundle."""
         edges = await self._led(edges, deadline)
         for _ in range(TRIES):
             transaction = self._begin(edges)
@@ -176,14 +181,14 @@ class Bundles:
         return True
 
     async def _led(self, edges: list[_Edge], deadline: float) -> list[_Edge]:
-        """Those whose partitions all have a leader."""
+        """Return the edges whose partitions all have a leader."""
         groups = [group_of(partition) for partition in sorted(_partitions_of(edges))]
         leaders = await self._router.leaders(groups, min(deadline, within(FIND_LEADER_S)))
         lost = {partition_of_group(group) for group, node in leaders.items() if node is None}
         return [one for one in edges if lost.isdisjoint(_partitions_of([one]))] if lost else edges
 
     def _begin(self, edges: list[_Edge]) -> Transaction | None:
-        """None where a transaction does not pay, or cannot be coordinated here."""
+        """Begin the transaction, or return None if it is not worthwhile or cannot run here."""
         partitions, replicas = _partitions_of(edges), self._router.host.replicas
         homes = [
             partition_of_group(group)
@@ -202,7 +207,9 @@ class Bundles:
 
 
 def _only_create(items: Sequence[Item]) -> bool:
-    """Bundles overtake all else, and what changes or deletes may be meant to come first."""
+    """Return True if all items are creations. Bundles run first and must not overtake updates or
+    deletions.
+    """
     return {type(item.operation) for item in items} <= {CreateNode, CreateEdge}
 
 
@@ -222,5 +229,5 @@ def _note(transaction: Transaction, edges: list[_Edge], done: Bundled) -> None:
         for edge in edges:
             result = OperationResult(edge.digest, edge.digest, edge.partition, commit, True)
             done.results[edge.position] = result
-    elif commit and not transaction.again:  # its record was proposed, and may be in the log
+    elif commit and not transaction.again:  # its record was proposed and may be in the log
         done.unsure.update(edge.position for edge in edges)

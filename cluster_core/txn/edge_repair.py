@@ -1,21 +1,20 @@
-"""Mending: edges of which one half was lost with a majority of its partition.
+"""Edge repair: reconciles the two halves of edges after quorum-loss recovery.
 
-An edge has a half in the partition of its source (its record, and an entry that leads to the
-target), and one in that of its target (the entry that leads back). A transaction writes both. But
-where a cluster was recovered (``jobs/disaster_recovery/``), each partition goes on from the end of its own log,
-and one may know of an edge what the other does not. *The half at the source decides*, as long as
-there is a target.
+An edge has one half in its source's partition (the record and the OUT entry) and one in its
+target's (the IN entry). A transaction writes both. After a recovery (``jobs/disaster_recovery/``),
+each partition continues from the end of its own log, so the halves may disagree. *The source half
+is authoritative*, provided that the target vertex exists.
 
-So each leader walks once over what its partition has of edges to and from others, and asks their
-leaders about the other halves:
+Each leader therefore scans its cross-partition edges once and asks the other leaders about the
+other halves:
 
-- Of its own edges: the other leader enters what it lacks. Where the target itself is gone, the edge
-  goes too.
-- Of edges that lead here: those go that the other leader does not know.
+- For an outgoing edge, the target's leader adds a missing IN entry. If the target vertex is gone,
+  the edge is deleted.
+- An IN entry is deleted if the source's leader does not have the edge.
 
-Clients write meanwhile. What a transaction has locked, at either end, is looked at again when that
-is decided: so nothing is judged of which another half may yet come, or go. And what changed since a
-half was seen is left as it is, by its time.
+Clients keep writing meanwhile. An edge that is locked at either end is checked again later, because
+the transaction may still add or remove a half. A half whose timestamp shows that it changed since
+it was examined is left alone.
 """
 
 from __future__ import annotations
@@ -59,21 +58,23 @@ __all__ = ["MENDED", "EdgeRepair"]
 log = logging.getLogger("kotoba.mending")
 
 MENDED: Final = b"mended"
-"""Name of the state in which a partition has the cluster for which this was done."""
+"""Name of the state key that holds the cluster id for which a partition has been repaired."""
 
 LOOK_EVERY_S: Final = 0.5
-"""Between two looks at what is led here, and at what was locked."""
+"""Interval between checks for led partitions that still need repair."""
 
 PAGE_ENTRIES: Final = 256
-"""Looked at in one turn of the loop: a millisecond or two."""
+"""Entries examined in one event-loop turn, in 1 to 2 ms."""
 
 PAUSE_S: Final = 0.01
-"""Between two pages: clients come first."""
+"""Pause between pages, which gives client requests priority."""
 
 
 class _Half(msgspec.Struct, array_like=True, frozen=True):
-    """One of an edge. ``seen``: of an entry that leads back to the source, when it was written; of
-    an edge, when it was looked at."""
+    """One half of an edge.
+
+    ``seen`` is the write timestamp of an IN entry, or the time at which an OUT entry was examined.
+    """
 
     label: str
     source: EntityId
@@ -83,14 +84,14 @@ class _Half(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Question(msgspec.Struct, array_like=True, frozen=True):
-    """To the leader of ``group``, about the other halves."""
+    """Request to the leader of ``group`` to check the counterparts of ``halves``."""
 
     group: GroupId
     halves: list[_Half]
 
 
 class _Found(IntEnum):
-    """What a leader says of a half. Of two answers the greater counts."""
+    """The state of a half at its leader. If the two ends differ, the greater value applies."""
 
     THERE = 0
     GONE = 1
@@ -103,7 +104,7 @@ _decode_answer: Final = msgspec.msgpack.Decoder(list[_Found]).decode
 
 
 class EdgeRepair:
-    """See the module. ``cluster_id`` is that of the recovered cluster."""
+    """Repairs the edges of the partitions led here. ``cluster_id`` is the recovered cluster's."""
 
     def __init__(
         self,
@@ -124,7 +125,7 @@ class EdgeRepair:
         router.rpc.handle("mend.entries", self._serve_entries)
 
     async def run(self) -> None:
-        """Mend what is led here, until cancelled."""
+        """Repair the partitions that this server leads, until cancelled."""
         while True:
             await asyncio.sleep(LOOK_EVERY_S)
             for group, replica in sorted(self._router.host.replicas.items()):
@@ -136,15 +137,15 @@ class EdgeRepair:
                 except KotobaError as error:
                     log.debug("mending group %d, next time: %s", group, error.detail)
                 except Exception:
-                    # Half an edge harms few; a loop that has ended would leave all of them.
+                    # A half edge does little harm, but ending this loop would leave them all.
                     report_failure(log, "mending group %d failed", group)
 
     def is_done(self, replica: Replica) -> bool:
-        """Whether the edges of its partition are whole, as far as it has applied."""
+        """Return True if the replica has applied the mark that its partition is repaired."""
         return replica.state(MENDED) == self._mark
 
     async def _mend(self, replica: Replica, evaluation: Evaluation) -> None:
-        """Once over all that the partition has; it is done when nothing of that was locked."""
+        """Scan the partition once, and mark it repaired if no edge was locked."""
         await self._await_intents(replica)
         locked = [await self._walk(replica, evaluation, table) for table in (keys.OUT, keys.IN)]
         if not any(locked):
@@ -154,8 +155,9 @@ class EdgeRepair:
             log.debug("group %d: its edges are whole", replica.group)
 
     async def _await_intents(self, replica: Replica) -> None:
-        """A half that is still in an intent of the old cluster is in no table, and would come there
-        behind the walk."""
+        """Wait for existing intents. A half in an intent of the old cluster is in no table yet, and
+        could appear behind the scan.
+        """
         now = self._clock.latest
         try:
             async with asyncio.timeout_at(self._deadline()):
@@ -165,7 +167,7 @@ class EdgeRepair:
             raise Conflict("a transaction is not decided yet") from None
 
     async def _walk(self, replica: Replica, evaluation: Evaluation, table: bytes) -> bool:
-        """Whether something was locked, at either end."""
+        """Repair one adjacency table. Return True if any edge was locked at either end."""
         prefix = keys.table_prefix(replica.group, table)
         after, locked = prefix, False
         while page := self._page(after, keys.after(prefix)):
@@ -181,13 +183,16 @@ class EdgeRepair:
         return locked
 
     def _page(self, begin: bytes, end: bytes) -> list[bytes]:
-        """The next entries, live or not: a look of its own each time, since an open scan would keep
-        the store from letting go of what is overwritten."""
+        """Return the next entries, including tombstones.
+
+        Each page opens a new scan, because an open scan keeps the store from freeing overwritten
+        data.
+        """
         found = mvcc.scan_newest(self._engine, begin, end, dead=True)
         return [user_key for user_key, _, _ in islice(found, PAGE_ENTRIES)]
 
     def _look(self, evaluation: Evaluation, page: Sequence[bytes]) -> dict[_Half, _Found]:
-        """Of a page those that live, and have another half elsewhere."""
+        """Return the local state of each live, cross-partition half in ``page``."""
         now, found = self._clock.latest, {}
         for user_key in page:
             entry = evaluation.newest(user_key)
@@ -211,7 +216,7 @@ class EdgeRepair:
     # The other halves.
 
     async def _ask_all(self, halves: Sequence[_Half], table: bytes) -> dict[_Half, _Found]:
-        """What the leaders of the other halves say."""
+        """Ask the leaders of the other halves for their state."""
         asked: dict[GroupId, list[_Half]] = {}
         for half in halves:
             far = half.target if table == keys.OUT else half.source
@@ -238,7 +243,7 @@ class EdgeRepair:
         return _decode_answer(await self._router.at_leader(question.group, deadline, ask))
 
     async def _serve_edges(self, peer: NodeId, body: bytes) -> bytes:
-        """Say which edges are here."""
+        """Report which of the edges exist here."""
         question = _decode_question(body)
         replica, evaluation = self._router.leading(question.group)
         answer = [_edge(evaluation, half) for half in question.halves]
@@ -246,7 +251,7 @@ class EdgeRepair:
         return _encode(answer)
 
     async def _serve_entries(self, peer: NodeId, body: bytes) -> bytes:
-        """Enter what is missing here of these edges, and say which have no target."""
+        """Add the missing IN entries of the edges, and report those whose target is gone."""
         question = _decode_question(body)
         replica, evaluation = self._router.leading(question.group)
         answer = [_target(evaluation, half) for half in question.halves]
@@ -266,7 +271,7 @@ class EdgeRepair:
     async def _delete(
         self, replica: Replica, evaluation: Evaluation, table: bytes, gone: Sequence[_Half]
     ) -> dict[_Half, _Found]:
-        """Delete what has no other half, but for what was locked meanwhile."""
+        """Delete the orphaned halves, except for those locked meanwhile, which are returned."""
         locked = {half: _Found.LOCKED for half in gone if _is_locked(evaluation, half)}
         draft = self._draft(replica, evaluation)
         for half in gone:
@@ -285,7 +290,7 @@ class EdgeRepair:
         try:
             outcome = evaluate(part, evaluation, self._limits)
         except Conflict:
-            return  # somebody else has deleted it
+            return  # already deleted
         for key, value in outcome.writes:
             draft.write(key, value, draft.timestamp)
         if outcome.change is not None:
@@ -303,12 +308,12 @@ class EdgeRepair:
 
 
 def _entry_key(evaluation: Evaluation, half: _Half) -> bytes:
-    """Of the entry that leads back from the target."""
+    """Return the key of the edge's IN entry."""
     return keys.in_edge(evaluation.group, half.target, half.label, half.source, half.edge)
 
 
 def _is_locked(evaluation: Evaluation, half: _Half) -> bool:
-    """Whether a transaction may yet change the half here, or has, and not there."""
+    """Return True if an unresolved transaction may change this half, or has changed only one."""
     locks = [
         (half.edge, LockKind.EXCLUSIVE),
         (half.source, LockKind.SHARED),
@@ -318,7 +323,7 @@ def _is_locked(evaluation: Evaluation, half: _Half) -> bool:
 
 
 def _edge(evaluation: Evaluation, half: _Half) -> _Found:
-    """Of the edge itself, in the partition of its source."""
+    """Return the state of the edge's record in its source's partition."""
     if _is_locked(evaluation, half):
         return _Found.LOCKED
     found = evaluation.newest(keys.entity(evaluation.group, half.edge))
@@ -329,7 +334,7 @@ def _edge(evaluation: Evaluation, half: _Half) -> _Found:
 
 
 def _target(evaluation: Evaluation, half: _Half) -> _Found:
-    """Of the vertex that the edge leads to, in its partition."""
+    """Return the state of the edge's target vertex in its partition."""
     if _is_locked(evaluation, half):
         return _Found.LOCKED
     found = evaluation.newest(keys.entity(evaluation.group, half.target))

@@ -1,8 +1,9 @@
-"""Executes operations at the leader of their home partition.
+"""Executor for independent write operations, at the leader of their home partition.
 
-What touches one partition is one entry of its log, together with all else that was evaluated there
-in the same turn. What touches several is a one-shot transaction (``two_phase_commit.py``). Both pass
-through here, one or ten thousand at a time, so that a batch shares its entries and frames.
+A single-partition operation becomes one log entry, shared with everything else evaluated there in
+the same event-loop turn. A multi-partition operation uses two-phase commit
+(``two_phase_commit.py``). Both kinds pass through here, up to a whole batch at a time, so that a
+batch shares log entries and network frames.
 """
 
 from __future__ import annotations
@@ -59,49 +60,50 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 __all__ = ["Executor"]
 
 JOBS_PER_TURN: Final = 500
-"""Operations that are evaluated, or begun as transactions, between two pauses, at 20 to 100 us
-each: the ten thousand that a batch may have, at one go, would hold up all heartbeats for most of a
-second. Smaller batches keep what they share, entries and frames."""
+"""Operations evaluated or begun between yields, at 20 to 100 µs each. A batch of 10,000 at once
+would delay heartbeats by most of a second. Smaller batches still share their entries and frames.
+"""
 
 PASS_ENTRIES: Final = 1_000
-"""Edges that were deleted, passed over between two pauses: a millisecond or two. A vertex may have
-had a million, whose entries stay as long as history is kept."""
+"""Edge tombstones skipped between yields, in 1 to 2 ms. A vertex may have had a million edges,
+whose entries remain as long as history is retained.
+"""
 
 PASS_VERTICES: Final = 50
-"""Vertices looked at between two pauses, at 20 us each where few of their edges were deleted."""
+"""Vertices examined between yields, at 20 µs each if they have few edge tombstones."""
 
 _LATE: Final = "another transaction holds what this one needs; try again"
 
 
 class _Begun(Enum):
-    """What an item waits for, once it was evaluated."""
+    """The state of an item after evaluation, which determines what it waits for."""
 
     WRITTEN = auto()
-    """Until what it wrote to the draft is applied."""
+    """It waits for its writes in the draft to be applied."""
     ANSWERED = auto()
-    """Until its answer, or its error, is confirmed: it writes nothing."""
+    """It writes nothing, and waits for its result or error to be confirmed."""
     TRANSACTION = auto()
-    """It touches several partitions, or was begun before and is not decided."""
+    """It touches several partitions, or an earlier attempt is undecided."""
     BLOCKED = auto()
-    """A lock is in its way."""
+    """It waits for a lock."""
 
 
 class _Job:
-    """One item while it is executed: in the end it has a result or an error."""
+    """The execution state of one item, which ends with a result or an error."""
 
     __slots__ = ("again", "begin", "blocked_by", "error", "item", "result", "transaction")
 
     def __init__(self, item: Item) -> None:
         self.item = item
         self.begin: Timestamp = 0
-        """When its first transaction began: kept over retries."""
+        """The begin timestamp of its first transaction, kept across retries."""
         self.result: OperationResult | None = None
         self.error: KotobaError | None = None
         self.transaction: Transaction | None = None
         self.again = False
-        """Its transaction lost against another one."""
+        """Its transaction lost a conflict and must be retried."""
         self.blocked_by: asyncio.Future[None] | None = None
-        """Done when the lock in its way is released."""
+        """Completes when the blocking lock is released."""
 
     def outcome(self) -> OperationResult | KotobaError:
         if self.error is not None:
@@ -110,7 +112,7 @@ class _Job:
 
 
 class Executor:
-    """See the module."""
+    """Evaluates and commits independent operations, retrying each one on conflicts."""
 
     def __init__(
         self,
@@ -131,11 +133,11 @@ class Executor:
     async def execute(
         self, items: Sequence[Item], deadline: float, *, durable_here: bool = False
     ) -> list[OperationResult | KotobaError]:
-        """Execute ``items``, each for itself, in order within a partition.
+        """Execute ``items`` independently, in order within each partition.
 
-        All must have their home here; those that do not fail with NoLeader (certainly not
-        executed). With ``durable_here`` a write of one partition is answered as soon as this
-        node's disk has it. Never raises for an item; its error stands in its place.
+        An item whose home is not led here fails with NoLeader (certainly not executed). With
+        ``durable_here``, a single-partition write is acknowledged once it is on this server's disk.
+        An item's error is returned in its position, never raised.
         """
         await self._pass_dead_edges(items)
         jobs = [_Job(item) for item in items]
@@ -144,7 +146,7 @@ class Executor:
         return [job.outcome() for job in jobs]
 
     async def _try_until(self, job: _Job, deadline: float, durable_here: bool) -> None:
-        """A job that met a lock, or lost against another transaction: alone, until decided."""
+        """Retry a blocked or conflicted job by itself until it finishes or times out."""
         backoff = Backoff(self._random, deadline)
         late = [job]
         while late:
@@ -157,9 +159,9 @@ class Executor:
     async def execute_one(
         self, item: Item, deadline: float, *, durable_here: bool = False
     ) -> OperationResult:
-        """As :meth:`execute` for one item, without what only many need; raises its error.
+        """Execute one item and raise its error.
 
-        This is the hot path of a single write: 25 µs less than through a list of one.
+        This is the fast path for a single write, 25 µs faster than :meth:`execute`.
         """
         if type(item.operation) is DeleteNode:
             await self._pass_dead_edges([item])
@@ -185,8 +187,10 @@ class Executor:
         return _raised(job.outcome())
 
     async def _pass_dead_edges(self, items: Sequence[Item]) -> None:
-        """A deletion asks for the edges of its vertex in one turn; this comes before, and pauses,
-        where very many were deleted."""
+        """Skip the edge tombstones of vertices to be deleted, yielding regularly.
+
+        Evaluation reads a vertex's edges in one turn, and would stall on many tombstones.
+        """
         looked_at = 0
         for item in items:
             if type(item.operation) is not DeleteNode:
@@ -200,14 +204,14 @@ class Executor:
                 await asyncio.sleep(0)
 
     def _pass_some(self, group: GroupId, prefix: bytes) -> bool:
-        """True when there is nothing more to pass over, or somebody else leads."""
+        """Skip some tombstones. Return True if none remain or this server is not the leader."""
         replica = self._router.host.replicas.get(group)
         if replica is None or replica.evaluation is None:
             return True
         return replica.evaluation.pass_dead(prefix, PASS_ENTRIES)
 
     async def _pass(self, jobs: list[_Job], deadline: float, durable_here: bool) -> list[_Job]:
-        """Try all ``jobs`` once; returns those that have to be tried again."""
+        """Attempt all ``jobs`` once, and return those that must be retried."""
         by_group: dict[GroupId, list[_Job]] = {}
         for job in jobs:
             by_group.setdefault(group_of(job.item.partition), []).append(job)
@@ -223,7 +227,7 @@ class Executor:
                 waits.append(asyncio.ensure_future(begun_here))
                 unpaused += len(portion)
         blocked = [job for job in jobs if job.blocked_by is not None]
-        # Those of one home side by side: they share entries of its log.
+        # Keep transactions with the same home adjacent, so that they share log entries.
         begun = [one for ones in by_group.values() for one in ones if one.transaction is not None]
         if begun:
             waits.append(asyncio.ensure_future(self._run_transactions(begun, deadline)))
@@ -237,7 +241,7 @@ class Executor:
         deadline: float,
         durable_here: bool,
     ) -> Awaitable[None]:
-        """Evaluate and propose in this turn; the awaitable settles the jobs."""
+        """Evaluate and propose without yielding. The awaitable settles the jobs."""
         try:
             replica, evaluation = self._router.leading(group)
             replica.require_open()
@@ -260,7 +264,7 @@ class Executor:
             if durable_here:
                 unheeded(proposed)
                 applied = replica.durable(draft.index)
-        # Behind the proposal, for it may have been seen.
+        # Confirm after proposing, because these results may depend on the proposed writes.
         confirmed = confirm(replica) if confirming else None
         return self._settle(written, applied, confirming, confirmed)
 
@@ -285,12 +289,12 @@ class Executor:
                     job.error = error
 
     def _begin(self, job: _Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
-        """Evaluate one item in this turn. Never raises: what it fails with stands in the job."""
+        """Evaluate one item without yielding. An error is stored in the job, never raised."""
         try:
             return self._evaluate(job, replica, evaluation, draft)
         except LocksHeld as held:
             if job.item.found and evaluation.is_detaching(held.entity):
-                # That lock may stay until the last edge is gone; the key is free long before.
+                # The lock may be held until the last edge is deleted, but the key is free sooner.
                 job.error = KeyMoved("the node of this key is being deleted; look again")
                 return _Begun.ANSWERED
             job.blocked_by = evaluation.locks.released(held.entity)
@@ -326,7 +330,7 @@ class Executor:
             (partition_of_key(key, self._partition_count), KeepKey(key, owner))
             for key, owner in item.found
         ]
-        placed = [*kept, *placed]  # the operation itself may move the key
+        placed = [*kept, *placed]  # check the key first: the operation may move it
         home = item.partition
         own = [part for partition, part in placed if partition == home]
         if len(own) < len(placed) or detach:
@@ -351,7 +355,7 @@ class Executor:
         return self._write(job, replica, draft, outcomes)
 
     def _create(self, job: _Job, replica: Replica, evaluation: Evaluation, draft: Draft) -> _Begun:
-        """A vertex whose block is made already."""
+        """Create a vertex whose block the sender has already built."""
         item = job.item
         assert isinstance(item.operation, CreateNode)
         labels = tuple(sorted(set(item.operation.labels)))
@@ -363,8 +367,10 @@ class Executor:
         return self._write(job, replica, draft, [outcome])
 
     def _repeated(self, job: _Job, evaluation: Evaluation) -> _Begun | None:
-        """What to wait for where this request was executed before, or is about to be. Raises
-        IdempotencyKeyReused."""
+        """Handle a retry of an executed or undecided request; return None if it is new.
+
+        Raises IdempotencyKeyReused.
+        """
         item = job.item
         entry = recall(evaluation, item.dedupe, item.fingerprint)
         if entry is None:
@@ -401,7 +407,7 @@ class Executor:
         return _Begun.WRITTEN
 
     async def _run_transactions(self, jobs: list[_Job], deadline: float) -> None:
-        """One attempt for each; ``again`` is set on those that lost."""
+        """Run one attempt of each job's transaction, and set ``again`` on those to be retried."""
         begun = [job.transaction for job in jobs if job.transaction is not None]
         runs: list[asyncio.Future[None]] = []
         for at in range(0, len(begun), JOBS_PER_TURN):
@@ -435,7 +441,7 @@ def _detached_in_chunks(part: Part) -> EntityId:
 
 
 def _is_keyless_creation(operation: Operation, evaluation: Evaluation) -> bool:
-    """Whether it creates a vertex without a label that has a unique index."""
+    """Return True if the operation creates a vertex none of whose labels has a unique index."""
     return isinstance(operation, CreateNode) and evaluation.unique_indexes.keys().isdisjoint(
         operation.labels
     )
@@ -446,8 +452,9 @@ def _require_unheld(evaluation: Evaluation, outcomes: list[Outcome]) -> None:
 
 
 def _require_unlocked(evaluation: Evaluation, parts: list[Part]) -> None:
-    """Writes of a single partition obey the locks of transactions as well. They hold nothing, so
-    they may always wait."""
+    """Raise LocksHeld on a lock conflict. Single-partition writes hold no locks, so they may always
+    wait.
+    """
     if not evaluation.locks:
         return
     locks = [lock for part in parts for lock in locks_of(part)] + guards_of(parts, evaluation)

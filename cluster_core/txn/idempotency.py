@@ -1,21 +1,20 @@
-"""What a partition remembers of requests, so that a retry under the same Idempotency-Key gets the
-first answer and writes nothing.
+"""Idempotency records. A retry with the same key returns the stored response and writes nothing.
 
-The entry of a request lives in the partition that its key names, whatever is asked, so another
-request under the same key meets it. It goes into the log together with the write that it tells of,
-so there is never one without the other, and is deleted when its transaction is aborted. A refusal
-is remembered as well: else a try that was held up could still do what the client was told is not
-done. Entries are swept away after ``dedupe_retention_ms``.
+A request's record is stored in the partition that its Idempotency-Key selects, whatever the request
+does, so a different request under the same key is detected. The record is in the same log entry as
+its write, and is deleted if the transaction aborts. Errors are recorded too; otherwise a delayed
+attempt could still perform a write that the client was told had failed. The sweep deletes records
+after ``dedupe_retention_ms``.
 
-That entry only tells what was asked, and is written before anything else, where a single operation
-writes to another partition: there is the one with the answer. And so it is of a batch, which has
-one more in each partition that it writes to, other than by bundles or packed vertices. It
-leads to the answers, one for each operation that is no creation (what was made is found by its CID,
-which follows from the key). They are in a table of their own: whoever looks for entries that have
-expired does not pass them. An answer takes less than the write that it tells of leaves as history,
-and goes no later, so it is the entries that are counted.
+If a single operation writes to a different partition, the key's partition first gets a record with
+only the fingerprint, and the response is stored with the write. A batch claims its key in the same
+way, and has one more record in each partition that it writes to, except through bundles or packed
+vertices. That record leads to one stored response for each operation other than a creation, which
+is found by its deterministic CID. These responses have their own table, so the scan for expired
+records skips them. A response is smaller than the history that its write leaves and expires no
+later, so only records count against the limit.
 
-A full partition refuses those who hold an equal share or more of its entries, and nobody else.
+A full partition refuses only the principals that hold an equal share of its records or more.
 """
 
 from __future__ import annotations
@@ -51,9 +50,11 @@ __all__ = [
 
 
 class IdempotencyRecord(msgspec.Struct, array_like=True, frozen=True):
-    """The first answer to a request: the results of its operations, and when they were written.
-    ``transaction`` is set when that may be undecided yet; ``refusal`` has the fields of an error
-    that was the answer, ``answer`` what a statement answered."""
+    """The original response to a request: the results of its operations and their timestamp.
+
+    ``transaction`` is set if the outcome may still be undecided. ``refusal`` holds the fields of an
+    error response, and ``answer`` the response of a statement.
+    """
 
     fingerprint: bytes
     results: list[OperationResult]
@@ -73,19 +74,22 @@ decode_remembered: Final = msgspec.msgpack.Decoder(IdempotencyRecord).decode
 
 
 def remembered_key(group: GroupId, dedupe: bytes) -> bytes:
-    """Of an entry, or of an answer."""
+    """Return the storage key of an idempotency record, or of a response within a batch."""
     is_answer = len(dedupe) > NONCE_BYTES
     return keys.answer(group, dedupe) if is_answer else keys.dedupe(group, dedupe)
 
 
 def recall(evaluation: Evaluation, dedupe: bytes, fingerprint: bytes) -> IdempotencyRecord | None:
-    """What is remembered under ``dedupe``. Raises IdempotencyKeyReused when that was another
-    request, RefusedBefore when the answer was an error."""
+    """Return the record named ``dedupe``, if any.
+
+    Raises IdempotencyKeyReused if it belongs to a different request, and RefusedBefore if it holds
+    an error.
+    """
     value = evaluation.plain(remembered_key(evaluation.group, dedupe))
     if value is None:
         return None
     if evaluation.mode.name == "following":
-        raise evaluation.mode.refusal()  # it may be of half a window
+        raise evaluation.mode.refusal()  # a standby may have applied only part of a window
     entry = decode_remembered(value)
     if entry.fingerprint != fingerprint:
         raise IdempotencyKeyReused(
@@ -97,20 +101,23 @@ def recall(evaluation: Evaluation, dedupe: bytes, fingerprint: bytes) -> Idempot
 
 
 def owner_of(dedupe: bytes) -> bytes:
-    """Tells one principal from another."""
+    """Return the prefix of a record name that identifies its principal."""
     return dedupe[:OWNER_BYTES]
 
 
 def owners_refused(held: Mapping[bytes, int], most: int) -> frozenset[bytes]:
-    """Who may not add to the entries of a partition that is to keep ``most``, of which each owner
-    has ``held`` so many. Alone one may fill it; who comes then still finds room."""
+    """Return the principals that may not add records to a partition whose limit is ``most``.
+
+    ``held`` counts the records of each. One principal may fill the partition, but a newcomer is
+    still admitted.
+    """
     if sum(held.values()) < most:
         return frozenset()
     return frozenset(owner for owner, count in held.items() if count * len(held) >= most)
 
 
 def require_memory(replica: Replica, dedupe: bytes) -> None:
-    """Raises Overloaded where one more entry of its owner would be too many."""
+    """Raise Overloaded if the principal has used up its share of idempotency records."""
     if owner_of(dedupe) in replica.dedupe_refused:
         raise Overloaded(
             "this partition remembers too many of your Idempotency-Keys (dedupe_entries_max); send "
@@ -120,7 +127,7 @@ def require_memory(replica: Replica, dedupe: bytes) -> None:
 
 
 def remember(replica: Replica, draft: Draft, dedupe: bytes, entry: IdempotencyRecord) -> None:
-    """The answer to a request, in the command that writes what it asked for."""
+    """Add an idempotency record to the command that performs the request's write."""
     draft.put(remembered_key(replica.group, dedupe), encode_remembered(entry))
     draft.note_asked(dedupe, entry.timestamp)
 
@@ -128,8 +135,10 @@ def remember(replica: Replica, draft: Draft, dedupe: bytes, entry: IdempotencyRe
 def remember_batch(
     replica: Replica, draft: Draft, batch: bytes, fingerprint: bytes, timestamp: Timestamp
 ) -> None:
-    """The entry that the operations of a batch share in a partition. Each command that writes some
-    of them renews it: whoever saw it expire finds out that there is more below it now."""
+    """Write the record that a batch's operations share in a partition.
+
+    Every command of the batch renews it, so a sweep that saw it expire notices the new responses.
+    """
     key = keys.dedupe(replica.group, batch)
     if not draft.has_put(key):
         draft.put(key, encode_remembered(IdempotencyRecord(fingerprint, [], timestamp)))
@@ -137,5 +146,5 @@ def remember_batch(
 
 
 def forget(replica: Replica, draft: Draft, dedupe: bytes) -> None:
-    """The request's transaction was aborted: a retry begins anew."""
+    """Delete the record of an aborted transaction, so that a retry executes again."""
     draft.delete(remembered_key(replica.group, dedupe))

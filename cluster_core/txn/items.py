@@ -1,4 +1,4 @@
-"""Operations on their way to their home partition, and the results that come of them."""
+"""Messages that carry operations and transactions to their home partition, and their results."""
 
 from __future__ import annotations
 
@@ -25,17 +25,15 @@ __all__ = [
 
 
 class Item(msgspec.Struct, array_like=True, frozen=True):
-    """One operation on its way to its home partition.
+    """One operation, routed to its home partition.
 
-    ``digest`` and ``block`` come with a vertex's creation that was made here, so that it need not
-    be made again.
+    ``nonce`` is set for a creation. ``digest`` and ``block`` are set if the sender has already
+    built a new vertex's block. ``dedupe`` is the name of the idempotency record, or empty, and
+    ``fingerprint`` identifies the request's content.
 
-    ``nonce`` is a creation's. ``dedupe`` is the key of the request's dedupe entry (empty: none),
-    ``fingerprint`` tells its content.
-
-    In a batch ``fingerprint`` tells the content of all of it, ``batch`` is the key of the entry
-    that its operations share in a partition, and ``dedupe`` that of an answer below it. A creation
-    needs none: its nonce follows from the key, so it is found by its CID.
+    In a batch, ``fingerprint`` covers the whole batch, ``batch`` names the record that its
+    operations share in a partition, and ``dedupe`` names this operation's stored response. A
+    creation needs none: its nonce follows from the key, so a retry finds it by its CID.
     """
 
     partition: Partition
@@ -47,22 +45,23 @@ class Item(msgspec.Struct, array_like=True, frozen=True):
     block: bytes = b""
     batch: bytes = b""
     found: tuple[tuple[UniqueKey, Digest], ...] = ()
-    """Unique keys that led to vertices of the operation, with these."""
+    """The (unique key, vertex) pairs by which the operation's vertices were looked up."""
 
 
 class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
-    """Several operations that are one, on their way to ``partition``: the one that the request's
-    Idempotency-Key names, or else the home of the first. Their results come in the same order.
+    """A multi-operation transaction, routed to its home ``partition``.
 
-    ``workers``: whose results to give instead, by the indexes of operations. A request that finds
-    before it writes may become others at its next try, and must know the answer of this one.
+    The home is chosen by the Idempotency-Key, or else is that of the first operation. Results come
+    in operation order, unless ``workers`` lists the operation index for each result. That keeps the
+    stored response usable when a retry resolves keyed operations differently.
 
-    Without operations it is to be remembered as it is, unless there is an earlier answer: with the
-    fields of an error as refused, else as a request whose operations go their own ways. Or it only
-    ``asks`` for that answer.
+    An item without operations only writes an idempotency record, unless one exists. The record
+    holds the error fields in ``refusal``, or else claims the key for operations that are executed
+    separately. With ``asks``, the item only reads the record.
 
-    A statement has ``premises``, and an ``answer`` of its own in the place of results; that is
-    empty unless it is to be remembered."""
+    A statement has a ``read_set``, and its own response in ``answer`` in place of results. The
+    response is empty unless it is to be stored.
+    """
 
     partition: Partition
     operations: list[PlacedOperation]
@@ -79,7 +78,7 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
             raise ValueError("it has no operations")
 
     def places(self) -> list[tuple[int, Partition]]:
-        """Of each result the index of its operation, and the partition of the entity."""
+        """Return the operation index and the entity's partition for each result."""
         if self.answer is not None:
             return []
         partitions = {one.index: one.partition for one in self.operations}
@@ -87,7 +86,7 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
 
 
 class StoredResponse(TransactionResult, frozen=True):
-    """What a statement under an Idempotency-Key has answered before, in the place of results."""
+    """The stored response of a statement that was retried under an Idempotency-Key."""
 
     answer: bytes = b""
 
@@ -96,13 +95,13 @@ _decode_recalled = msgspec.msgpack.Decoder(StoredResponse).decode
 
 
 def decode_outcome(body: bytes) -> TransactionResult:
-    """What the home of a :class:`TransactionItem` answers."""
+    """Decode the home's response to a :class:`TransactionItem`."""
     found = _decode_recalled(body)
     return found if found.answer else TransactionResult(found.results, found.timestamp)
 
 
 def answer_of(outcomes: Sequence[Outcome]) -> Answer:
-    """The answer of an operation: one of its outcomes has it."""
+    """Return an operation's result from the one outcome that carries it."""
     for outcome in outcomes:
         if outcome.answer is not None:
             return outcome.answer

@@ -1,7 +1,7 @@
-"""Who owns a unique key now: asked at the leader of the key's partition.
+"""Unique key lookup: a linearizable read of a key's owner at the leader of the key's partition.
 
-A key that an undecided transaction moves belongs to nobody who could be named: who takes it may
-have been acknowledged already. So its lock is waited for.
+While an undecided transaction moves a key, its owner is unknown, because the write may already have
+been acknowledged. The lookup therefore waits for the key's lock.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ class _Question(msgspec.Struct, array_like=True, frozen=True):
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_question: Final = msgspec.msgpack.Decoder(_Question).decode
 _decode_answer: Final = msgspec.msgpack.Decoder(list[Digest | None]).decode
-"""None where the index of a key is dropped."""
+"""An owner is None if the key's index was dropped."""
 
 
 class KeyOwners:
-    """See the module."""
+    """Sends and serves lookups of the vertices that own unique keys."""
 
     def __init__(self, router: Router, partition_count: int) -> None:
         self._router = router
@@ -47,9 +47,11 @@ class KeyOwners:
         router.rpc.handle("txn.owners", self._serve)
 
     async def find(self, keys: Iterable[UniqueKey], deadline: float) -> dict[UniqueKey, Digest]:
-        """The owner of each of ``keys``, empty where there is none. Linearizable. Raises NoLeader,
-        Unavailable, also where the index of a key is dropped, and Conflict where a key is not
-        decided in time."""
+        """Return the owner of each key, or ``b""`` if it is free.
+
+        Raises NoLeader, Unavailable (also if a key's index was dropped), or Conflict if a key stays
+        locked until the deadline.
+        """
         owners: dict[UniqueKey, Digest] = {}
         for key, found in (await self.each(keys, deadline)).items():
             if isinstance(found, KotobaError):
@@ -60,7 +62,7 @@ class KeyOwners:
     async def each(
         self, keys: Iterable[UniqueKey], deadline: float
     ) -> dict[UniqueKey, Digest | KotobaError]:
-        """As :meth:`find`, each for itself: what it would raise stands in place of an owner."""
+        """Like :meth:`find`, but return each key's error in place of its owner."""
         by_group: dict[GroupId, list[UniqueKey]] = {}
         for key in sorted(set(keys)):
             group = group_of(partition_of_key(key, self._partition_count))
@@ -90,7 +92,7 @@ class KeyOwners:
             try:
                 return await self._router.rpc.request(node, "txn.owners", body, deadline=deadline)
             except OutcomeUnknown as error:
-                raise NoLeader(error.detail) from error  # a question: nothing was executed
+                raise NoLeader(error.detail) from error  # only a read, so safe to retry
 
         return decoded(await self._router.at_leader(group, deadline, ask), _decode_answer)
 
@@ -105,7 +107,7 @@ class KeyOwners:
         while left := [key for key in keys if key not in owners]:
             replica, evaluation = self._router.leading(group)
             free = [key for key in left if _holder(evaluation, key) is None]
-            if free:  # those that are held later need not be free at the same time
+            if free:  # the keys need not all be unlocked at the same time
                 found = {key: _owner(evaluation, key) for key in free}
                 await confirm(replica)
                 owners |= found
@@ -126,5 +128,5 @@ def _owner(evaluation: Evaluation, key: UniqueKey) -> Digest | None:
 
 
 def _holder(evaluation: Evaluation, key: UniqueKey) -> object | None:
-    """The transaction that moves ``key``."""
+    """Return the lock conflict with the transaction that is moving ``key``, if any."""
     return evaluation.locks.conflict([(lock_of(key), LockKind.SHARED)], b"")

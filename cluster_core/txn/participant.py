@@ -1,8 +1,8 @@
-"""A transaction's participant: prepares its parts, and resolves them when it is decided.
+"""Two-phase commit participant: prepares write intents and resolves them after the decision.
 
-Everything here runs at the leader of the participating group, through that group's log. Prepare is
-idempotent; a refusal, once in the log, makes a later prepare of that transaction fail for ever, so
-that recovery may abort (``records.py``).
+Everything here runs at the leader of the participating group and goes through its log. Prepare is
+idempotent. A logged refusal makes every later prepare of that transaction fail, which lets recovery
+abort it safely (``records.py``). Lock conflicts are settled by wait-die.
 """
 
 from __future__ import annotations
@@ -75,17 +75,18 @@ __all__ = [
 log = logging.getLogger("kotoba.txn")
 
 BEGIN_FLOOR: Final = b"begin-floor"
-"""Name of the state that :func:`begin_floor` reads, and the sweep writes."""
+"""Name of the state key that the sweep writes and :func:`begin_floor` reads."""
 
 LOCK_WAIT_S: Final = 0.05
-"""How long a prepare waits for a lock before it answers Conflict and is tried again. All prepares
-of a request are answered together, so a long wait of one would hold up, or even block, others."""
+"""Maximum time that a prepare waits for a lock before it fails with Conflict. All prepares of a
+request share one response, so a long wait would delay or even block the others.
+"""
 
 PARTS_PER_TURN: Final = 1_000
-"""Evaluated between two pauses, at some 10 µs each; but those of one group at one go."""
+"""Parts evaluated between yields, at about 10 µs each. The parts of one group are never split."""
 
 FIND_LEADER_S: Final = 0.5
-"""How long a transaction waits for a participant's leader before it is tried again as a whole."""
+"""Maximum wait for a participant's leader before the whole transaction is retried."""
 
 _encode = encode_message
 _decode_prepare = message_decoder(PrepareRequest)
@@ -95,7 +96,7 @@ _decode_check = msgspec.msgpack.Decoder(CheckRequest).decode
 
 
 class LocksHeld(Exception):
-    """A lock is in the way, and the one who wants it may wait for ``entity``."""
+    """A conflicting lock is held on ``entity``, and the caller may wait for its release."""
 
     def __init__(self, entity: EntityId) -> None:
         super().__init__(entity.hex())
@@ -103,8 +104,10 @@ class LocksHeld(Exception):
 
 
 class PartsRefused(Exception):
-    """These ``operations`` of a bundle fail, or would have to wait. No client hears of it, so it
-    need not be confirmed."""
+    """These ``operations`` of a bundle fail or would block.
+
+    Clients never see this error, so it needs no leadership confirmation.
+    """
 
     def __init__(self, operations: list[int]) -> None:
         super().__init__(len(operations))
@@ -114,13 +117,13 @@ class PartsRefused(Exception):
 async def find_leaders(
     router: Router, groups: Iterable[GroupId], deadline: float
 ) -> dict[GroupId, NodeId | None]:
-    """The leaders of participants, at once; None where none is found soon."""
+    """Find the leaders of ``groups`` concurrently. A group maps to None if none is found soon."""
     soon = min(deadline, within(FIND_LEADER_S))
     return await router.leaders(sorted(groups), soon)
 
 
 def begin_floor(evaluation: Evaluation) -> Timestamp:
-    """Transactions that began at or before this can be refused without a trace of them."""
+    """Return the timestamp at or below which transactions are refused without a stored refusal."""
     value = evaluation.plain(keys.state(evaluation.group, BEGIN_FLOOR))
     return 0 if value is None else int.from_bytes(value, "big")
 
@@ -137,10 +140,12 @@ def make_intent(
     operations: Sequence[int] = (),
     bundle: bool = False,
 ) -> tuple[Intent, list[tuple[int, Answer]]]:
-    """Evaluate ``parts`` and hold what they will write, and what they read: a part that changes
-    nothing is locked as well, until the transaction is decided. Raises what the evaluation raises;
-    LocksHeld when this transaction is older than the one in its way, Conflict when it is younger
-    (wait-die: so nobody waits in a circle). Of a ``bundle`` it raises PartsRefused instead."""
+    """Evaluate ``parts`` and build the intent that locks their writes and reads.
+
+    A part that changes nothing is also locked until the transaction is decided. Raises the errors
+    of evaluation. On a lock conflict, wait-die prevents deadlock: LocksHeld if this transaction is
+    the older one, Conflict if it is the younger. A ``bundle`` raises PartsRefused instead.
+    """
     read_set, priority = read_set_among(parts), (begin, transaction)
     detach = b"" if bundle else _detached(parts)
     if read_set is not None:
@@ -178,8 +183,10 @@ def make_intent(
 
 
 def give_way(other: Intent | None, priority: Priority = (0, b"")) -> None:
-    """Let ``other`` be decided first, if there is one. Who is no transaction holds nothing, and may
-    always wait."""
+    """Apply wait-die against ``other``, if there is one.
+
+    The default priority is for single-partition writes, which hold no locks and may always wait.
+    """
     if other is not None:
         _wait_or_die(other.locks[0][0], (other.begin, other.transaction), priority)
 
@@ -191,7 +198,7 @@ def _wait_or_die(entity: EntityId, holder: Priority, own: Priority) -> NoReturn:
 
 
 def _held_against(evaluation: Evaluation, parts: Sequence[Part], limits: LimitConfig) -> list[int]:
-    """The positions of the parts of a bundle that would touch the premises of others."""
+    """Return the positions of a bundle's parts that would touch another transaction's read set."""
     return [
         position
         for position, part in enumerate(parts)
@@ -200,7 +207,7 @@ def _held_against(evaluation: Evaluation, parts: Sequence[Part], limits: LimitCo
 
 
 def _locked(evaluation: Evaluation, parts: Sequence[Part], transaction: bytes) -> list[int]:
-    """The positions of the parts that a lock is in the way of."""
+    """Return the positions of the parts that conflict with a held lock."""
     return [
         position
         for position, part in enumerate(parts)
@@ -209,7 +216,7 @@ def _locked(evaluation: Evaluation, parts: Sequence[Part], transaction: bytes) -
 
 
 def _detached(parts: Sequence[Part]) -> EntityId:
-    """The vertex whose edges are to be deleted in chunks, if there is one."""
+    """Return the vertex whose edges are deleted in chunks, or ``b""``."""
     for part in parts:
         match part:
             case DropVertex(digest, chunked=True) | HoldEdges(digest):
@@ -218,7 +225,7 @@ def _detached(parts: Sequence[Part]) -> EntityId:
 
 
 def _work_of(parts: Sequence[Part]) -> int:
-    """In parts; what a sieve takes is not known before."""
+    """Estimate the work in units of parts. Predicate reads get a fixed estimate."""
     read_set = read_set_among(parts)
     if read_set is None:
         return len(parts)
@@ -228,7 +235,7 @@ def _work_of(parts: Sequence[Part]) -> int:
 
 @dataclass
 class _Round:
-    """One pass over the items of a request: answers so far, and what is still to be applied."""
+    """Progress of one prepare request: responses, unapplied proposals and lock waits."""
 
     answers: list[Prepared | None]
     applied: list[Awaitable[object]] = field(default_factory=list)
@@ -236,7 +243,7 @@ class _Round:
 
 
 class Participant:
-    """See the module."""
+    """Serves prepare, resolve and recovery requests for the groups that this server leads."""
 
     def __init__(self, router: Router, clock: HybridClock, config: ClusterConfig) -> None:
         self._router = router
@@ -258,8 +265,11 @@ class Participant:
     async def prepare(
         self, items: Sequence[PrepareItem], deadline: float
     ) -> tuple[list[Prepared], list[Awaitable[object]]]:
-        """Propose the intents of ``items``. The answers say what was proposed; the awaitables are
-        done when it is applied, and fail when that is uncertain or did not happen."""
+        """Propose the intents of ``items``, and return the responses and a list of awaitables.
+
+        The awaitables complete when the intents are applied, and fail if that is uncertain or did
+        not happen.
+        """
         round_ = _Round(answers=[None] * len(items))
         try:
             await self._prepare_all(items, round_, deadline)
@@ -317,8 +327,8 @@ class Participant:
             if failed:
                 await confirm(replica)
         except RetryError as error:
-            # Also what seemed to be the operation's own fault was seen by a leader that may be
-            # deposed, so it counts for nothing.
+            # This leader may have been deposed, so even the errors that evaluation reported
+            # are unreliable.
             for position in positions:
                 waiter = round_.waiting.pop(position, None)
                 if waiter is not None:
@@ -355,7 +365,7 @@ class Participant:
         return Prepared(prepared, None, answers)
 
     async def _locks_released(self, round_: _Round, deadline: float) -> list[int]:
-        """Wait for the locks that older transactions wait for; the positions to try again."""
+        """Wait briefly for the locks that block items, and return the positions to retry."""
         if not round_.waiting:
             return []
         waiting, round_.waiting = round_.waiting, {}
@@ -400,12 +410,12 @@ class Participant:
         *,
         holding: bool = False,
     ) -> set[GroupId]:
-        """Turn intents into versions or into nothing, and return when that is applied: but for the
-        groups returned, as those that are not led here, of which some may not have applied it.
+        """Commit or discard intents and wait until that is applied.
 
-        An abort of a transaction that has no intent here leaves a refusal, for its prepare may
-        still be under way. ``holding``: what intents write becomes versions, and they go on to hold
-        the edges of a vertex.
+        Returns the groups that may remain unresolved, such as those not led here. Aborting a
+        transaction that has no intent here logs a refusal, because its prepare may still be in
+        flight. With ``holding``, the writes become versions but the intents keep their locks on the
+        edges of a deleted vertex.
         """
         resolve = self._resolve_writes if holding else self._resolve_group
         by_group: dict[GroupId, list[tuple[bytes, Timestamp, Timestamp]]] = {}
@@ -471,21 +481,23 @@ class Participant:
         unresolved = await self.resolve(request.items, deadline, holding=request.holding)
         return _encode(sorted(unresolved))
 
-    # What a decomposition has to know.
+    # State for decomposition.
 
     def show(self, want: Wanted) -> Shown:
-        """Raises NoLeader when the group is not led here."""
+        """Read the requested state. Raises NoLeader if this server does not lead the group."""
         _, evaluation = self._router.leading(want.group)
         return show(want, evaluation, self._config.limits)
 
     async def _serve_show(self, peer: NodeId, body: bytes) -> bytes:
         return _encode(self.show(_decode_wanted(body)))
 
-    # Recovery's question.
+    # Recovery.
 
     async def check(self, request: CheckRequest, deadline: float) -> bool:
-        """Whether the transaction is prepared here at or below ``commit``; when not, a refusal is
-        in the log before this returns False, and it never will be."""
+        """Return True if the transaction is prepared here at or below ``commit``.
+
+        Otherwise log a refusal before returning False, so that it can never be prepared.
+        """
         replica, evaluation = self._router.leading(request.group)
         intent = evaluation.intent(request.transaction)
         if intent is not None and intent.prepared <= request.commit:

@@ -1,16 +1,20 @@
-"""A leader keeps premises (``graph/read_set.py``) true, from their snapshot to their decision.
+"""Read-set validation: optimistic concurrency control for statements.
 
-1. **Nothing has touched them.** No version above their snapshot does, applied or in flight. Else
-   they are :class:`~cluster_core.errors.Outdated`, and the statement runs again.
-2. **Nothing is about to.** An undecided intent that would is in their way, as a lock is.
-3. **Nothing will.** They rest in the transaction's intent, so every later leader knows them too,
-   and are in the way of each write that would touch them.
+The leader ensures that a read set (``graph/read_set.py``) holds from its snapshot until its
+transaction is decided:
 
-Those who read the same are not in each other's way, and no snapshot waits for them. While nothing
-is held, a write pays one look for all this.
+1. **Past writes.** No version above the snapshot, applied or in flight, may touch it. Otherwise
+   :class:`~cluster_core.errors.Outdated` is raised and the statement runs again.
+2. **Pending writes.** An undecided intent that would touch it conflicts with it, like a lock.
+3. **Future writes.** The read set is stored in the transaction's intent, so later leaders know it
+   too, and it blocks every write that would touch it.
 
-It is done in one turn of the loop, so it is bounded. A sieve costs what was written to the
-partition since the snapshot, and not what it has found; a list costs its length.
+Read sets do not conflict with each other, and snapshot reads never wait for them. While none is
+held, a write pays for a single check.
+
+Validation runs in one event-loop turn, so its work is bounded. The cost of a predicate read is the
+number of changes in the partition since the snapshot, regardless of how much it matched. The cost
+of an adjacency list is its length.
 """
 
 from __future__ import annotations
@@ -33,7 +37,7 @@ from cluster_core.storage import keys
 __all__ = ["holder_against", "read_set_among", "require_untouched", "writer_against"]
 
 WALKED_MAX: Final = 10_000
-"""Entries of lists that are looked at, and as many changes: 1 to 10 µs each."""
+"""Maximum adjacency entries, and maximum changes, examined in a validation, at 1 to 10 µs each."""
 
 Writes = Sequence[tuple[bytes, bytes]]
 
@@ -42,11 +46,11 @@ def read_set_among(parts: Sequence[Part]) -> ReadSet | None:
     return parts[0] if parts and isinstance(parts[0], ReadSet) else None
 
 
-# 1. Nothing has touched them.
+# 1. Past writes.
 
 
 def require_untouched(evaluation: Evaluation, read_set: ReadSet) -> None:
-    """Raises Outdated; with ``wide`` where the lists are too long to say."""
+    """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check."""
     if read_set.since < max(evaluation.horizon, evaluation.mode.begins):
         raise Outdated("what happened since its snapshot is no longer kept")
     footprint = Footprint(read_set)
@@ -67,7 +71,7 @@ def _has_newer_entry(evaluation: Evaluation, read_set: ReadSet) -> bool:
         if not keys.is_entity(user_key):
             index = evaluation.definition(index_of(user_key[3:]))
             if index is not None and index.state >= IndexState.DROPPING:
-                return True  # its entries no longer follow what is written
+                return True  # the index is no longer maintained
     return False
 
 
@@ -84,7 +88,9 @@ def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:
 
 
 def _has_newer_change(evaluation: Evaluation, footprint: Footprint) -> bool:
-    """What an entity was in between does not count: only what was read, and what is now."""
+    """Check the predicate reads against the snapshot and newest versions, ignoring those
+    between.
+    """
     read_set, group = footprint.read_set, evaluation.group
     if not read_set.sieves:
         return False
@@ -119,11 +125,11 @@ def _differs(
     return any(footprint.is_touched(user_key, value, as_read) for user_key, value in newer)
 
 
-# 2. and 3. Nothing is about to, and nothing will.
+# 2. and 3. Pending and future writes.
 
 
 def writer_against(evaluation: Evaluation, read_set: ReadSet) -> Intent | None:
-    """The oldest undecided intent that would touch ``premises``."""
+    """Return the oldest undecided intent whose writes would touch ``read_set``."""
     footprint = Footprint(read_set)
     return _oldest(
         intent
@@ -133,8 +139,9 @@ def writer_against(evaluation: Evaluation, read_set: ReadSet) -> Intent | None:
 
 
 def holder_against(evaluation: Evaluation, writes: Writes, detach: EntityId = b"") -> Intent | None:
-    """The oldest undecided intent whose premises ``writes`` would touch, or the deletion of all
-    edges of the vertex ``detach``."""
+    """Return the oldest undecided intent whose read set would be touched by ``writes``, or by
+    deleting all edges of the vertex ``detach``.
+    """
     return _oldest(
         intent
         for intent, footprint in evaluation.held.values()
@@ -155,7 +162,10 @@ def _would_touch(
 
 
 def _has_edge_of(evaluation: Evaluation, read_set: ReadSet, vertex: EntityId) -> bool:
-    """A deletion in chunks lists no edges in its intents: it stands for all of ``vertex``."""
+    """Return True if the read set may include an edge of ``vertex``.
+
+    The intents of a chunked deletion list no edges, so they count as writing all of them.
+    """
     if read_set.sifts_edges:
         return True
     for prefix in read_set.lists:

@@ -1,17 +1,17 @@
-"""Transaction records, and what travels between a transaction's coordinator and its participants.
+"""Transaction records, and the messages between coordinator and participants.
 
-A record lives in the partition where its transaction was begun (its *home*), under the
-transaction's id. Its states, and who may change them (every change is a command in the home
-partition's log, conditional on what the record is at that moment)::
+A record is stored under the transaction's id in its *home* partition. Every state change is a
+command in the home's log, conditional on the record's current state::
 
     (missing) ──staging, by the coordinator──▶ STAGING ──all prepared──▶ COMMITTED ──▶ (deleted)
         │                                         │
         └──recovery──▶ ABORTED ◀──a participant refused──┘
 
-STAGING with every participant prepared at or below its commit timestamp *is* committed: the client
-is answered then, and making the record COMMITTED follows (CockroachDB's parallel commits). That is
-why a participant may be resolved only after the record is COMMITTED, and why recovery makes a
-participant refuse, durably, before it aborts a staged record.
+A STAGING transaction whose participants have all prepared at or below its commit timestamp is
+*implicitly committed*, as in CockroachDB's parallel commits. The client gets its response then, and
+the record becomes COMMITTED later. For this reason a participant's intent may be resolved only
+after the record is COMMITTED, and recovery makes a participant log a durable refusal before it
+aborts a staged record.
 """
 
 from __future__ import annotations
@@ -47,9 +47,12 @@ class RecordState(IntEnum):
 
 
 class TransactionRecord(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """``commit`` is 0 while ABORTED. ``participants`` are the groups beside the home; ``dedupe`` is
-    the key of the request's dedupe entry, which goes when the transaction is aborted. ``detach`` is
-    a vertex whose edges go in chunks between COMMITTED and the intents' resolution."""
+    """The durable state of a distributed transaction.
+
+    ``commit`` is 0 if ABORTED. ``participants`` are the groups other than the home. ``dedupe``
+    names the idempotency record, which an abort deletes. ``detach`` is a vertex whose edges are
+    deleted in chunks between COMMITTED and intent resolution.
+    """
 
     state: RecordState
     begin: Timestamp
@@ -64,8 +67,10 @@ decode_transaction = msgspec.msgpack.Decoder(TransactionRecord).decode
 
 
 class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
-    """One transaction's parts in one group. With several operations, ``operations`` has for each
-    part the index of its operation."""
+    """One transaction's parts for one group.
+
+    For a multi-operation transaction, ``operations`` gives each part's operation index.
+    """
 
     transaction: bytes
     begin: Timestamp
@@ -74,8 +79,9 @@ class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
     parts: Annotated[list[Part], msgspec.Meta(min_length=1)]
     operations: list[int] = []
     bundle: bool = False
-    """They know nothing of each other, and want no answers (``edge_batches.py``). Who passes over this
-    prepares the same, and only does not say which were ``refused``."""
+    """The parts are independent and need no results (``edge_batches.py``). A server that ignores
+    this field prepares the same intent, but does not report ``refused``.
+    """
 
     def __post_init__(self) -> None:
         if self.bundle and len(self.operations) != len(self.parts):
@@ -83,8 +89,11 @@ class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
 
 
 class PrepareRequest(msgspec.Struct, array_like=True, frozen=True):
-    """Prepares for one node. The answer says what was proposed; a second one, to ``notify``, that
-    it is all applied."""
+    """The prepares for one server.
+
+    The response reports what was proposed. A second response, to ``notify``, reports that all of it
+    is applied.
+    """
 
     items: list[PrepareItem]
     notify: int
@@ -92,25 +101,26 @@ class PrepareRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Prepared(msgspec.Struct, array_like=True, frozen=True):
-    """The answer for one item: its prepare timestamp and what its operations answer (by their
-    index), or the fields of the error."""
+    """The response for one item: the prepare timestamp and results by operation index, or the
+    fields of an error.
+    """
 
     timestamp: Timestamp
     error: dict[str, object] | None = None
     answers: list[tuple[int, Answer]] = []
     refused: list[int] = []
-    """Beside the error of a bundle: the operations without which it would have been prepared."""
+    """The operations that kept a bundle from being prepared. Set together with ``error``."""
 
 
 class ResolveRequest(msgspec.Struct, array_like=True, frozen=True):
-    """Decided transactions: (group, transaction, begin, commit timestamp or 0)."""
+    """Request to resolve intents. Each item is (group, transaction, begin, commit or 0)."""
 
     items: list[tuple[GroupId, bytes, Timestamp, Timestamp]]
     holding: bool = False
 
 
 class DecideRequest(msgspec.Struct, array_like=True, frozen=True):
-    """Ask a transaction's home to decide it, since its coordinator is silent."""
+    """Request that the home decide a transaction whose coordinator is silent."""
 
     home: GroupId
     transaction: bytes
@@ -118,7 +128,7 @@ class DecideRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class CheckRequest(msgspec.Struct, array_like=True, frozen=True):
-    """Ask a participant whether it prepared at or below ``commit``; if not, it never will."""
+    """Ask a participant if it prepared at or below ``commit``. If not, it never will."""
 
     group: GroupId
     transaction: bytes
@@ -127,6 +137,6 @@ class CheckRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Decision(msgspec.Struct, array_like=True, frozen=True):
-    """``commit`` is 0 when the transaction is aborted."""
+    """The outcome of a transaction. ``commit`` is 0 if it aborted."""
 
     commit: Timestamp

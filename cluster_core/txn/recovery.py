@@ -1,14 +1,15 @@
-"""Deciding what a coordinator left, and finding what is left to decide.
+"""Transaction recovery: finds and decides the transactions of failed coordinators.
 
-A transaction is decided by its home's leader, from its record (``records.py`` has the states):
+The home's leader decides a transaction from its record (``records.py`` has the states):
 
-- No record: it was never staged. It is created as ABORTED, so that it never will be.
-- STAGING: it is committed if every participant is prepared at or below its commit timestamp. One
-  that is not refuses first, durably, and only then is the record made ABORTED.
-- COMMITTED, or ABORTED: that is the decision.
+- No record: it was never staged. An ABORTED record is written so that it never can be.
+- STAGING: it commits if every participant is prepared at or below the commit timestamp. A
+  participant that is not first logs a durable refusal, and only then does the record become
+  ABORTED.
+- COMMITTED or ABORTED: it is already decided.
 
-Every step is an entry of some group's log, conditional on what is there when it is proposed: two
-who decide at the same time, the coordinator may be one of them, come to the same end.
+Every step is a log entry that is conditional on the state at proposal time. Concurrent deciders,
+including the coordinator itself, therefore reach the same decision.
 """
 
 from __future__ import annotations
@@ -52,28 +53,31 @@ __all__ = ["PAUSE_AFTER", "Recovery", "walk", "walk_records"]
 log = logging.getLogger("kotoba.txn")
 
 RECOVER_MAX: Final = 200
-"""Transactions of one group that a sweep recovers; the rest wait for the next sweep."""
+"""Transactions that one sweep recovers in one group. The rest wait for the next sweep."""
 
 FINISH_MAX: Final = 1_000
-"""Committed transactions that a sweep finishes at a time: all of a group's share a few entries. It
-goes on until none is left, since an overload may have left more than a sweep's share each time."""
+"""Committed transactions finished in one step, sharing a few log entries. A sweep continues until
+none is left, because an overload can leave more than one step's worth between sweeps.
+"""
 
 RECOVER_AT_ONCE: Final = 16
-"""Recoveries of one group under way at a time: they share entries and syncs."""
+"""Concurrent recoveries in one group. They share log entries and disk syncs."""
 
 RECOVERIES_MAX: Final = 64
-"""The same of all groups of a node. After an overload there may be thousands to do, and begun in
-one turn they would hold up all heartbeats, and so be the next overload."""
+"""Concurrent recoveries on a server. An overload can leave thousands; starting them all at once
+would delay heartbeats and cause the next overload.
+"""
 
 PAUSE_AFTER: Final = 256
-"""Pairs that a look at a table reads between two pauses: a millisecond or two. A partition may
-remember a hundred thousand requests; read at one go they would hold up all heartbeats for half a
-second."""
+"""Pairs that a table scan reads between pauses, in 1 to 2 ms. A partition may hold 100,000
+idempotency records, and reading them at once would delay heartbeats by half a second.
+"""
 
 REST: Final = 8.0
-"""How much longer than the reading before it such a pause is, so that a look at a huge table leaves
-most of a core to others, however often it comes. What is done with the pairs does not count: it may
-wait for a peer."""
+"""Ratio of a scan's pause to its preceding read time, so that scanning a huge table leaves most of
+a core free. The time spent processing the pairs is excluded, since it may include waiting for a
+peer.
+"""
 
 _Found = TypeVar("_Found")
 
@@ -83,7 +87,7 @@ _decode_decision = msgspec.msgpack.Decoder(Decision).decode
 
 
 class Recovery:
-    """See the module."""
+    """Decides orphaned transactions and resolves their intents and records."""
 
     def __init__(
         self,
@@ -99,14 +103,16 @@ class Recovery:
         self._clock = clock
         self._config = config
         self._coordinated: dict[bytes, asyncio.Future[None]] = {}
-        """Transactions whose coordinator is at work here, until it has done with them."""
+        """Transactions that this server is coordinating. Each future completes when it is done."""
         self._turns = asyncio.Semaphore(RECOVERIES_MAX)
         router.rpc.handle("txn.decide", self._serve_decide)
         router.rpc.handle("txn.in_hand", self._serve_in_hand)
 
     @contextmanager
     def coordinating(self, transactions: Sequence[bytes]) -> Iterator[None]:
-        """Their coordinator is at work here meanwhile, and gets its time before others decide."""
+        """Mark ``transactions`` as coordinated here, so that recovery waits before deciding
+        them.
+        """
         loop = asyncio.get_running_loop()
         for transaction in transactions:
             self._coordinated[transaction] = loop.create_future()
@@ -123,8 +129,11 @@ class Recovery:
     async def decide(
         self, home: GroupId, transaction: bytes, begin: Timestamp, deadline: float
     ) -> Timestamp:
-        """Decide a transaction at its home's leader, wherever that is: its commit timestamp, or 0
-        when it is aborted. A coordinator that is alive gets its time first."""
+        """Have the home's leader decide a transaction. Return its commit timestamp, or 0 if
+        aborted.
+
+        A live coordinator is given time to finish first.
+        """
         body = msgspec.msgpack.encode(DecideRequest(home, transaction, begin))
 
         async def ask(node: NodeId) -> bytes:
@@ -160,10 +169,11 @@ class Recovery:
         *,
         staged: Timestamp = 0,
     ) -> Timestamp:
-        """Decide a transaction, whose home is led here, whether its coordinator is alive or not.
+        """Decide a transaction whose home is led here, without waiting for its coordinator.
 
-        ``staged``: its commit timestamp, if it is known to have been staged here for good. Then
-        a missing record was committed, resolved and deleted, for an aborted one would be there.
+        ``staged`` is the commit timestamp if the transaction is known to be durably staged. A
+        missing record then means committed, resolved and deleted, since an aborted one would still
+        exist.
         """
         while True:
             replica, evaluation = self._router.leading(home)
@@ -188,7 +198,7 @@ class Recovery:
         begin: Timestamp,
         deadline: float,
     ) -> Timestamp:
-        """No record: it was never staged, and from now on it cannot be."""
+        """Abort a transaction that has no record, and ensure that it can never be staged."""
         if begin <= begin_floor(evaluation):
             await confirm(replica)
             return 0
@@ -202,8 +212,7 @@ class Recovery:
     async def _check_participants(
         self, transaction: bytes, record: TransactionRecord, deadline: float
     ) -> bool:
-        """Whether all participants are prepared; those that are not never will be, once this is
-        False."""
+        """Return True if all participants are prepared. Those that are not never will be."""
         answers = await asyncio.gather(
             *(
                 self._check(CheckRequest(group, transaction, record.begin, record.commit), deadline)
@@ -232,7 +241,7 @@ class Recovery:
         prepared: bool,
         deadline: float,
     ) -> None:
-        """Change a staged record to what the participants said, if it is still as it was seen."""
+        """Commit or abort a staged record, unless it has changed since it was ``seen``."""
         replica, evaluation = self._router.leading(home)
         key = keys.record(home, transaction)
         value = evaluation.plain(key)
@@ -254,10 +263,10 @@ class Recovery:
             forget(replica, draft, seen.dedupe)
         await replica.propose(draft, deadline)
 
-    # What the sweep finds.
+    # Entry points for the sweep.
 
     async def recover_intents(self, replica: Replica, silent_since: float) -> None:
-        """Decide and resolve the intents of a led group that have been here for too long."""
+        """Decide and resolve the intents of a led group that have been pending for too long."""
         silent = [
             intent
             for intent in replica.intents.seen_before(silent_since)
@@ -268,13 +277,15 @@ class Recovery:
             await self._in_turn(partial(self._recover_intent, replica), orphans)
 
     def _is_in_hand(self, transaction: bytes) -> bool:
-        """This node coordinates it, or finishes it."""
+        """Return True if this server is coordinating or finishing the transaction."""
         return transaction in self._coordinated or self._resolver.is_under_way(transaction)
 
     async def _orphans(self, replica: Replica, silent: Sequence[Intent]) -> list[Intent]:
-        """Those that nobody has in hand where their home is led, as far as there is somebody to
-        ask. The silence of the others counts from now: where there is much to do, most intents are
-        a second old, and to recover what is well is to do it twice, one by one."""
+        """Return the intents whose home's leader is reachable and is not working on them.
+
+        Intents that a remote leader is working on have their silence timer reset. Under load most
+        intents are a second old, and recovering healthy ones would repeat their work one by one.
+        """
         homes = {intent.record_group for intent in silent}
         leaders = await find_leaders(self._router, homes, self._deadline())
         by_node: dict[NodeId, list[Intent]] = {}
@@ -310,15 +321,17 @@ class Recovery:
         return msgspec.msgpack.encode([one for one in asked if self._is_in_hand(one)])
 
     async def _led(self, groups: Sequence[GroupId]) -> set[GroupId]:
-        """Those of ``groups`` that have a leader now or soon: what needs another one would only
-        stand in the way until its deadline."""
+        """Return the ``groups`` that have a leader now or soon.
+
+        A recovery that needs a leaderless group would only occupy a slot until its deadline.
+        """
         leaders = await find_leaders(self._router, groups, self._deadline())
         return {group for group, node in leaders.items() if node is not None}
 
     async def _in_turn(
         self, recover: Callable[[_Found], Awaitable[None]], found: Sequence[_Found]
     ) -> None:
-        """``recover`` the first of what was found, a bounded number at a time."""
+        """Apply ``recover`` to the first ``RECOVER_MAX`` items, with bounded concurrency."""
         waiting = deque(found[:RECOVER_MAX])
 
         async def work() -> None:
@@ -335,7 +348,7 @@ class Recovery:
         try:
             commit = await self.decide(intent.record_group, transaction, begin, deadline)
             if commit and intent.detach:
-                # It is the record's home that knows when the edges are gone.
+                # Only the home knows when all edges are deleted, so it resolves this intent.
                 replica.intents.heard_of(transaction, asyncio.get_running_loop().time())
                 return
             item = (replica.group, transaction, begin, commit)
@@ -344,7 +357,9 @@ class Recovery:
             log.debug("intent in group %d, next time: %s", replica.group, error.detail)
 
     async def recover_records(self, replica: Replica, old: Timestamp) -> None:
-        """Carry on with the records of a led group whose coordinator was silent since ``old``."""
+        """Recover the records of a led group that began by ``old`` and have no active
+        coordinator.
+        """
         committed: list[Committed] = []
         staged: list[tuple[bytes, TransactionRecord]] = []
         prefix = len(keys.table_prefix(replica.group, keys.RECORD))
@@ -392,7 +407,7 @@ class Recovery:
 
 
 async def walk_records(replica: Replica) -> AsyncGenerator[tuple[bytes, bytes], None]:
-    """The applied transaction records, with pauses; those that go meanwhile are not among them."""
+    """Yield the applied transaction records, with pauses, skipping those deleted meanwhile."""
     time_slice = TimeSlice(PAUSE_AFTER)
     for key in list(replica.records):
         value = replica.records.get(key)
@@ -402,7 +417,7 @@ async def walk_records(replica: Replica) -> AsyncGenerator[tuple[bytes, bytes], 
 
 
 async def walk(replica: Replica, table: bytes) -> AsyncGenerator[tuple[bytes, bytes], None]:
-    """The applied pairs of a table, or of a part of it, as of now, with pauses."""
+    """Yield the applied pairs of a table or key prefix as of now, with pauses."""
     clock = asyncio.get_running_loop().time
     scan = replica.scan(table)
     unpaused, reading_s = 0, 0.0

@@ -1,17 +1,17 @@
-"""What follows a decision: intents become versions or nothing, and committed records go.
+"""Intent resolution: turns decided intents into versions or discards them, and deletes records.
 
-Each step is taken only when the one before is applied:
+Each step starts only after the previous one is applied:
 
-1. The record becomes COMMITTED, and what the home's own intent writes becomes versions. Where edges
-   are to go before it, the rest of that intent stays.
-2. Where edges are to go, participants do the same with what they write: unique keys are free as
-   soon as their owner is gone.
-3. The edges of a deleted vertex are deleted, where they are many (``detach.py``).
+1. The record becomes COMMITTED, and the writes of the home's intent become versions. In a chunked
+   deletion, the intent keeps its locks.
+2. In a chunked deletion, the participants do the same, so unique keys are free as soon as their
+   owner is deleted.
+3. In a chunked deletion, the edges are deleted (``detach.py``).
 4. Every participant resolves its intent.
 5. The record is deleted.
 
-All of it is work in the background. What fails on the way is left to the sweep of the next leader,
-which begins again where it finds the record.
+All of this runs in the background. After a failure, the sweep of the current or next leader finds
+the record and starts again.
 """
 
 from __future__ import annotations
@@ -45,22 +45,22 @@ __all__ = ["Committed", "IntentResolver"]
 log = logging.getLogger("kotoba.txn")
 
 GATHER_S: Final = 0.001
-"""The background waits this long for more to do in the same entries."""
+"""Delay that lets more committed transactions share the same log entries."""
 
 _decode_groups = message_decoder(list[GroupId])
 
 Committed = tuple[GroupId, bytes, bytes]
-"""Home, transaction, its record as it is COMMITTED."""
+"""(home, transaction id, encoded COMMITTED record)."""
 
 Decided = tuple[GroupId, bytes, Timestamp, Timestamp]
-"""Group, transaction, begin, commit timestamp or 0: what a participant is told."""
+"""(group, transaction id, begin, commit timestamp or 0): a decision sent to a participant."""
 
 Change = Callable[[Evaluation, Draft, bytes, bytes], None]
-"""Puts into a draft what is to become of the record of a transaction, given as it was seen."""
+"""Adds a change of a transaction record to a draft, given the transaction id and encoded record."""
 
 
 class IntentResolver:
-    """See the module."""
+    """Resolves the intents of decided transactions and deletes their records, in the background."""
 
     def __init__(
         self,
@@ -88,23 +88,23 @@ class IntentResolver:
         return spawn(_quietly(work), self._tasks)
 
     def is_under_way(self, transaction: bytes) -> bool:
-        """Whether this node is finishing it: who asks what became of it need not do anything."""
+        """Return True if this server is finishing the transaction, so it needs no recovery."""
         return transaction in self._under_way
 
     def finish_later(self, committed: Committed) -> None:
-        """:meth:`finish` it, with what else comes in the next moment."""
+        """Schedule :meth:`finish`, batched with other transactions that commit soon."""
         self._under_way.add(committed[1])
         self._gathering.append(committed)
         if len(self._gathering) == 1:
             self._spawn(self._finish_gathered())
 
     def finish_alone(self, committed: Committed) -> asyncio.Task[None]:
-        """:meth:`finish` it in the background: it may take long, as edges go with it."""
+        """Run :meth:`finish` in a separate task, because a chunked deletion may take long."""
         self._under_way.add(committed[1])
         return self._spawn(self.finish([committed]))
 
     def resolve_later(self, decided: Sequence[Decided]) -> asyncio.Task[None]:
-        """:meth:`resolve` them in the background."""
+        """Run :meth:`resolve` in the background."""
         return self._spawn(self.resolve(decided))
 
     async def _finish_gathered(self) -> None:
@@ -113,8 +113,10 @@ class IntentResolver:
         await self.finish(committed)
 
     async def finish(self, committed: list[Committed]) -> None:
-        """Make records COMMITTED, resolve all intents, delete the records. Each step only after the
-        one before is applied; what fails on the way is left to the sweep of the next leader."""
+        """Mark the records COMMITTED, resolve all intents and delete the records, in that order.
+
+        Failures are left to the sweep.
+        """
         transactions = [transaction for _, transaction, _ in committed]
         self._under_way.update(transactions)
         try:
@@ -138,7 +140,9 @@ class IntentResolver:
         await self._change_records(resolved, _delete_record)
 
     async def _free_keys(self, settled: Sequence[Committed]) -> None:
-        """What fails here is done with the last step."""
+        """Commit the participants' writes of chunked deletions. Final resolution covers
+        failures.
+        """
         records = [(transaction, decode_transaction(value)) for _, transaction, value in settled]
         decided = [
             (group, transaction, record.begin, record.commit)
@@ -150,7 +154,7 @@ class IntentResolver:
             await self.resolve(decided, holding=True)
 
     async def _delete_edges(self, committed: Committed) -> bool:
-        """True when no edge is left that goes with the transaction."""
+        """Delete the edges of a chunked deletion. Return True if none remain."""
         home, transaction, value = committed
         record = decode_transaction(value)
         if not record.detach:
@@ -162,7 +166,7 @@ class IntentResolver:
         records: list[Committed],
         change: Change,
     ) -> list[Committed]:
-        """Propose ``change`` for each record; returns those for which it is applied."""
+        """Propose ``change`` for each record, and return those for which it was applied."""
         by_home: dict[GroupId, list[Committed]] = {}
         for record in records:
             by_home.setdefault(record[0], []).append(record)
@@ -186,8 +190,8 @@ class IntentResolver:
             if draft:
                 await replica.propose(draft, self._deadline())
             else:
-                # What is done already may be in flight only: it must be durable before the next
-                # step, or a new leader could find the record staged and a participant resolved.
+                # The change may exist only in flight. It must be durable before the next step, or a
+                # new leader could find the record STAGING and a participant resolved.
                 await confirm(replica)
         except KotobaError as error:
             log.debug("left to the sweep: %s", error.detail)
@@ -213,8 +217,10 @@ class IntentResolver:
             draft.resolve_writes(intent, commit)
 
     async def resolve(self, decided: Sequence[Decided], *, holding: bool = False) -> set[GroupId]:
-        """Tell the participants; returns those of which some may not have applied all of it.
-        ``holding``: see :meth:`Participant.resolve`."""
+        """Send decisions to the participants, and return the groups that may remain unresolved.
+
+        For ``holding``, see :meth:`Participant.resolve`.
+        """
         deadline = self._deadline()
         groups = {item[0] for item in decided}
         leaders = await find_leaders(self._router, groups, deadline)
@@ -252,10 +258,10 @@ class IntentResolver:
 
 
 def _record(evaluation: Evaluation, transaction: bytes) -> TransactionRecord | None:
-    """The record of a committed transaction; None when somebody else has finished it.
+    """Return the record of a committed transaction, or None if it is already finished.
 
-    ABORTED is none of it: a participant asked what became of its intent, and by the time when the
-    question was heard the intent was resolved and the record deleted.
+    An ABORTED record also means finished: a participant's recovery request arrived after its intent
+    was resolved and the real record deleted.
     """
     value = evaluation.plain(keys.record(evaluation.group, transaction))
     record = None if value is None else decode_transaction(value)
@@ -263,7 +269,7 @@ def _record(evaluation: Evaluation, transaction: bytes) -> TransactionRecord | N
 
 
 def _delete_record(evaluation: Evaluation, draft: Draft, transaction: bytes, value: bytes) -> None:
-    """With the home's own intent, where that had to wait for the others."""
+    """Delete the record, and resolve the home's intent if it was kept for a chunked deletion."""
     if _record(evaluation, transaction) is None:
         return
     draft.delete(keys.record(evaluation.group, transaction))
@@ -273,7 +279,7 @@ def _delete_record(evaluation: Evaluation, draft: Draft, transaction: bytes, val
 
 
 async def _quietly(work: Awaitable[object]) -> None:
-    """Background work: what fails because a leader moved is left to the sweep."""
+    """Run background work, leaving failures such as a leader change to the sweep."""
     try:
         await work
     except KotobaError as error:

@@ -1,6 +1,6 @@
-"""The sweep: finishes what dead coordinators left, and forgets what nobody can ask for any more.
+"""Transaction sweep: periodic recovery of orphaned transactions and expiry of old records.
 
-Each node sweeps the groups that it leads. Everything it removes goes through the group's log, so
+Each server sweeps the groups that it leads. Every deletion goes through the group's log, so
 replicas stay identical.
 """
 
@@ -32,20 +32,21 @@ __all__ = ["Sweep"]
 log = logging.getLogger("kotoba.sweep")
 
 FORGET_EVERY: Final = 60
-"""Sweeps between two looks for what has expired; a look reads whole tables."""
+"""Sweeps between expiry scans, which read whole tables."""
 
 FORGET_MAX: Final = 1_000
-"""Entries of a kind forgotten by one command, so that no entry of the log becomes a giant."""
+"""Maximum entries deleted by one command, which bounds the size of its log entry."""
 
 FORGET_PAUSE_S: Final = 0.02
-"""Between two such commands, of some milliseconds each: what expires faster than that was written
-faster than that."""
+"""Pause between such commands, which take a few milliseconds each. Entries can only expire faster
+than this rate if they were also written faster.
+"""
 
 _Pair = tuple[bytes, bytes]
 
 
 class Sweep:
-    """See the module."""
+    """Background task that triggers transaction recovery and deletes expired records."""
 
     def __init__(
         self, router: Router, recovery: Recovery, clock: HybridClock, config: ClusterConfig
@@ -66,7 +67,7 @@ class Sweep:
         return [one for one in self._router.host.replicas.values() if one.evaluation is not None]
 
     async def _recover_forever(self) -> None:
-        """Each group for itself, so that none waits for what another one lacks."""
+        """Recover each group in its own task, so that a stalled group does not delay the others."""
         under_way: dict[GroupId, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as tasks:
             looks = Ticker(self._config.sweep_interval_ms / 1000)
@@ -80,7 +81,7 @@ class Sweep:
                         under_way[replica.group] = tasks.create_task(self._recover(replica))
 
     async def _forget_forever(self) -> None:
-        """One group after the other: together they take the share of one."""
+        """Expire one group at a time, so that all together use the CPU share of one scan."""
         looks = Ticker(FORGET_EVERY * self._config.sweep_interval_ms / 1000)
         while True:
             await looks.next()
@@ -93,7 +94,7 @@ class Sweep:
         except KotobaError as error:
             log.debug("group %d, next time: %s", replica.group, error.detail)
         except Exception:
-            # The sweep is what ends the life of orphans: it must outlive any bug in its way.
+            # Only the sweep cleans up orphaned transactions, so it must survive any bug.
             report_failure(log, "the sweep of group %d failed", replica.group)
 
     async def _recover(self, replica: Replica) -> None:
@@ -115,10 +116,12 @@ class Sweep:
         return self._clock.latest - (ms << 16)
 
     async def _forget(self, replica: Replica) -> None:
-        """Refusals and ABORTED records behind the horizon, which itself moves first; and dedupe
-        entries older than they are promised to be kept."""
+        """Delete expired refusals, ABORTED records and idempotency records.
+
+        The begin floor is raised to the transaction horizon before the first two are deleted.
+        """
         if replica.mode.name == "restoring":
-            return  # the answers of a batch may yet come, and nothing would lead to them
+            return  # a batch's responses may still arrive, and would be orphaned
         horizon = self._ago(self._config.transaction_horizon_ms)
         oldest = self._ago(self._config.dedupe_retention_ms)
 
@@ -142,7 +145,7 @@ class Sweep:
         is_gone: Callable[[bytes], bool],
         horizon: Timestamp = 0,
     ) -> None:
-        """Remove those of ``pairs`` whose value says so."""
+        """Delete the ``pairs`` whose value satisfies ``is_gone``."""
         page: list[_Pair] = []
         async with aclosing(pairs):
             async for key, value in pairs:
@@ -156,7 +159,9 @@ class Sweep:
         await self._remove(replica, page, horizon)
 
     async def _remove(self, replica: Replica, pairs: list[_Pair], horizon: Timestamp) -> None:
-        """Those that are still as they were read, some time ago and beside what is in flight."""
+        """Delete the pairs that are unchanged since the scan, which did not see in-flight
+        writes.
+        """
         if not pairs:
             return
         draft, evaluation = replica.draft(), replica.evaluation
@@ -175,8 +180,10 @@ class Sweep:
 async def _expired(
     replica: Replica, oldest: Timestamp, held: Counter[bytes]
 ) -> AsyncGenerator[_Pair, None]:
-    """What of requests was written before ``oldest``; ``held`` counts the other entries by owner.
-    The answers of a batch come before the entry that leads to them, and only all together."""
+    """Yield the idempotency records written before ``oldest``, and count the rest in ``held``.
+
+    A batch's responses are yielded before the record that leads to them, and only if all expired.
+    """
     async with aclosing(walk(replica, keys.DEDUPE)) as entries:
         async for key, value in entries:
             entry, name = decode_remembered(value), key[len(keys.dedupe(replica.group, b"")) :]
@@ -191,5 +198,5 @@ async def _expired(
 
 
 async def _answers(replica: Replica, batch: bytes) -> list[_Pair]:
-    """Ten thousand at most, of 150 bytes each."""
+    """Return the stored responses of a batch: at most 10,000, of 150 bytes each."""
     return [pair async for pair in walk(replica, keys.ANSWER + batch)]

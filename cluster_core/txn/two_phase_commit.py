@@ -1,19 +1,21 @@
-"""One-shot transactions over several partitions: the coordinator's side.
+"""Two-phase commit coordinator, with parallel commits.
 
-The coordinator is the leader of the operation's home partition. One consensus round stands between
-the request and its answer:
+The coordinator is the leader of the transaction's home partition. The client waits for one round of
+consensus:
 
-1. *Prepare*: every other participant evaluates its parts, proposes their intents and answers at
-   once with the prepare timestamp, before its log has them for good.
-2. *Stage*: the home evaluates its own parts at a later timestamp, which is the commit timestamp,
-   and proposes their intents together with the record in state STAGING.
-3. When the home's entry and all prepares are applied, the transaction is committed, and answered.
-4. In the background the record becomes COMMITTED, the intents versions, and the record goes.
-   Where a vertex with very many edges is deleted, those go before the intents (``detach.py``), and
-   the answer waits for it, for half of its time at most: it is committed either way.
+1. *Prepare*: every other participant evaluates its parts, proposes its intent and responds with the
+   prepare timestamp immediately, before the intent is replicated.
+2. *Stage*: the home evaluates its own parts at a later timestamp, the commit timestamp, and
+   proposes its intent together with the transaction record in state STAGING.
+3. Once the home's entry and all prepares are applied, the transaction is committed and the client
+   gets its response.
+4. *Finish*: in the background the record becomes COMMITTED, the intents become versions, and the
+   record is deleted (``resolution.py``). A chunked deletion removes its edges before its intents
+   (``detach.py``). The response waits for that for at most half of the remaining time; the
+   transaction is committed either way.
 
-Whatever is uncertain on the way is decided as it is when the coordinator is dead (``recovery.py``);
-the work in the background is in ``resolution.py``.
+An uncertain outcome is decided by the same procedure as after a coordinator failure
+(``recovery.py``).
 """
 
 from __future__ import annotations
@@ -68,14 +70,15 @@ from cluster_core.txn.resolution import IntentResolver
 __all__ = ["TwoPhaseCommit"]
 
 BUNDLE_PATIENCE: Final = 0.3
-"""The share of its time that a bundle waits for its participants, to prepare and then to let go:
-half of it is left for its edges to go alone, where one partition does not answer."""
+"""The fraction of its remaining time that a bundle waits for participants to prepare, and again to
+release. If a partition is unresponsive, about half is left to execute the edges individually.
+"""
 
 _decode_answers = message_decoder(list[Prepared])
 
 
 class TwoPhaseCommit:
-    """See the module."""
+    """Coordinates distributed transactions whose home partition this server leads."""
 
     def __init__(
         self,
@@ -97,33 +100,38 @@ class TwoPhaseCommit:
         self._config = config
         self._random = random
 
-    # Beginning.
+    # Begin and run.
 
     def begin(
         self, request: Request, parts: Iterable[tuple[int, int, Part]], begin: Timestamp
     ) -> Transaction:
-        """A transaction of ``parts``, each with the index of its operation and its partition;
-        ``begin`` is kept over retries, so that it grows old and wins in the end."""
+        """Create an attempt from (operation index, partition, part) triples.
+
+        Retries keep ``begin``, so that the transaction ages and eventually wins under wait-die.
+        """
         transaction = Transaction(request, self._random.randbytes(16), begin)
         for index, partition, part in parts:
             transaction.add(index, partition, part)
         return transaction
 
     def resume(self, home: int, entry: IdempotencyRecord) -> Transaction:
-        """An earlier attempt of the same request, not known to be decided."""
+        """Create a handle for an earlier attempt of the same request that may be undecided."""
         resumed = Transaction(Request(home, []), entry.transaction, 0)
         resumed.resumed = True
         resumed.result = entry.result()
         return resumed
 
     def undecided(self, evaluation: Evaluation, transaction: bytes) -> bool:
-        """Whether the attempt that is remembered may still be aborted. An abort deletes the
-        entry, and a record goes only after its transaction is resolved everywhere."""
+        """Return True if the attempt named in an idempotency record may still abort.
+
+        An abort deletes the idempotency record, and a transaction record is deleted only after all
+        its intents are resolved. A missing transaction record therefore means committed.
+        """
         value = evaluation.plain(keys.record(evaluation.group, transaction))
         return value is not None and decode_transaction(value).state is RecordState.STAGING
 
     async def run(self, transactions: Sequence[Transaction], deadline: float) -> None:
-        """One attempt at each."""
+        """Run one attempt of each transaction."""
         fresh = [transaction for transaction in transactions if not transaction.resumed]
         resumed = [self._resume(one, deadline) for one in transactions if one.resumed]
         await asyncio.gather(*(self._look_at_size(one) for one in fresh if one.request.detach))
@@ -135,9 +143,12 @@ class TwoPhaseCommit:
             await asyncio.wait(finishing, timeout=remaining / 2)
 
     async def run_bundle(self, bundle: Transaction, deadline: float) -> None:
-        """One attempt at a bundle (``edge_batches.py``). It is staged only when all prepares are
-        applied, a round later than others: until then it can be given up without asking anybody,
-        so a participant that lost its majority leaves no edges of other partitions undecided."""
+        """Run one attempt of a bundle (``edge_batches.py``).
+
+        A bundle is staged only after all prepares are applied, which costs an extra round. Until
+        then it can be aborted unilaterally, so a participant that has lost its quorum cannot leave
+        the edges of other partitions undecided.
+        """
         with self._recovery.coordinating([bundle.id]):
             await self._prepare([bundle], within(_patience_s(deadline)))
             await self._until_prepared(bundle)
@@ -148,12 +159,12 @@ class TwoPhaseCommit:
             if bundle.open:
                 self._finish_later(bundle)
             elif not bundle.commit and (released := self._abandon(bundle)) is not None:
-                # What is tried next would meet its locks.
+                # Wait for the release, or the next attempt would run into these locks.
                 await asyncio.wait([released], timeout=_patience_s(deadline))
 
     async def _until_prepared(self, bundle: Transaction) -> None:
         if bundle.open:
-            await asyncio.wait(bundle.applied)  # each ends by its own deadline
+            await asyncio.wait(bundle.applied)  # each has its own deadline
             bundle.again = not _prepared(bundle)
 
     async def _look_at_size(self, transaction: Transaction) -> None:
@@ -222,7 +233,7 @@ class TwoPhaseCommit:
             else:
                 answers, done = await self._prepare_remotely(node, items, deadline)
         except KotobaError as failure:
-            # Nothing is staged yet, so even an unknown outcome may be abandoned and tried again.
+            # Nothing is staged yet, so even after an unknown outcome it is safe to abort and retry.
             for transaction, item in pairs:
                 self._router.forget(item.group)
                 transaction.fail(NoLeader(failure.detail))
@@ -264,7 +275,7 @@ class TwoPhaseCommit:
     def _stage_home(
         self, home: GroupId, transactions: list[Transaction], deadline: float
     ) -> Awaitable[None]:
-        """Evaluate, stage and propose, in this turn; the awaitable says what became of it."""
+        """Evaluate, stage and propose without yielding. The awaitable records the outcomes."""
         try:
             replica, evaluation = self._router.leading(home)
             draft = replica.draft()
@@ -301,7 +312,7 @@ class TwoPhaseCommit:
         if request.dedupe and recall(evaluation, request.dedupe, request.fingerprint) is not None:
             raise Conflict("this request was answered meanwhile")
         if request.batch:
-            recall(evaluation, request.batch, request.fingerprint)  # raises for another batch
+            recall(evaluation, request.batch, request.fingerprint)  # raises if the key was reused
         commit = self._clock.now()
         intent, answers = self._own_intent(transaction, evaluation, commit)
         transaction.answers.update(answers)
@@ -335,7 +346,7 @@ class TwoPhaseCommit:
         )
 
     async def _look_for_earlier(self, transaction: Transaction) -> None:
-        """A participant refused one of several operations; the home may refuse an earlier one."""
+        """After a participant rejected an operation, check if the home rejects an earlier one."""
         try:
             replica, evaluation = self._router.leading(transaction.home)
             confirmed = confirm(replica)
@@ -377,10 +388,10 @@ class TwoPhaseCommit:
                     transaction.error, transaction.again = None, True
         applied = [future for one in staged if one.open for future in one.applied]
         if applied:
-            await asyncio.wait(applied)  # each ends by its own deadline
+            await asyncio.wait(applied)  # each has its own deadline
 
     async def _conclude(self, transaction: Transaction, deadline: float) -> None:
-        """Staged, but a participant's prepare is uncertain: decide as recovery would."""
+        """Decide a staged transaction with an uncertain prepare, as recovery would."""
         try:
             commit = await self._recovery.decide_now(
                 transaction.home,
@@ -398,8 +409,9 @@ class TwoPhaseCommit:
             )
 
     def _abandon(self, transaction: Transaction) -> asyncio.Task[None] | None:
-        """Never staged, and it will not be: take its intents away, where there may be any. One
-        that is overlooked would only wait for the sweep."""
+        """Abort the intents of a transaction that cannot commit. The sweep finds any that are
+        missed.
+        """
         items = [
             (group, transaction.id, transaction.begin, 0) for group in sorted(transaction.holding)
         ]

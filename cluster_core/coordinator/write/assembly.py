@@ -1,11 +1,11 @@
-"""Assembling a transaction at the node that was asked: from the request to what its home executes.
+"""Transaction assembly: turns a request into the item that its home partition executes.
 
-Everything that does not depend on the graph happens here: checks, the CIDs of creations (so every
-ref is known before anything is executed), the place of each operation.
+Everything that does not depend on the graph's state happens here: validation, the CIDs of creations
+(so every ref is resolved before execution), and the partition of each operation.
 
-The new vertices of a transaction are put into one partition, where their number allows it: then a
-transaction that creates a small graph is one entry of one log. Under an Idempotency-Key that is the
-partition that the key chooses, so that every retry makes the same CIDs; else one led here.
+All new vertices of a transaction go to one partition, so a transaction that creates a small graph
+is a single log entry. Under an Idempotency-Key the key selects that partition, so that every retry
+produces the same CIDs. Otherwise a partition led by this server is preferred.
 """
 
 from __future__ import annotations
@@ -67,13 +67,13 @@ __all__ = [
 ]
 
 CREATIONS_PER_TURN: Final = 50
-"""After so many (3 ms of trying nonces with 64 partitions) the event loop gets a turn."""
+"""Creations between yields: 3 ms of nonce search with 64 partitions."""
 
 CHECKS_PER_TURN: Final = 500
-"""At up to 10 µs each."""
+"""Operations validated between yields, at up to 10 µs each."""
 
 Found = Mapping[int, tuple[tuple[UniqueKey, Digest], ...]]
-"""For the index of an operation, unique keys and the vertices to which they led."""
+"""The (unique key, vertex) pairs that were looked up, by operation index."""
 
 NOTHING_FOUND: Final[Found] = MappingProxyType({})
 
@@ -83,7 +83,7 @@ Locate = Callable[[list[Digest], float], Awaitable[dict[Digest, Digest]]]
 async def fingerprint_in_pauses(
     operations: Sequence[BatchOperation | FindingOperation],
 ) -> bytes:
-    """What tells their content; others get their turns in between."""
+    """Fingerprint a list of operations, yielding to the event loop regularly."""
     each: list[bytes] = []
     time_slice = TimeSlice(CHECKS_PER_TURN)
     for one in operations:
@@ -96,7 +96,7 @@ async def fingerprint_in_pauses(
 
 
 class Assembler:
-    """See the module. ``locate(edges, deadline)`` finds the source of each edge."""
+    """Builds transaction items. ``locate(edges, deadline)`` finds the source of each edge."""
 
     def __init__(
         self,
@@ -122,11 +122,12 @@ class Assembler:
         found: Found = NOTHING_FOUND,
         fingerprint: bytes = b"",
     ) -> tuple[TransactionItem, list[int]]:
-        """The transaction, and for each operation of the request the index of the one that does its
-        work (see ``fold_updates``). ``taken``: how many names other entities were found to have, by
-        the index of the creation; ``found``: which unique keys led to vertices of an operation;
-        ``fingerprint`` tells the content of the request, where it has a key.
-        Raises what is wrong with the request, with ``index``."""
+        """Return the item and, for each operation, the index of the one that carries it out.
+
+        See ``fold_updates`` for those indexes. ``taken`` counts the id collisions of each creation
+        so far. ``found`` holds each operation's key lookups. ``fingerprint`` is needed if there is
+        a ``key``. Validation errors carry the operation's ``index``.
+        """
         await self._check(operations)
         folded = fold_updates(operations)
         workers = [worker for _, worker in folded]
@@ -142,8 +143,7 @@ class Assembler:
         return msgspec.structs.replace(asked, operations=placed, workers=workers), workers
 
     def named(self, key: str, principal: str, fingerprint: bytes) -> TransactionItem:
-        """A request under an Idempotency-Key, which alone says where its home is; without
-        operations as yet."""
+        """Return an item without operations for an Idempotency-Key, which determines its home."""
         home = keyed_partition(principal, key, 0, self._partition_count)
         return TransactionItem(home, [], request_name(principal, key), fingerprint)
 
@@ -154,8 +154,10 @@ class Assembler:
         workers: Sequence[int],
         result: TransactionResult,
     ) -> TransactionResult:
-        """``result`` with one result for each operation of the request. Of one that an earlier
-        version remembered there may be those alone that did the work."""
+        """Expand ``result`` to one result for each operation of the request.
+
+        A response stored by an earlier release may lack the results of folded updates.
+        """
         if item.workers and len(result.results) == len(workers):
             return created_once(result)
         by_worker = {
@@ -169,7 +171,7 @@ class Assembler:
         ]
         return TransactionResult(results, result.timestamp)
 
-    # Checks.
+    # Validation.
 
     async def _check(self, operations: Sequence[BatchOperation]) -> None:
         if not operations:
@@ -191,7 +193,7 @@ class Assembler:
                 check_operation(one.operation, self._limits, f"operations.{index}", one.refs)
             await time_slice.spend(work_of(one.operation))
 
-    # CIDs and places.
+    # CIDs and placement.
 
     async def _resolve(
         self,
@@ -201,8 +203,7 @@ class Assembler:
         principal: str,
         taken: Mapping[int, int],
     ) -> list[tuple[int, Operation, Creation | None]]:
-        """The operations that are executed, with all refs replaced, and the creations among them
-        with their CIDs."""
+        """Return the operations to execute with their refs resolved, and the CIDs of creations."""
         common = self._common_partition(key, principal)
         known: dict[str, Digest | None] = {}
         digests: list[Digest] = []
@@ -226,7 +227,7 @@ class Assembler:
         return resolved
 
     def _common_partition(self, key: str | None, principal: str) -> int:
-        """Where this transaction's new vertices live."""
+        """Choose the partition for this transaction's new vertices."""
         count = self._partition_count
         if key is not None:
             return keyed_partition(principal, key, 0, count)
@@ -241,7 +242,7 @@ class Assembler:
         key: str | None,
         principal: str,
     ) -> Creation:
-        """Raises TooLarge."""
+        """Choose a creation's nonce and build its block. Raises TooLarge."""
         count = self._partition_count
         check_operation(operation, self._limits, f"operations.{index}")
         if key is not None:
@@ -256,7 +257,7 @@ class Assembler:
     async def _find_sources(
         self, resolved: Sequence[tuple[int, Operation, Creation | None]], deadline: float
     ) -> dict[Digest, Digest]:
-        """Where the edges live that are named without a hint."""
+        """Find the source of each edge that is named without a source hint."""
         sources: dict[Digest, Digest] = {}
         lost: list[Digest] = []
         for _, operation, made in resolved:
@@ -283,8 +284,8 @@ class Assembler:
                 one = PlacedOperation(index, self._partition_of(operation.digest), operation)
             else:
                 assert isinstance(operation, UpdateEdge | DeleteEdge)
-                # An edge that is nowhere is looked for, and not found, where an edge with its
-                # digest as source would be: so that it fails in its turn.
+                # An unknown edge is routed by its own digest, so that it fails with NotFound in
+                # operation order.
                 source = operation.source or sources.get(operation.digest, operation.digest)
                 one = PlacedOperation(index, self._partition_of(source), operation)
             placed.append(one)
@@ -295,7 +296,7 @@ class Assembler:
 
 
 def created_once(result: TransactionResult) -> TransactionResult:
-    """``result``, where several operations have that of one creation: only the first made it."""
+    """Clear ``created`` on all but the first result for each entity."""
     made: set[Digest] = set()
     results = []
     for one in result.results:
@@ -306,7 +307,7 @@ def created_once(result: TransactionResult) -> TransactionResult:
 
 
 class _Indexed:
-    """Says of an error inside which operation it is about."""
+    """Context manager that adds the operation's ``index`` to any KotobaError raised inside it."""
 
     def __init__(self, index: int) -> None:
         self._index = index

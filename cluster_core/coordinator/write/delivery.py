@@ -1,8 +1,8 @@
-"""The second half of a write's way here: to the leaders of its partitions, and their answers back.
+"""Write routing: sends operations and transactions to partition leaders, with retries.
 
-What was certainly not executed is tried again until the deadline. After a lost connection nobody
-knows, so then only what cannot take effect twice is: what has an Idempotency-Key, and a creation,
-whose nonce makes the same entity.
+A write that was certainly not executed is retried until the deadline. After a lost connection the
+outcome is unknown, so only idempotent writes are retried: those with an Idempotency-Key, and
+creations, whose nonce yields the same entity.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class _TransactRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Executed(msgspec.Struct, array_like=True, frozen=True):
-    """Of one item: its result, or the fields of its error."""
+    """The response for one item: its result, or the fields of its error."""
 
     result: OperationResult | None
     error: dict[str, Any] | None = None
@@ -67,7 +67,7 @@ Outcome = OperationResult | KotobaError
 
 
 class Delivery:
-    """See the module."""
+    """Forwards writes to their home partition's leader, and serves those forwarded here."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class Delivery:
         router.rpc.handle("transact", self._serve_transact)
 
     async def one(self, item: Item, eventual: bool, deadline: float) -> OperationResult:
-        """The first try of a single item goes the short way where this node leads."""
+        """Execute one item. The first attempt takes a fast path if this server is the leader."""
         unsure = False
         replica = self._router.host.replicas.get(group_of(item.partition))
         if replica is not None and replica.evaluation is not None:
@@ -103,9 +103,11 @@ class Delivery:
         return outcome
 
     async def transaction(self, item: TransactionItem, deadline: float) -> TransactionResult:
-        """At the leader of its home, again where that cannot execute it twice. AlreadyExists has
-        ``unsure`` where an earlier try may still be executed once nothing is in its way; and so
-        has whatever a statement is refused with."""
+        """Execute a transaction at its home's leader, retrying if it cannot run twice.
+
+        If an earlier attempt may still execute once its obstacle is gone, AlreadyExists carries
+        ``unsure``. So does any RequestError of a statement.
+        """
         group, unsure = group_of(item.partition), False
         while True:
             try:
@@ -148,12 +150,13 @@ class Delivery:
         *,
         unsure: Collection[int] = (),
     ) -> list[Outcome]:
-        """All of ``items``, each for itself; outcomes in order.
+        """Execute ``items`` independently and return their outcomes in order.
 
-        ``unsure``: positions of which an earlier try may have been executed. A later "certainly
-        not executed" speaks of its own try only, so for them it means *unknown*; and so does that
-        another entity is in the way, for it may go before the earlier try arrives, or that a key
-        leads elsewhere by now: who looked again would write a second time."""
+        ``unsure`` lists positions for which an earlier attempt may have executed. For these, three
+        kinds of failure become OutcomeUnknown: a retryable error, which describes only the latest
+        attempt; AlreadyExists, since the obstacle may be gone when the earlier attempt arrives; and
+        KeyMoved, since another lookup could lead to a second write.
+        """
         bundled = await self._bundles.execute(items, deadline)
         uncertain = bundled.unsure.union(unsure)
         outcomes_by_position: dict[int, Outcome] = dict(bundled.results)
@@ -198,7 +201,7 @@ class Delivery:
         eventual: bool,
         deadline: float,
     ) -> None:
-        """Send all to their leaders. What has none yet waits by itself, holding up nothing else."""
+        """Send the items to their leaders. A leaderless partition delays only its own items."""
         by_node: dict[NodeId, list[int]] = {}
         leaderless: dict[GroupId, list[int]] = {}
         partitions = {items[position].partition for position in todo}
@@ -287,8 +290,10 @@ class Delivery:
 
 
 def as_told(error: KotobaError) -> KotobaError:
-    """As clients hear it when their time is over: names are a matter between nodes. So are keys,
-    but who was led by one looks again (``merges.py``)."""
+    """Convert the internal NameTaken to the error that a client sees at the deadline.
+
+    KeyMoved is internal too, but passes through so that ``merges.py`` can repeat its lookup.
+    """
     if isinstance(error, NameTaken):
         return Conflict("no free name was found for the new entity in time; try again")
     return error
@@ -301,7 +306,7 @@ def unknown() -> OutcomeUnknown:
 
 
 def _is_retriable(item: Item, outcome: Outcome) -> bool:
-    """Certainly not executed; or unknown, where a second execution gives the first answer."""
+    """Return True if the item certainly did not execute, or may have and is idempotent."""
     if isinstance(outcome, (NameTaken, NoLeader, Unavailable)):
-        return "mode" not in outcome.extra  # a restore is not over in a moment
+        return "mode" not in outcome.extra  # a restore lasts too long to wait for
     return isinstance(outcome, OutcomeUnknown) and bool(item.dedupe or item.nonce)

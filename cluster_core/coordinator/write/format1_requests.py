@@ -42,9 +42,10 @@ _LOOKUPS_AT_ONCE: Final = 64
 
 
 class Format1Requests:
-    """Finds the first answer to a request that was made before the migration.
+    """Finds the original response to a request that was made before the migration.
 
-    A lookup raises IdempotencyKeyReused if the key was used for a different request."""
+    A lookup raises IdempotencyKeyReused if the key was used for a different request.
+    """
 
     def __init__(
         self,

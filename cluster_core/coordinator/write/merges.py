@@ -1,9 +1,9 @@
-"""Executes operations that find before they write: each becomes a creation or an update.
+"""Merge (upsert) execution: resolves keyed operations into plain ones, with optimistic retry.
 
-What was found may be gone when it is written. So an update holds the key that led to it, a creation
-fails where the key was taken meanwhile, and either way all is looked up once more, until one of the
-two succeeds. Only what is certain is tried again: whoever repeated a merge of unknown outcome could
-undo what somebody else wrote since.
+A lookup may be stale by the time of the write. An update therefore locks the key that led to its
+vertex, and a creation fails if the key was taken meanwhile. In both cases the lookup is repeated
+until a write succeeds. Only definite failures are retried, because repeating a merge with an
+unknown outcome could overwrite another client's later write.
 """
 
 from __future__ import annotations
@@ -64,44 +64,48 @@ from cluster_core.txn.key_owners import KeyOwners
 __all__ = ["LATE", "PAUSE_S", "Findings", "Merges"]
 
 PAUSE_S = 0.005
-"""Before what was found is looked up again."""
+"""Pause before a lookup is repeated."""
 
 AT_ONCE: Final = 1_000
-"""Operations that go on together. Most are transactions, which end together, too: if ten thousand
-did not come to their end in time, nobody would know of any of them what became of it."""
+"""Operations executed together. Most are transactions that finish together, so if 10,000 ran at
+once and timed out, all their outcomes would be unknown.
+"""
 
 LOOK_S: Final = 0.2
-"""How long operations wait for the owners of each other's keys."""
+"""Maximum time that a round's operations wait for each other's key lookups."""
 
 OWN_REFUSALS: Final = 10
-"""So often the same vertex may have had the key of a merge each time when it was made, and not when
-it was looked for. After that it is in the way of what else the transaction does to the new one."""
+"""Times in a row that a merge's creation may lose its key to the same vertex which the lookup did
+not find. Beyond that, the conflict must come from another operation of the transaction on the new
+vertex.
+"""
 
 KEYS_PER_TURN: Final = 200
-"""At some 10 us each."""
+"""Operations whose keys are computed between yields, at about 10 µs each."""
 
 
 @dataclass(slots=True)
 class _Try:
-    """One operation while it is executed."""
+    """The execution state of one keyed operation."""
 
     asked: FindingOperation
     keys: list[UniqueKey] = field(default_factory=list)
-    """Those that it names, in the order of ``node_keys``."""
+    """Its unique keys, in the order of ``node_keys``."""
     edge: Digest = b""
-    """Of a merge, the one that was there already."""
+    """The existing edge that an edge merge has found."""
     refused: str = ""
-    """By whom a merge was refused last: maybe by the very vertex that it looks for, which somebody
-    else made meanwhile."""
+    """The CID of the vertex that last conflicted with the merge. It may be the merge's own target,
+    created concurrently.
+    """
     refusals: int = 0
-    """How often, one after another."""
+    """The number of consecutive conflicts with that vertex."""
     hindrance: KotobaError = field(default_factory=lambda: Conflict(LATE))
-    """What to say when there is no more time."""
+    """The error to report at the deadline."""
     outcome: Outcome | None = None
 
 
 class Merges:
-    """See the module."""
+    """Executes keyed operations outside a transaction, repeating stale lookups."""
 
     def __init__(
         self,
@@ -122,7 +126,7 @@ class Merges:
     async def each(
         self, asked: Sequence[FindingOperation], eventual: bool, deadline: float
     ) -> list[Outcome]:
-        """All of ``asked``, each for itself; outcomes in order."""
+        """Execute the operations independently and return their outcomes in order."""
         tries = [_Try(one) for one in asked]
         for at in range(0, len(tries), AT_ONCE):
             portion = tries[at : at + AT_ONCE]
@@ -176,11 +180,13 @@ class Merges:
                 one.outcome = one.asked.answer(outcome)
             elif not _is_overtaken(one, item.operation, outcome):
                 one.outcome = outcome
-        await self._find_keys(hindered, deadline)  # maybe an index was dropped, and declared anew
+        await self._find_keys(hindered, deadline)  # an index may have been recreated
 
     def _item(self, one: _Try, owners: Mapping[UniqueKey, Digest | KotobaError]) -> Item:
-        """Raises NotFound where a key that is not merged leads to nothing, and what kept an owner
-        from being found."""
+        """Build the plain operation from the keys' owners.
+
+        Raises a lookup's error, or NotFound if a key that is not being merged has no owner.
+        """
         asked, found = one.asked, list[tuple[UniqueKey, Digest]]()
         for key in one.keys:
             owner = owners[key]
@@ -203,7 +209,7 @@ class Merges:
         return self._placed(_as_executed(with_found(merge, fields), one.edge), found)
 
     def _creation(self, merge: MergeNode, key: UniqueKey) -> Item:
-        """Beside its key: both are one entry of one log."""
+        """Create the vertex in its key's partition, so that both writes are one log entry."""
         creation, there = node_creation(merge), partition_of_key(key, self._partition_count)
         nonce = self._random.randbytes(NONCE_BYTES)
         made = place_among(creation, (there,), nonce, self._partition_count)
@@ -221,11 +227,11 @@ class Merges:
 
 
 _Merged = tuple[Between, bytes]
-"""Where an edge belongs, and the values of its key."""
+"""The label and ends of a merged edge, and its encoded key."""
 
 
 class Findings:
-    """The operations of a transaction, some of which find before they write."""
+    """Resolves the keyed operations of one transaction, keeping state across its retries."""
 
     def __init__(
         self, merges: Merges, operations: Sequence[BatchOperation | FindingOperation]
@@ -233,19 +239,19 @@ class Findings:
         self._merges = merges
         self._operations = operations
         self._tries: dict[int, _Try] = {}
-        """Of those that merge nodes, by index."""
+        """The state of each node merge, by operation index."""
         self._merged: dict[int, _Merged] = {}
-        """Of those that merge edges, by index."""
+        """The identity of each edge merge, by operation index."""
         self._edges: dict[tuple[int, _Merged], Digest] = {}
-        """The edge that each of them found: an operation in between may delete it."""
+        """The existing edge found by each merge. Kept per merge, as a deletion may come between."""
         self._executed: list[BatchOperation] = []
         self.may_differ = any(isinstance(one, FindingOperation) for one in operations)
-        """Whether the same request may be other operations at its next try."""
+        """True if a retry of the request may resolve to different operations."""
         self.were_sent = False
-        """To their home: what it says is about the graph."""
+        """True once the operations were sent to their home, whose errors depend on the graph."""
 
     async def resolve(self, deadline: float) -> tuple[Sequence[BatchOperation], Found]:
-        """What to execute, and which keys led to it. Raises what is wrong, with ``index``."""
+        """Return the plain operations and their key lookups. Errors carry an ``index``."""
         finder = self._merges.finder()
         indexes = range(len(self._operations))
         keys = [await self._keys_of(index, finder, deadline) for index in indexes]
@@ -310,7 +316,7 @@ class Findings:
             holder = pending_writes.holder(key)
             if isinstance(holder, str):
                 refs[name] = holder
-            elif owners[key]:  # whoever had it before: so two vertices may swap their keys
+            elif owners[key]:  # use the initial owner, so that two vertices can swap keys
                 fields[name] = owners[key]
                 found += ((key, owners[key]),)
             else:
@@ -328,7 +334,7 @@ class Findings:
         pending_writes: PendingWrites,
         index: int,
     ) -> BatchOperation:
-        """One that the transaction has made, one that is there, or else a new one."""
+        """Update an edge created by this transaction or an existing edge, or else create one."""
         creation = BatchOperation(edge_creation(merge), ref, refs)
         between = pending_writes.between(creation)
         self._merged[index] = merged = (between, encode_content(merge.key))
@@ -341,7 +347,7 @@ class Findings:
         return creation
 
     def answer(self, result: TransactionResult) -> TransactionResult:
-        """``result``, as whoever asked is told it."""
+        """Return ``result`` as the caller receives it, with a MergeResult for each merge."""
         results = [
             one.answer(done) if isinstance(one, FindingOperation) else done
             for one, done in zip(self._operations, result.results, strict=True)
@@ -349,7 +355,9 @@ class Findings:
         return TransactionResult(results, result.timestamp)
 
     def is_overtaken(self, error: KotobaError) -> bool:
-        """Whether what was found is no longer so: then it is resolved once more."""
+        """Return True if ``error`` shows a stale lookup, so the operations must be resolved
+        again.
+        """
         index = error.extra.get("index", 0)
         asked = self._operations[index]
         if isinstance(error, KeyMoved):
@@ -372,8 +380,11 @@ class Findings:
         return True
 
     def _note_edges(self, found: Mapping[int, Digest]) -> None:
-        """What a merge has found, or that there is none, is likely to hold for the same merge
-        further down; about those before it says nothing."""
+        """Record the edges that merges found, or ``b""`` for none.
+
+        A finding probably holds for identical later merges too, but says nothing about earlier
+        ones.
+        """
         latest: dict[_Merged, Digest] = {}
         for index, merged in sorted(self._merged.items()):
             if index in found:
@@ -389,7 +400,7 @@ async def _keys_of(
 
 
 def _own_ref(index: int) -> str:
-    """Of an operation that others name by a key; clients' refs do not begin so."""
+    """Return an internal ref for an operation. Client refs never begin with NUL."""
     return f"\0{index}"
 
 
@@ -403,14 +414,14 @@ LATE: Final = "others changed what was found each time; try again"
 
 
 def _is_overtaken(one: _Try, executed: Operation, outcome: Outcome) -> bool:
-    """Whether what was found is no longer so: then it is looked up once more."""
+    """Return True if ``outcome`` shows a stale lookup that must be repeated."""
     merge = one.asked.operation
     if isinstance(outcome, KeyMoved):
         return True
     if isinstance(merge, MergeNode):
         if isinstance(outcome, AlreadyExists):
             if "existing" not in outcome.extra:
-                return False  # an operation of the same transaction has the values
+                return False  # the conflict is within the same transaction
             existing = outcome.extra["existing"]
             one.refusals = one.refusals + 1 if one.refused == existing else 1
             one.refused = existing
@@ -429,6 +440,6 @@ def _is_overtaken(one: _Try, executed: Operation, outcome: Outcome) -> bool:
 
 
 def nothing_has(node_key: NodeKey, where: str, **extra: Any) -> NotFound:
-    """Nobody has this key."""
+    """Build the error for a key that has no owner."""
     detail = f"there is no {node_key.label} with {node_key.told()}"
     return NotFound(detail, where=where, **extra)

@@ -1,7 +1,7 @@
-"""What the earlier operations of a transaction do to the keys and edges that its later ones merge.
+"""Pending writes: the effect of a transaction's earlier operations on its later merges.
 
-Nothing is written until all of them are, so whoever asks the partitions hears of the time before. A
-merge that believed it would change a vertex that is deleted by then, or make an edge twice.
+Nothing is written before the commit, so key lookups return the state before the transaction. A
+merge that relied on that alone could update a deleted vertex or create a duplicate edge.
 """
 
 from __future__ import annotations
@@ -28,19 +28,22 @@ from cluster_core.graph.values import Value, invalid
 __all__ = ["Between", "Entity", "Led", "PendingWrites"]
 
 Entity = Digest | str
-"""What is there already, by its digest; what the transaction makes, by the ref of its creation."""
+"""The digest of an existing entity, or the ref of one that the transaction creates."""
 
 Between = tuple[str, Entity, Entity]
-"""Label and ends of an edge."""
+"""The label, source and target of an edge."""
 
 Led = tuple[tuple[UniqueKey, Digest], ...]
-"""Keys, and the vertices that must have had them before the transaction."""
+"""Unique keys, each with the vertex that must have owned it before the transaction."""
 
 _NOBODY: Final = b""
 
 
 class PendingWrites:
-    """``asked``: the keys that operations name; ``owners``: who has them before."""
+    """Tracks key owners and new edges through the operations of a transaction.
+
+    ``asked`` holds the keys that the operations name, and ``owners`` their initial owners.
+    """
 
     def __init__(
         self, asked: Mapping[UniqueKey, NodeKey], owners: Mapping[UniqueKey, Digest]
@@ -56,20 +59,22 @@ class PendingWrites:
         }
         self._names: dict[str, Entity] = {}
         self._edges: dict[Between, dict[Entity, dict[str, Value]]] = {}
-        """What the transaction makes, by its ref, with its properties."""
+        """The properties of the edges that the transaction creates, by label and ends, then by
+        ref.
+        """
         self._compared: dict[Between, set[str]] = {}
-        """The properties by which merges tell edges apart."""
+        """The properties by which merges distinguish edges."""
 
     def holder(self, key: UniqueKey) -> Entity:
-        """Who has ``key`` by now, empty where nobody does."""
+        """Return the owner of ``key`` at this point in the transaction, or ``b""``."""
         return self._holders[key]
 
     def led(self, key: UniqueKey) -> Led:
-        """What must be so for :meth:`holder` to be right."""
+        """Return the preconditions under which :meth:`holder` is correct."""
         return self._led[key] if isinstance(self._holders[key], bytes) else ()
 
     def entity(self, one: BatchOperation, field: str) -> Entity:
-        """What ``one`` names in ``field``."""
+        """Return the entity that ``one`` refers to in ``field``."""
         ref = one.refs.get(field)
         if ref is not None:
             return self._names.get(ref, ref)
@@ -77,20 +82,22 @@ class PendingWrites:
         return given or _NOBODY
 
     def between(self, one: BatchOperation) -> Between:
-        """Where the edge belongs that ``one`` makes."""
+        """Return the label and ends of the edge that ``one`` creates."""
         assert isinstance(one.operation, CreateEdge)
         return one.operation.label, self.entity(one, "source_cid"), self.entity(one, "target_cid")
 
     def edge(self, between: Between, key: Mapping[str, Value]) -> Entity | None:
-        """The ref of the first edge with ``key`` that the transaction has made there."""
+        """Return the ref of the first matching edge that the transaction has created, if any."""
         for ref, properties in self._edges.get(between, {}).items():
             if has_key(properties, key):
                 return ref
         return None
 
     def note(self, one: BatchOperation, name: str) -> BatchOperation:
-        """``one`` comes next. It is returned with a ref, at least ``name``, where others may find
-        without one what it makes. Raises InvalidRequest."""
+        """Apply the next operation and return it. Raises InvalidRequest.
+
+        A creation without a ref gets the ref ``name`` if a later merge or key could find it.
+        """
         entity = self.entity(one, "cid")
         match one.operation:
             case CreateNode(labels, properties):
@@ -126,7 +133,7 @@ class PendingWrites:
         return one
 
     def _change(self, before: UniqueKey, after: UniqueKey | None, holder: Entity) -> None:
-        """``holder`` has the key ``after`` in place of ``before``."""
+        """Record that ``holder`` now has the key ``after`` instead of ``before``."""
         if before == after:
             return
         self._held[holder].discard(before)
@@ -137,7 +144,7 @@ class PendingWrites:
             self._led[after] = self._led[before]
 
     def _keys_of(self, labels: tuple[str, ...], properties: Mapping[str, Value]) -> set[UniqueKey]:
-        """Those of a new vertex that operations name, and nobody has."""
+        """Return a new vertex's keys that some operation names and that are free."""
         found = {
             unique_key(index, [properties.get(name) for name in names])
             for label, index, names in self._indexes
@@ -146,7 +153,7 @@ class PendingWrites:
         return {key for key in found if key is not None and self._holders.get(key) == _NOBODY}
 
     def _changed(self, one: BatchOperation, key: UniqueKey) -> UniqueKey | None:
-        """What becomes of ``key``, which the updated vertex has."""
+        """Return the key that replaces ``key`` after the update, or None if it is removed."""
         update, asked = one.operation, self._asked[key]
         assert isinstance(update, UpdateNode)
         if update.labels is not None and asked.label not in (*update.labels, *update.added):
@@ -158,8 +165,11 @@ class PendingWrites:
 def _keep_compared(
     edge: Mapping[str, Value], changes: Mapping[str, Value], compared: set[str]
 ) -> None:
-    """An update becomes part of the edge's creation (``fold_updates``), so merges before it would
-    compare the new values."""
+    """Reject an update of a property that an earlier merge compared.
+
+    The update is folded into the edge's creation (``fold_updates``), so that merge would compare
+    the new value.
+    """
     for name, value in changes.items():
         if name in compared and not has_key(edge, {name: value}):
             why = "is in the key of an earlier merge_edge; change it in another transaction"

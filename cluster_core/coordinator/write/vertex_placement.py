@@ -1,18 +1,19 @@
-"""Where new vertices go: to partitions that this node leads, one at a time.
+"""Sticky placement of new vertices into partitions.
 
-A vertex lives where its digest says, and its digest depends on a random nonce: so whoever creates
-it may choose, by trying nonces. One that is created by itself is put into a partition led here,
-which saves the way to another leader; and a *run* of them goes to the same one, so that they share
-messages, acknowledgements and turns of Raft, while the other groups rest. The next run takes the
-next partition, and over time all that are led here get the same number (Kafka's sticky partitioner
-does the same for records without a key).
+A vertex's partition follows from its digest, which depends on a random nonce, so its creator can
+choose the partition by trying nonces. A single creation goes to a partition that this server leads,
+which saves a network hop. A *run* of creations goes to the same partition, so they share Raft
+messages and acknowledgements while the other groups stay quiescent. The next run uses another
+partition, so the load evens out over time. Kafka's sticky partitioner does the same for records
+without a key.
 
-The creations of batches share partitions in the same way, but of another node each moment: who
-loads a graph often asks one node only, and still all partitions shall get the same share of it. The
-smaller a batch, the fewer it uses: each partition costs an entry of its log on three nodes.
+The creations of a batch share a window of partitions that rotates over all leaders, because a
+loader often talks to one server and all partitions should still fill evenly. A smaller batch uses
+fewer partitions, since each costs a log entry on three servers.
 
-Under an Idempotency-Key the key says where, since every retry has to make the same CIDs: a
-partition for each vertex, or for all of a large batch a quarter of them (it is *packed*).
+Under an Idempotency-Key the key determines placement, because every retry must produce the same
+CIDs. It selects a partition for each vertex or, for a large (*packed*) batch, a quarter of all
+partitions for the whole batch.
 """
 
 from __future__ import annotations
@@ -31,40 +32,41 @@ from cluster_core.replication.router import Router
 __all__ = ["PACKED_MIN", "StickyPlacement", "packed_partitions"]
 
 RUN_MAX: Final = 256
-"""Single creations that go to one partition in a row."""
+"""Maximum number of consecutive single creations that go to one partition."""
 RUN_SHARE: Final = 16
-"""A run is no longer than this part of all that came before it: small graphs are spread too."""
+"""A run is at most 1/RUN_SHARE of all earlier creations, so that small graphs are spread too."""
 
 MOMENT_S: Final = 0.05
-"""How long a window lasts: batches that are under way together share messages, and the other groups
-go on resting."""
+"""Duration of a window. Concurrent batches share its messages, and other groups stay quiescent."""
 
 PACKED_MIN: Final = 256
-"""Vertices from which on a batch under a key is packed. CIDs follow from this, and from the next:
-an import that goes on after either was changed would make nodes twice."""
+"""Minimum number of vertices for a batch under a key to be packed. CIDs depend on this and on the
+stride: an import that is resumed after either has changed would create duplicate nodes.
+"""
 
 _PACKED_STRIDE: Final = 4
-"""Tries that a nonce takes then, instead of as many as there are partitions."""
+"""A packed batch uses every fourth partition, so a nonce search takes four attempts on average."""
 
 _GOLDEN: Final = (5**0.5 - 1) / 2
-"""What goes round a circle in steps of this part of it never comes near where it just was, and in
-the end has been everywhere alike."""
+"""Golden-ratio steps around a circle keep consecutive positions apart and cover it evenly."""
 
 
 def window_of(creations: int) -> int:
-    """How many partitions a batch with so many creations uses. An entry of a log costs some 250 µs,
-    on all its nodes together, and to find a nonce for one of 64 / w partitions takes w tries: the
-    sum of both is least near this."""
+    """Return the number of partitions for a batch with this many creations.
+
+    Each partition costs a log entry, about 250 µs over all its replicas, while a narrower window
+    needs more nonce attempts: w for 64 / w partitions. The total is lowest near this value.
+    """
     return max(2, isqrt(creations // 3))
 
 
 def packed_partitions(home: int, partition_count: int) -> frozenset[int]:
-    """Those of a packed batch whose key names ``home``."""
+    """Return the partitions of a packed batch whose key selects ``home``."""
     return frozenset(range(home % _PACKED_STRIDE, partition_count, _PACKED_STRIDE))
 
 
 class _Moment:
-    """Partitions in the order in which they are used now; another one comes first each moment."""
+    """The partition order for batches during the current window. It rotates for each window."""
 
     __slots__ = ("_turn", "_until", "partitions")
 
@@ -74,7 +76,7 @@ class _Moment:
         self._until = 0.0
 
     def is_over(self) -> bool:
-        """Whether the next one begins: then it wants its partitions."""
+        """Return True if a new window starts now. The caller must then call :meth:`begin`."""
         now = asyncio.get_running_loop().time()
         if now < self._until:
             return False
@@ -87,7 +89,7 @@ class _Moment:
 
 
 class _Run:
-    """The partition that single creations go to for now, and the others that are led here."""
+    """The current run of single creations, and the partitions that this server leads."""
 
     __slots__ = ("_left", "_placed", "_router", "_turn", "partitions")
 
@@ -99,7 +101,7 @@ class _Run:
         self.partitions: list[int] = []
 
     def next(self) -> list[int]:
-        """For one more creation: the partitions that are led here, that of the run first."""
+        """Count one creation and return the partitions led here, the run's partition first."""
         if not self._left or not self.partitions or not self._is_led(self.partitions[0]):
             self._turn += 1
             self.partitions = _turned([group - 1 for group in self._router.led_here()], self._turn)
@@ -113,13 +115,13 @@ class _Run:
 
 
 def _turned(partitions: list[int], turn: int) -> list[int]:
-    """The same circle, from the one on whose ``turn`` it is."""
+    """Rotate ``partitions`` to the starting point for ``turn``."""
     first = int(turn * _GOLDEN % 1 * len(partitions))
     return partitions[first:] + partitions[:first]
 
 
 class StickyPlacement:
-    """See the module."""
+    """Chooses the partitions of new vertices that have no Idempotency-Key."""
 
     def __init__(self, router: Router, partition_count: int, random: Random) -> None:
         self._router = router
@@ -129,30 +131,30 @@ class StickyPlacement:
         self._anywhere = _Moment(random)
 
     def place(self, operation: CreateNode) -> Creation | None:
-        """``operation`` as a vertex of a partition led here; None when none is."""
+        """Place a vertex in a partition that this server leads, or return None if it leads none."""
         partitions = self._here.next()
         if not partitions:
             return None
         return place_first(operation, partitions, self._random.randbytes(16), self._partition_count)
 
     def place_in(self, partitions: Collection[int], operation: CreateNode) -> Creation | None:
-        """``operation`` as a vertex of one of ``partitions``; None when there are none."""
+        """Place a vertex in one of ``partitions``, or return None if that is empty."""
         if not partitions:
             return None
         return place_among(operation, partitions, self._random.randbytes(16), self._partition_count)
 
     def for_batch(self, creations: int) -> frozenset[int]:
-        """The partitions for a batch with so many; none when no leader is known."""
+        """Return the partitions for a batch of this size. Empty if no leader is known."""
         if self._anywhere.is_over():
             self._anywhere.begin(self._by_leader())
         return frozenset(self._anywhere.partitions[: window_of(creations)])
 
     def partition(self) -> int | None:
-        """A partition led here, for vertices that shall live together; None when none is."""
+        """Return a partition led here for vertices that should be co-located, or None."""
         return next(iter(self._here.next()), None)
 
     def _by_leader(self) -> list[int]:
-        """The partitions that have a leader, those of one node side by side."""
+        """Return the partitions that have a leader, grouped by leader."""
         found = []
         for partition in range(self._partition_count):
             leader = self._router.ready_leader(group_of(partition))

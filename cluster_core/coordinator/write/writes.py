@@ -1,8 +1,8 @@
-"""The first half of a write's way, at the node that was asked: checked, counted and placed.
+"""Entry point of the write path: admission control, validation and placement.
 
-Placing says in which partition an operation belongs, and gives a new entity the nonce from which
-its CID follows. Where another node leads that partition, and the client wants to go there himself,
-this is the end of it; else :mod:`~cluster_core.coordinator.write.delivery` goes on.
+Placement assigns an operation to a partition, and gives a new entity the nonce that determines its
+CID. If another server leads that partition and the client asked for redirects, the request ends
+here with NotLeader. Otherwise :mod:`~cluster_core.coordinator.write.delivery` takes over.
 """
 
 from __future__ import annotations
@@ -78,33 +78,40 @@ from cluster_core.txn.items import Item, TransactionItem
 __all__ = ["Writes"]
 
 OPERATIONS_PER_TURN: Final = 500
-"""Operations of a batch that are checked and placed between two pauses, at some 10 us each."""
+"""Operations of a batch validated and placed between yields, at about 10 µs each."""
 
 
 _WATCHED: Final = ("conflict", "no_leader", "overloaded", "storage_full", "timeout", "unavailable")
-"""What a cluster may do to its clients is counted from 0 on, so that its first time is a rise."""
+"""Error codes whose counters start at 0, so that monitoring sees the first failure as an
+increase.
+"""
 
 FINDING_AT_ONCE: Final = 64
-"""Of the operations of a keyed batch that find before they write: each is a transaction."""
+"""Concurrent keyed operations of a batch under an Idempotency-Key. Each is its own transaction."""
 
 
 class _Origin(NamedTuple):
-    """Of the operations of a batch: who sent it, under which key. With a key, ``batch`` names it
-    and ``fingerprint`` tells its content."""
+    """The principal and Idempotency-Key of a batch.
+
+    With a key, ``batch`` names the idempotency record and ``fingerprint`` identifies the content.
+    """
 
     principal: str
     key: str | None = None
     batch: bytes = b""
     fingerprint: bytes = b""
     packed: frozenset[int] = frozenset()
-    """The partitions that its new vertices share; none where the key names one for each."""
+    """The partitions that the new vertices share. Empty if the key selects one for each vertex."""
 
 
 LocateEdges = Callable[[list[Digest], float], Any]
 
 
 class Writes:
-    """See the module. ``locate(edges, deadline)`` finds the source of each edge that exists."""
+    """Accepts single operations, batches and transactions from clients.
+
+    ``locate(edges, deadline)`` finds the source of each edge that exists.
+    """
 
     def __init__(
         self,
@@ -122,7 +129,7 @@ class Writes:
         self._format1 = format1
         self.processed = 0
         self.failures: Final = Counter(dict.fromkeys(_WATCHED, 0))
-        """By the codes of their errors."""
+        """Failure counts by error code."""
         self._router = router
         self._delivery = delivery
         self._config = config
@@ -146,7 +153,7 @@ class Writes:
         forward: bool,
         deadline: float,
     ) -> OperationResult:
-        """One operation. Without ``forward``, raises NotLeader where another node leads."""
+        """Execute one operation. Without ``forward``, raise NotLeader if another server leads."""
         check_operation(operation, self._limits)
         self._enter(1)
         try:
@@ -166,7 +173,7 @@ class Writes:
                 await self._require_leader_here(item, deadline)
             result = await self._delivered(item, eventual, deadline)
         except NotLeader:
-            raise  # a redirect is no failure
+            raise  # a redirect is not a failure
         except KotobaError as error:
             self.failures[error.code] += 1
             raise
@@ -184,7 +191,7 @@ class Writes:
         principal: str,
         deadline: float,
     ) -> OperationResult:
-        """One operation that finds before it writes, wherever that leads."""
+        """Execute one keyed operation. It is always forwarded, never redirected."""
         check_finding(asked, self._limits)
         if idempotency_key is not None:
             try:
@@ -192,7 +199,7 @@ class Writes:
                     [asked], idempotency_key=idempotency_key, principal=principal, deadline=deadline
                 )
             except KotobaError as error:
-                error.extra.pop("index", None)  # there is only one
+                error.extra.pop("index", None)  # meaningless for a single operation
                 raise
             return done.results[0]
         self._enter(1)
@@ -214,8 +221,10 @@ class Writes:
         principal: str,
         deadline: float,
     ) -> list[Outcome]:
-        """Each operation for itself, results in order. Those that name refs wait for what they
-        name."""
+        """Execute operations independently and return their outcomes in order.
+
+        An operation that uses a ref waits for the operation that defines it.
+        """
         check_batch(operations, self._limits)
         self._enter(len(operations))
         try:
@@ -255,8 +264,10 @@ class Writes:
         principal: str,
         deadline: float,
     ) -> _Origin:
-        """From now on ``key`` stands for this batch, and for how it names its vertices: a version
-        that packs none may have begun it. Raises IdempotencyKeyReused."""
+        """Bind ``key`` to this batch and its placement scheme. Raises IdempotencyKeyReused.
+
+        If a release without packing began the batch, it stays unpacked.
+        """
         print_ = await fingerprint_in_pauses(operations)
         origin = _Origin(principal, key, batch_name(principal, key), print_)
         creations = sum(isinstance(one.operation, CreateNode) for one in operations)
@@ -281,8 +292,10 @@ class Writes:
         principal: str,
         deadline: float,
     ) -> TransactionResult:
-        """All of ``operations`` or none, at one timestamp. Raises the error of the first that
-        failed, with its ``index``."""
+        """Execute ``operations`` atomically at one timestamp.
+
+        Raises the error of the first failed operation, with its ``index``.
+        """
         self._enter(len(operations))
         try:
             result = await self._transact(operations, idempotency_key, principal, deadline)
@@ -295,13 +308,15 @@ class Writes:
         return result
 
     async def statement(self, item: TransactionItem, deadline: float) -> TransactionResult:
-        """What a statement has assembled itself. However large, it leaves room for others."""
+        """Commit a statement's transaction. Its admission cost is capped to leave room for
+        others.
+        """
         count = min(len(item.operations), self._limits.transaction_operations_max)
         self._enter(count)
         try:
             result = await self._delivery.transaction(item, deadline)
         except (Outdated, NameTaken):
-            raise  # it runs again
+            raise  # the statement is retried
         except KotobaError as error:
             self.failures[error.code] += 1
             raise
@@ -311,7 +326,7 @@ class Writes:
         return result
 
     def partition_here(self) -> int | None:
-        """One that is led here, for new vertices that shall live together."""
+        """Return a partition led here, for new vertices that should be co-located."""
         return self._placement.partition()
 
     async def _transact(
@@ -338,8 +353,9 @@ class Writes:
                 findings, idempotency_key, principal, print_, deadline
             )
         except RequestError as error:
-            # Said here, these are about the request, whatever the graph holds: no try does more.
-            # But the indexes may be others than they were when an earlier try found its nodes.
+            # A validation error raised before sending holds for every attempt, so it needs no
+            # record. Keyed operations are the exception: an earlier attempt may have succeeded with
+            # different indexes.
             is_unsound = isinstance(error, InvalidRequest | TooLarge) and not findings.were_sent
             if is_unsound and not findings.may_differ:
                 raise
@@ -352,9 +368,11 @@ class Writes:
     async def _refused(
         self, asked: TransactionItem, error: RequestError, deadline: float
     ) -> TransactionResult:
-        """Have it remembered that ``asked`` ends with ``error``, unless it only asks, and raise
-        that. An earlier try may have got another answer, and may have been what was in the way:
-        then that counts."""
+        """Store ``error`` as the response to ``asked`` (unless it only ``asks``) and raise it.
+
+        If an earlier attempt has a stored response, that takes precedence: its write may be the
+        very cause of ``error``.
+        """
         if isinstance(error, RefusedBefore):
             raise error.refusal from None
         if isinstance(error, IdempotencyKeyReused):
@@ -376,8 +394,11 @@ class Writes:
         print_: bytes,
         deadline: float,
     ) -> TransactionResult:
-        """Assembled anew where a creation needs another name, for other operations may name it, and
-        where what operations had found is no longer so."""
+        """Resolve, assemble and execute a transaction.
+
+        Starts over if a lookup is stale, or after an id collision, because other operations may
+        refer to the CID that changes.
+        """
         taken: Counter[int] = Counter()
         unsure = False
         while True:
@@ -406,7 +427,7 @@ class Writes:
             else:
                 return findings.answer(self._assembler.unfolded(resolved, item, workers, result))
 
-    # Steps of both.
+    # Shared steps.
 
     def _enter(self, count: int) -> None:
         bound = max(self._limits.inflight_requests_max, count)
@@ -485,8 +506,11 @@ class Writes:
         origin: _Origin,
         deadline: float,
     ) -> None:
-        """Under an Idempotency-Key each is a request of its own, which its place in the batch
-        names; but as of all of a batch, a refusal is not remembered."""
+        """Execute the keyed operations of a batch.
+
+        Under an Idempotency-Key, each is a separate request whose key includes its position. As
+        everywhere in a batch, errors are not stored.
+        """
         if origin.key is None:
             found = await self.merges.each([one for _, one in finding], eventual, deadline)
         else:
@@ -519,7 +543,7 @@ class Writes:
     def _batch_item(
         self, operation: Operation, partitions: frozenset[int], origin: _Origin, index: int
     ) -> Item | None:
-        """``partitions`` are for creations without a key."""
+        """Place one operation of a batch. ``partitions`` are for creations without a key."""
         principal, key, batch, fingerprint, packed = origin
         if packed and key is not None and isinstance(operation, CreateNode):
             nonce = entity_nonce(principal, key, index, 0)
@@ -533,7 +557,7 @@ class Writes:
         if key is None or not isinstance(operation, (CreateNode, CreateEdge)):
             alone = self._item(operation)
             return None if alone is None else _answered(alone, origin, index)
-        if isinstance(operation, CreateEdge):  # who executes it makes the block
+        if isinstance(operation, CreateEdge):  # the leader builds the block
             home = partition_of(operation.source, self._partition_count)
             nonce = entity_nonce(principal, key, index, 0)
             return Item(home, operation, nonce, fingerprint=fingerprint, batch=batch)
@@ -544,7 +568,7 @@ class Writes:
     def _item_alone(
         self, operation: Operation, key: str | None, principal: str, nonce: bytes | None
     ) -> Item | None:
-        """As :meth:`_item`, of a request; only a vertex's creation may have a ``key`` here."""
+        """Like :meth:`_item`, for a single request. Only a vertex creation may have a ``key``."""
         if not isinstance(operation, CreateNode):
             return self._item(operation, nonce)
         if key is not None:
@@ -558,9 +582,11 @@ class Writes:
     async def _claimed(
         self, operation: Operation, key: str, principal: str, deadline: float
     ) -> Item:
-        """An operation that is not placed by its ``key``, which stands for it from now on, and for
-        no other. Its answer is remembered where it writes: so it need be no transaction of both
-        places, for which others would wait who write to the same entity."""
+        """Bind ``key`` to an operation that the key does not place, and return its item.
+
+        The response is stored in the partition of the write. This avoids a distributed transaction
+        over both partitions, whose locks would delay other writers of the entity.
+        """
         nonce = None
         if isinstance(operation, CreateEdge):
             made = place_creation(operation, principal, key, 0, self._partition_count)
@@ -569,7 +595,7 @@ class Writes:
         asked = self._assembler.named(key, principal, fingerprint(operation))
         try:
             item = self._item(operation, nonce) or await self._located(operation, deadline)
-            if item.partition != asked.partition:  # else the answer itself will be there
+            if item.partition != asked.partition:  # otherwise the response itself claims the key
                 await self._delivery.transaction(asked, deadline)
         except RequestError as error:
             await self._refused(asked, error, deadline)
@@ -577,8 +603,7 @@ class Writes:
         return msgspec.structs.replace(item, dedupe=asked.dedupe, fingerprint=asked.fingerprint)
 
     def _item(self, operation: Operation, nonce: bytes | None = None) -> Item | None:
-        """The operation with its nonce and its place; None when only a look-up can tell where an
-        edge lives."""
+        """Give the operation its nonce and partition. Return None if its edge must be located."""
         if isinstance(operation, CreateNode | CreateEdge):
             nonce = nonce or self._random.randbytes(16)
         partition = home_partition(operation, nonce, self._partition_count)
@@ -606,8 +631,11 @@ class Writes:
         outcomes: list[Outcome | None],
         deadline: float,
     ) -> list[tuple[int, Item]]:
-        """Ask all partitions for the edges among ``lost``; what is nowhere is not found. Where that
-        cannot be asked, these alone fail: others of their batch may have been executed."""
+        """Ask all partitions for the edges in ``lost``. An unknown edge fails with NotFound.
+
+        If the lookup fails, only these operations fail, since others in the batch may have
+        executed.
+        """
         digests = [_edge_of(operation) for _, operation in lost]
         try:
             sources: dict[Digest, Digest] = await self._locate(digests, deadline)
@@ -644,7 +672,7 @@ def _are_known(refs: dict[str, str], known: dict[str, Digest | None]) -> bool:
 
 
 def _answered(item: Item, origin: _Origin, index: int) -> Item:
-    """An update or a deletion of a batch: under a key its answer is remembered."""
+    """Under an Idempotency-Key, name the stored response of an update or deletion in a batch."""
     if not origin.batch:
         return item
     dedupe = answer_name(origin.batch, index)
