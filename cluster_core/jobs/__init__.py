@@ -1,0 +1,1 @@
+"""Background jobs: backup, restore and bulk load, standby clusters, rebalancing and recovery."""

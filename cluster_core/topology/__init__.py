@@ -1,0 +1,1 @@
+"""Cluster topology: the membership and replica placement algorithms."""

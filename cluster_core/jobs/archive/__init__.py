@@ -1,15 +1,15 @@
-"""The archive: the one format in which a graph leaves a cluster, and the places where it rests.
+"""Backup archive format, and the storage targets that hold archives.
 
-A graph follows from its *records*: which version an entity had from when on. Adjacency, labels,
-indexes and unique keys are derived from them, so only records travel, never keys of the store.
+An archive contains only *rows*: the versions of each entity, with their timestamps. Adjacency,
+labels, indexes and unique keys are derived from them, so no storage key ever leaves the cluster.
 
-``rows.py``       one version of an entity, or its deletion; sums of such
-``segments.py``      some thousand rows, as one compressed CAR archive
-``manifests.py``  what a backup says of itself
-``chains.py``     which backups it takes to have a moment
-``repository.py``      where all that lies in a target
-``verify.py``  whether it is whole
-``targets.py``    the targets that a node may use; ``stores.py`` and ``memory.py`` are such
+- ``rows.py``: one version or deletion of an entity; order-independent checksums.
+- ``segments.py``: a few thousand rows in one compressed CAR file.
+- ``manifests.py``: the metadata of one backup.
+- ``chains.py``: the backups needed to restore a point in time.
+- ``repository.py``: the file layout in a target.
+- ``verify.py``: offline verification.
+- ``targets.py``: the allow-list of targets; ``stores.py`` and ``memory.py`` implement them.
 
-The first four are pure. All that is read from a target may be damaged, or made to do harm.
+The first four are pure. Everything read from a target may be corrupt or malicious.
 """

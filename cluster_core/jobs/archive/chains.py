@@ -1,6 +1,6 @@
-"""Chains: a full backup, and increments of which each begins where the one before it ends.
+"""Backup chains for point-in-time restore: a full backup followed by contiguous increments.
 
-A chain has the moment of its full backup, and every moment from there to its end.
+A chain can restore the timestamp of its full backup and every later one up to its end.
 """
 
 from __future__ import annotations
@@ -18,16 +18,17 @@ __all__ = ["Chain", "chain_to", "expired", "links", "of_cluster", "stretches", "
 
 
 class Chain(NamedTuple):
-    """What it takes to have the graph at ``as_of``: all rows of ``backups``, in this order, but for
-    those of the last that were written later."""
+    """The backups needed to restore ``as_of``, in order. Later rows of the last one are skipped."""
 
     backups: tuple[Manifest, ...]
     as_of: Timestamp
 
 
 def of_cluster(backups: Iterable[Manifest], cluster: str | None) -> list[Manifest]:
-    """Those of one cluster, which has to be named where there are several: by its id, or how that
-    begins. Raises NotFound and InvalidRequest."""
+    """Select the backups of one cluster by its id or a prefix of it.
+
+    ``cluster`` is required if there are several. Raises NotFound and InvalidRequest.
+    """
     found = [one for one in backups if one.span.cluster.startswith(cluster or "")]
     if not found:
         raise NotFound("there is no backup" + (f" of cluster {cluster[:64]}" if cluster else ""))
@@ -40,9 +41,11 @@ def of_cluster(backups: Iterable[Manifest], cluster: str | None) -> list[Manifes
 
 
 def links(backups: Iterable[Manifest]) -> dict[Span, Manifest | None]:
-    """Of each backup that can be restored the one before it, which a full one has not. An increment
-    that lacks its base is missing here. Where a full backup ends with an increment, what comes next
-    builds on the full one."""
+    """Map each restorable backup to its base, or to None if it is a full backup.
+
+    An increment without its base is omitted. If a full backup and an increment end at the same
+    time, the next increment builds on the full one.
+    """
     ends: dict[tuple[str, Timestamp], Manifest] = {}
     found: dict[Span, Manifest | None] = {}
     for backup in sorted(backups, key=_order):
@@ -55,8 +58,10 @@ def links(backups: Iterable[Manifest]) -> dict[Span, Manifest | None]:
 
 
 def chain_to(backups: Sequence[Manifest], as_of: Timestamp | None = None) -> Chain:
-    """The shortest chain that has ``as_of``, among the backups of one cluster. Without a time, that
-    of the newest backup: an older moment is never taken in its place. Raises NotFound."""
+    """Return the shortest chain that covers ``as_of`` among the backups of one cluster.
+
+    The default is the end of the newest backup, with no fallback to an older one. Raises NotFound.
+    """
     linked = links(backups)
     moment = max(one.span.upto for one in backups) if as_of is None else _meant(as_of, backups)
     having = sorted((one for one in backups if _has(one.span, moment)), key=_order, reverse=True)
@@ -70,7 +75,7 @@ def chain_to(backups: Sequence[Manifest], as_of: Timestamp | None = None) -> Cha
 
 
 def stretches(backups: Sequence[Manifest]) -> list[list[Manifest]]:
-    """Each full backup, with the increments that build on it."""
+    """Group each full backup with the increments that build on it."""
     linked = links(backups)
     found: dict[Span, list[Manifest]] = {}
     for backup in sorted((one for one in backups if one.span in linked), key=_order):
@@ -81,13 +86,16 @@ def stretches(backups: Sequence[Manifest]) -> list[list[Manifest]]:
 
 
 def sums_of(backups: Sequence[Manifest]) -> tuple[int, ...]:
-    """Of each partition at the end of a chain."""
+    """Return the checksum of each partition at the end of a chain."""
     return tuple(added(*sums) for sums in zip(*(one.sums for one in backups), strict=True))
 
 
 def expired(backups: Sequence[Manifest], before: Timestamp) -> list[Manifest]:
-    """Those that no moment from ``before`` on needs, newest first: removed in this order, no
-    increment is ever without its base. The newest moment of each cluster always stays."""
+    """Return the backups that are not needed to restore any time from ``before`` on, newest first.
+
+    Deleting them in this order never leaves an increment without its base. The newest restorable
+    time of each cluster is always kept.
+    """
     linked = links(backups)
     newest = {span.cluster: span for span in linked}
     needed = {one.span for one in backups if one.span.upto >= before} | set(newest.values())
@@ -103,8 +111,11 @@ def _order(backup: Manifest) -> tuple[Timestamp, bool]:
 
 
 def _meant(moment: Timestamp, backups: Sequence[Manifest]) -> Timestamp:
-    """People are shown when a backup ends to the millisecond, and a time that they say means the
-    end of its millisecond: where no backup has that, they mean the one that they saw."""
+    """Resolve a time that a user gave with millisecond precision.
+
+    Such a time means the end of its millisecond. If no backup covers that, use the end of a backup
+    within the same millisecond, since that is what the user was shown.
+    """
     if moment != last_of_ms(wall_of(moment)) or any(_has(one.span, moment) for one in backups):
         return moment
     ends = (one.span.upto for one in backups)

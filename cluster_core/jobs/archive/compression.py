@@ -1,4 +1,4 @@
-"""Zstandard, which Python has from 3.14 on."""
+"""Zstandard compression: from the standard library in Python 3.14, else from its backport."""
 
 import sys
 

@@ -1,10 +1,10 @@
-"""What a backup says of itself: ``job.json`` when it begins, ``backup.json`` when it is whole.
+"""Backup manifests: ``job.json`` marks the start of a backup, ``backup.json`` its completion.
 
-A *full* backup has what a read at ``upto`` sees; and of each entity that was deleted in the hour
-before, its last version and its deletion, which a creation that is tried again must find. An
-*increment* has every change above ``after``, up to ``upto``.
+A *full* backup contains what a read at ``upto`` sees. For each entity deleted in the preceding
+hour it also contains the last version and the deletion, which a retried creation must find. An
+*increment* contains every change in ``(after, upto]``.
 
-Timestamps, CIDs and hashes are text in the files, and numbers or bytes here.
+Timestamps, CIDs and hashes are text in the files, and numbers or bytes in memory.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ __all__ = [
 ]
 
 MANIFEST_BYTES_MAX: Final = 32 << 20
-"""Half a million pages: more than two billion rows."""
+"""Enough for half a million segments, or more than two billion rows."""
 
 CLUSTER_PATTERN: Final = r"^[A-Za-z0-9_-]{1,64}\Z"
 
@@ -46,7 +46,7 @@ _Count = Annotated[int, Meta(ge=0)]
 
 
 class Span(msgspec.Struct, array_like=True, frozen=True):
-    """Which backup: of which cluster, from when to when. A full one has no ``after``."""
+    """Identifies a backup by cluster and time range. A full backup has no ``after``."""
 
     cluster: str
     after: Timestamp | None
@@ -58,12 +58,12 @@ class Span(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def folder(self) -> str:
-        """Below the target. A full backup may be taken at the end of an increment."""
+        """The path in the target. It includes the kind, since both kinds may end at one time."""
         return f"{self.cluster}/{format_timestamp(self.upto)}-{self.kind}"
 
 
 class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An index that was declared. Of a unique one ``unique`` has all properties."""
+    """An index definition. For a unique index, ``unique`` lists all its properties."""
 
     label: _Name
     property: _Name
@@ -73,7 +73,7 @@ class ArchivedIndex(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ArchivedKey(msgspec.Struct, frozen=True):
-    """An API key by its SHA-256, in hex; its times as the API has them."""
+    """An API key, with its SHA-256 in hex and its times formatted as in the API."""
 
     name: Annotated[str, Meta(pattern=r"^[A-Za-z0-9._@-]{1,64}\Z")]
     role: Literal["reader", "writer", "admin"]
@@ -83,23 +83,23 @@ class ArchivedKey(msgspec.Struct, frozen=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """A backup that is whole."""
+    """The metadata of a completed backup."""
 
     span: Span
     partition_count: int
     pages: tuple[Digest, ...]
-    """Partition after partition, each in order. No page has rows of two."""
+    """The segments, in order, partition by partition. No segment spans two partitions."""
     sums: tuple[int, ...]
-    """What its rows add to the sum of each partition: to nothing, where it is a full one."""
+    """The change of each partition's checksum; a full backup starts from zero."""
     rows: int
     size: int = 0
-    """Bytes of all pages."""
+    """The total size of the segments in bytes."""
     indexes: tuple[ArchivedIndex, ...] = ()
     api_keys: tuple[ArchivedKey, ...] = ()
 
     @property
     def total(self) -> int:
-        """What it adds to the sum of the graph."""
+        """The change of the whole graph's checksum."""
         return added(*self.sums)
 
 
@@ -122,16 +122,16 @@ class _ManifestFile(_JobFile):
     sums: list[_Hex]
     pages: list[str]
     sha256: str = ""
-    """Of the file without this field: no other hash covers the indexes and the keys."""
+    """The hash of the file without this field. No other hash covers the indexes and API keys."""
 
 
 def encode_job(span: Span) -> bytes:
-    """``job.json``."""
+    """Encode ``job.json``."""
     return _written(_JobFile(FORMAT, span.cluster, *_times(span)))
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
-    """``backup.json``."""
+    """Encode ``backup.json``."""
     backup = _ManifestFile(
         FORMAT,
         manifest.span.cluster,
@@ -148,7 +148,7 @@ def encode_manifest(manifest: Manifest) -> bytes:
 
 
 def decode_manifest(content: bytes) -> Manifest:
-    """Raises BackupDamaged."""
+    """Decode and validate ``backup.json``. Raises BackupDamaged."""
     format_ = _read(content, _Format).format
     if format_ != FORMAT:
         raise BackupDamaged(f"backup.json has format {format_}, and this program reads {FORMAT}")

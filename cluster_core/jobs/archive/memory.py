@@ -1,4 +1,4 @@
-"""A target in memory, for tests and the simulator."""
+"""In-memory backup target for tests and the simulator."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ __all__ = ["MemoryTarget"]
 
 
 class MemoryTarget:
-    """A :class:`~cluster_core.common.ports.Target` whose every answer takes ``delay_s``."""
+    """A :class:`~cluster_core.common.ports.Target` on which every operation takes ``delay_s``."""
 
     def __init__(self, url: str = "/backups", delay_s: float = 0.0) -> None:
         self.url = url
         self.content: dict[str, bytes] = {}
         self.delay_s = delay_s
         self.trouble: str | None = None
-        """While it is set, everything fails for this reason."""
+        """While this is set, every operation fails with it as the reason."""
 
     async def _reach(self) -> None:
         await asyncio.sleep(self.delay_s)

@@ -1,10 +1,10 @@
-"""The shelf: how backups lie in a target.
+"""Backup repository: the layout of backups in a target.
 
 ::
 
-    <cluster>/<time>-full/job.json          first, and only where there is none
-    <cluster>/<time>-full/<root>.car.zst    its pages, which it shares with no other backup
-    <cluster>/<time>-full/backup.json       last, likewise: without it there is no backup
+    <cluster>/<time>-full/job.json          written first, never overwritten
+    <cluster>/<time>-full/<root>.car.zst    segments, not shared with other backups
+    <cluster>/<time>-full/backup.json       written last, never overwritten; commits the backup
     <cluster>/<time>-increment/…
 """
 
@@ -38,26 +38,27 @@ JOB: Final = "job.json"
 MANIFEST: Final = "backup.json"
 
 AT_ONCE: Final = 16
-"""Manifests that are asked for together."""
+"""The number of manifests fetched concurrently."""
 
 UNFINISHED_KEPT: Final = 7 * 86_400_000 << COUNTER_BITS
-"""A week: until then a backup may be under way, and must not lose its pages."""
+"""An unfinished backup is kept for a week, since it may still be running."""
 
 _FOLDER: Final = re.compile(r"[0-9]{13}\.([0-9]{5})-(full|increment)")
 
 
 class Catalogue(NamedTuple):
-    """All that a target has, the oldest of each cluster first."""
+    """The contents of a target, oldest first within each cluster."""
 
     backups: list[Manifest]
     unfinished: list[str]
-    """Folders without ``backup.json``: under way, or given up."""
+    """Folders without ``backup.json``: running or abandoned backups."""
     damaged: dict[str, str]
-    """Folders whose ``backup.json`` cannot be read, and why."""
+    """Folders with an unreadable ``backup.json``, and the reason for each."""
 
     def chain(self, as_of: Timestamp | None = None) -> Chain:
-        """See :func:`~cluster_core.jobs.archive.chains.chain_to`; where the newest backup is damaged, an
-        older one is not taken for it. Raises BackupDamaged, NotFound, InvalidRequest."""
+        """Like :func:`~cluster_core.jobs.archive.chains.chain_to`, with no silent fallback if the
+        newest backup is damaged. Raises BackupDamaged, NotFound and InvalidRequest.
+        """
         newest = max((one.span.upto for one in self.backups), default=0)
         for folder, why in self.damaged.items():
             if not self.backups or (as_of is None and time_of(folder) > newest):
@@ -65,8 +66,10 @@ class Catalogue(NamedTuple):
         return chain_to(of_cluster(self.backups, None), as_of)
 
     def expired(self, before: Timestamp, now: Timestamp) -> list[str]:
-        """The folders that no moment from ``before`` on needs, in the order in which they may go.
-        Raises BackupDamaged: nobody knows what a backup needs that cannot be read."""
+        """Return the folders not needed for any time from ``before`` on, in a safe deletion order.
+
+        Raises BackupDamaged if a manifest is unreadable, because its dependencies are unknown.
+        """
         for folder, why in self.damaged.items():
             raise BackupDamaged(f"nothing expires while {folder} is there: {why}")
         given_up = [one for one in self.unfinished if time_of(one) < now - UNFINISHED_KEPT]
@@ -74,7 +77,7 @@ class Catalogue(NamedTuple):
 
 
 class BackupRepository:
-    """See the module. All methods raise TargetFailed."""
+    """Reads and writes the backups in one target. Every method may raise TargetFailed."""
 
     def __init__(self, target: Target) -> None:
         self.target = target
@@ -82,15 +85,20 @@ class BackupRepository:
     # Reading.
 
     async def catalogue(self, cluster: str | None = None) -> Catalogue:
-        """Of the clusters whose ids begin so, or of all. Other files are passed over."""
+        """List the backups of clusters whose id starts with ``cluster``. Other files are
+        ignored.
+        """
         return await self._read(await self._folders(cluster))
 
     async def chain(
         self, cluster: str | None = None, as_of: Timestamp | None = None, base: Timestamp = 0
     ) -> Chain:
-        """As :meth:`Catalogue.chain`. A month of increments may be a hundred thousand backups: so
-        at first only those are read that lie between the two full ones around the moment.
-        With a ``base`` it begins with no later full backup than that of this time."""
+        """Like :meth:`Catalogue.chain`, but avoids reading every manifest.
+
+        A month of increments may be 100,000 backups, so the first attempt reads only those between
+        the two full backups around ``as_of``. With ``base``, the chain does not start at a full
+        backup later than that time.
+        """
         moment = TIMESTAMP_MAX if as_of is None else as_of
         folders = [
             folder
@@ -132,7 +140,7 @@ class BackupRepository:
         return found
 
     async def manifest(self, folder: str) -> Manifest | None:
-        """None where the folder has no backup. Raises BackupDamaged."""
+        """Read a folder's manifest, or return None if it has none. Raises BackupDamaged."""
         content = await self.target.get(f"{folder}/{MANIFEST}", MANIFEST_BYTES_MAX)
         if content is None:
             return None
@@ -142,7 +150,7 @@ class BackupRepository:
         return manifest
 
     async def page(self, span: Span, name: Digest) -> Segment:
-        """Raises BackupDamaged, also for one that has times outside of ``span``."""
+        """Read a segment. Raises BackupDamaged, also if it has timestamps outside ``span``."""
         packed = await self.target.get(f"{span.folder}/{_file(name)}", PACKED_BYTES_MAX)
         if packed is None:
             raise BackupDamaged(f"page {cid_text(name)} is missing")
@@ -155,11 +163,11 @@ class BackupRepository:
     # Writing.
 
     async def begin(self, span: Span) -> None:
-        """May be repeated."""
+        """Write ``job.json``. Idempotent."""
         await self._create(span, JOB, encode_job(span))
 
     async def require_shared(self, span: Span) -> None:
-        """That this is the place where the backup was begun, and that it keeps what it has."""
+        """Check that the backup was started in this target, and that create does not overwrite."""
         name, job = f"{span.folder}/{JOB}", encode_job(span)
         if await self.target.get(name, MANIFEST_BYTES_MAX) != job:
             raise TargetFailed(
@@ -173,8 +181,7 @@ class BackupRepository:
         await self.target.put(f"{span.folder}/{_file(name)}", packed)
 
     async def finish(self, manifest: Manifest) -> None:
-        """From now on it is a backup. May be repeated. Raises BackupDamaged where files have gone
-        since they were written."""
+        """Commit the backup. Idempotent. Raises BackupDamaged if written files have vanished."""
         there = set(await self.target.files(manifest.span.folder))
         missing = {JOB, *map(_file, manifest.pages)} - there
         if missing:
@@ -191,13 +198,13 @@ class BackupRepository:
             raise BackupDamaged(f"{self.target.url} has another {name} already")
 
     async def remove(self, folder: str) -> None:
-        """First of all it ceases to be a backup. No node does this."""
+        """Delete a backup, starting with its manifest. Servers never call this."""
         for file in sorted(await self.target.files(folder), key=lambda file: file != MANIFEST):
             await self.target.delete(f"{folder}/{file}")
 
 
 def time_of(folder: str) -> Timestamp:
-    """The ``upto`` of the backup in a folder of the catalogue."""
+    """Return the ``upto`` of the backup in a catalogue folder."""
     return parse_timestamp(folder.rpartition("/")[2].partition("-")[0])
 
 

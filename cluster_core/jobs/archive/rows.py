@@ -1,8 +1,9 @@
-"""Rows: one version of an entity, or its deletion. And their sums.
+"""Archive rows (one version or deletion of an entity) and their order-independent checksums.
 
-The *sum* of a graph adds the hash of each row that lives, modulo 2^256. It does not depend on order
-or on partitions, so what was lost or doubled shows in any layout; what was forged does not. A row
-names the hash of the one that it replaces, so a sum is carried forward by the new rows alone.
+The checksum of a graph is the sum of the hashes of its live rows, modulo 2^256. It is independent
+of order and partitioning, so it detects lost or duplicated rows in any layout, but not forgery. A
+row carries the hash of the row it replaces, so new rows alone suffice to update a checksum. Bulk
+loads use a second kind; see :class:`ChecksumKind`.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ _times: Final = Struct(">QQ").pack
 
 
 class Ends(NamedTuple):
-    """What an edge connects."""
+    """The label and endpoints of an edge."""
 
     label: str
     source: Digest
@@ -79,22 +80,22 @@ class Ends(NamedTuple):
 
 
 class Row(msgspec.Struct, frozen=True, gc=False):
-    """From ``written`` on, ``entity`` has ``version``; with None it is deleted."""
+    """``entity`` has ``version`` from time ``written`` on. A version of None is a deletion."""
 
     entity: Digest
     version: Digest | None
     written: Timestamp
     created: Timestamp
     block: bytes = b""
-    """Of the version."""
+    """The block of ``version``."""
     ends: Ends | None = None
-    """Of an edge that is deleted: it has no block that would tell."""
+    """Set only for a deleted edge, which has no block to read them from."""
     replaced: bytes | None = None
-    """The hash of the row that lived until this one."""
+    """The hash of the live row that this one replaces."""
 
 
 class Content(NamedTuple):
-    """What the block of a row says. ``kind`` is ``VERTEX`` or ``EDGE``; only an edge has ends."""
+    """A row's decoded block. ``kind`` is ``VERTEX`` or ``EDGE``; only an edge has ends."""
 
     kind: int
     labels: tuple[str, ...]
@@ -111,8 +112,9 @@ def row_of(
     record: bytes,
     before: tuple[Timestamp, bytes] | None = None,
 ) -> Row:
-    """The row of a stored version. ``before`` is the one that it replaces, which a tombstone
-    needs."""
+    """Build the row of a stored version. A tombstone requires ``before``, the version it
+    replaces.
+    """
     old = row_of(entity, *before) if before is not None and before[1] else None
     replaced = None if old is None else hash_of(old)
     if record:
@@ -130,7 +132,7 @@ def row_of(
 
 
 def record_of(row: Row, kind: int) -> bytes:
-    """The value of the row's ENTITY key; of a deletion the tombstone."""
+    """Return the value of the row's ENTITY key, which is a tombstone for a deletion."""
     if row.version is None:
         return b""
     if row.version == row.entity:
@@ -139,32 +141,37 @@ def record_of(row: Row, kind: int) -> bytes:
 
 
 def home_of(entity: Digest, ends: Ends | None, partition_count: int) -> int:
-    """The partition that has the records of an entity: an edge lives with its source."""
+    """Return the partition that stores an entity's records. An edge is stored with its source."""
     return partition_of(entity if ends is None else ends.source, partition_count)
 
 
 def content_of(row: Row) -> Content:
-    """Of a row that is no deletion. Raises BackupDamaged unless this database could have written
-    its block, for this entity: whatever passes can be stored and read."""
+    """Decode and validate the block of a live row. A row that passes is safe to store and read.
+
+    Raises BackupDamaged unless this database could have written the block for this entity.
+    """
     try:
         content = _plain(row.block) if row.version == row.entity else None
         if content is None:
             require_tame(row.block)
             content = _checked(row, decode_block(row.block))
-    except Exception:  # whatever a decoder makes of bytes that were made to harm it
+    except Exception:  # malicious input can make a decoder raise anything
         content = None
-    if content is None or not all(map(is_label, content.properties)):  # names have the same rules
+    if content is None or not all(map(is_label, content.properties)):  # names follow label rules
         raise BackupDamaged(f"the block of {cid_text(row.entity)} is none of a node or an edge")
     return content
 
 
 def bounded_content_of(row: Row, limits: LimitConfig) -> Content:
-    """As :func:`content_of`, and a write within ``limits`` could have made it. Its size is looked
-    at first: to decode the largest block of a page would hold up the event loop for a second."""
+    """Like :func:`content_of`, and also check that a write within ``limits`` could produce the row.
+
+    The size is checked first: decoding the largest possible block would stall the event loop for a
+    second.
+    """
     try:
         check_size(row.block, limits)
         content = content_of(row)
-        if len(row.block) > limits.label_bytes_max:  # most have no room for what would harm
+        if len(row.block) > limits.label_bytes_max:  # smaller blocks cannot exceed a limit
             check_operation(CreateNode(content.labels, content.properties), limits)
     except (TooLarge, InvalidRequest) as error:
         why = f"no write could have made {cid_text(row.entity)}: {error.detail[:200]}"
@@ -173,7 +180,7 @@ def bounded_content_of(row: Row, limits: LimitConfig) -> Content:
 
 
 def require_dag_cbor(row: Row) -> None:
-    """Of one that has passed :func:`content_of`: other tools of IPLD would refuse its block."""
+    """Reject a row that passed :func:`content_of` but that other IPLD tools would refuse."""
     try:
         decode_dag_cbor(row.block)
     except ValueError as error:
@@ -185,8 +192,11 @@ _PLAIN_BYTES_MAX: Final = 1 << 10
 
 
 def _plain(block: bytes) -> Content | None:
-    """Of a small first block with nothing but texts, numbers and booleans: most are, and to write
-    one again takes less than half as long as to look at each part. None says nothing."""
+    """Fast path for a small first block with only strings, numbers and booleans.
+
+    Most blocks qualify, and re-encoding one takes less than half the time of checking each part.
+    None means that the caller must use the slow path.
+    """
     try:
         found = decode_dag_cbor(block) if len(block) <= _PLAIN_BYTES_MAX else {}
         properties, nonce = found["properties"], found["nonce"]
@@ -205,7 +215,7 @@ def _plain(block: bytes) -> Content | None:
 
 
 def require_tame(encoded: bytes) -> None:
-    """Raises CBORDecodeError for what other decoders may take long for, or much memory."""
+    """Raise CBORDecodeError for input that could cost other decoders much time or memory."""
     loads(encoded, semantic_decoders=_REFUSED_TAGS, max_depth=8, allow_indefinite=False)
 
 
@@ -217,7 +227,7 @@ _REFUSED_TAGS: Final = dict.fromkeys(
     (*range(6), 25, 28, 29, 30, *range(35, 38), 52, 54, 100, 256, 258, 260, 261, 1004, 43000),
     _refuse,
 )
-"""Of which cbor2 makes patterns, fractions, cycles and the like, at any cost."""
+"""Tags that cbor2 expands to patterns, fractions, cycles and the like, at unbounded cost."""
 
 _NAMES: Final = {
     "node": {"kind", "labels", "properties"},
@@ -249,12 +259,12 @@ def _checked(row: Row, block: dict[str, Any]) -> Content | None:
 
 
 def is_label(label: object) -> bool:
-    """Whether it can stand in a key (``storage/mvcc.py``)."""
+    """Return True if ``label`` can be part of a key (``storage/mvcc.py``)."""
     return type(label) is str and bool(label) and "\0" not in label
 
 
 def are_properties(encoded: bytes) -> bool:
-    """Whether all in this map, which is DAG-CBOR, are values that a block may have."""
+    """Return True if this DAG-CBOR map contains only valid property values."""
     try:
         return all(map(_is_property, decode_properties(encoded).items()))
     except Exception:  # as in content_of
@@ -300,16 +310,16 @@ class ChecksumKind(Enum):
 
 
 def hash_of(row: Row) -> bytes:
-    """Of a row that lives; what it replaced does not count."""
+    """Hash a live row. Its ``replaced`` field is not included."""
     assert row.version is not None
     return sha256(row.entity + row.version + _times(row.written, row.created)).digest()
 
 
 def sum_of(rows: Iterable[Row]) -> int:
-    """What ``rows`` add to a sum: those that live, less those that they replace."""
+    """Return the ``ROW_HASHES`` checksum of the live rows, minus that of the rows they replace."""
     total = 0
     for row in rows:
-        if row.version is not None:  # as hash_of, whose call would add a fifth
+        if row.version is not None:  # hash_of, inlined: the call would cost 20 % more
             named = row.entity + row.version + _times(row.written, row.created)
             total += int.from_bytes(sha256(named).digest())
         if row.replaced is not None:
@@ -318,11 +328,10 @@ def sum_of(rows: Iterable[Row]) -> int:
 
 
 def sum_of_digests(digests: Iterable[bytes]) -> int:
-    """Also the sum of a first load. All its rows are first versions of one time, so their digests
-    say what their hashes would."""
+    """Add 32-byte terms. Given entity digests, this is the ``ENTITY_DIGESTS`` checksum."""
     return sum(map(int.from_bytes, digests)) % _MODULUS
 
 
 def added(*sums: int) -> int:
-    """The sum of sums."""
+    """Combine checksums."""
     return sum(sums) % _MODULUS

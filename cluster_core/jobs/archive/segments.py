@@ -1,13 +1,14 @@
-"""Pages: some thousand rows with their blocks, as one CAR archive, compressed with zstd.
+"""Backup segments: a few thousand rows and their blocks in one zstd-compressed CAR archive.
 
-The root is the first block, and its CID is the name of the page::
+The format and the API call a segment a *page*. The first block is the root, and its CID is the
+segment's name::
 
     {"kind": "kotoba-page", "format": 1,
      "keys": [[partition, name, idempotency entry]],
      "rows": [[entity, version or null, written, created,
                [label, source, target] of a deleted edge or null, replaced or null]]}
 
-The blocks of the versions follow, in the order of the rows. So the name vouches for every byte.
+The blocks of the versions follow in row order, so the name authenticates every byte.
 """
 
 from __future__ import annotations
@@ -50,32 +51,34 @@ __all__ = [
 ]
 
 FORMAT: Final = 1
-"""Of pages and manifests."""
+"""The format version of segments and manifests."""
 
 PAGE_ROWS_MAX: Final = 5_000
-"""Rows and keys together."""
+"""The limit on rows and idempotency records together."""
 
 PAGE_BYTES_MAX: Final = 16 << 20
-"""Unpacked."""
+"""The limit on the uncompressed size."""
 
 PACKED_BYTES_MAX: Final = PAGE_BYTES_MAX + (PAGE_BYTES_MAX >> 7)
-"""What cannot be compressed grows a little."""
+"""Incompressible data grows slightly."""
 
 ROOT_BYTES_MAX: Final = 2 << 20
-"""Decoded, a root that is made to harm takes sixty times its size."""
+"""A malicious root can expand to sixty times this size when decoded."""
 
 _ROW_BYTES: Final = 240
-"""Of a row in the root, at most, but for a label."""
+"""The largest size of a row in the root, excluding its label."""
 _SECTION_BYTES: Final = 40
 _LEVEL: Final = 1
-"""Digests and nonces are half of a page, and no level does anything about them."""
+"""Half of a segment is digests and nonces, which no level compresses."""
 _LEVEL_IN_HASTE: Final = -3
-"""Finds the digests that repeat, and little else."""
+"""This level finds repeated digests and little else."""
 
 
 class RequestKey(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What ``partition`` remembers of a request with an Idempotency-Key (``txn/idempotency.py``): under
-    ``name``, an encoded ``Remembered`` that is decided."""
+    """An archived idempotency record (``txn/idempotency.py``) of ``partition``.
+
+    ``entry`` is the encoded record stored under ``name``. Its transaction is decided.
+    """
 
     partition: Partition
     name: Annotated[bytes, Meta(min_length=NONCE_BYTES, max_length=NONCE_BYTES + 4)]
@@ -88,7 +91,7 @@ class RequestKey(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Segment(msgspec.Struct, frozen=True):
-    """The rows of one entity are in the order of their times, from page to page too."""
+    """A decoded segment. The rows of an entity are in timestamp order, also across segments."""
 
     rows: list[Row] = []
     keys: list[RequestKey] = []
@@ -98,7 +101,7 @@ class Segment(msgspec.Struct, frozen=True):
 
 
 class FirstVersionBatch(NamedTuple):
-    """Rows that are first versions, without an object for each."""
+    """First-version rows in columnar form, which avoids one object per row."""
 
     names: list[Digest]
     blocks: list[bytes]
@@ -106,7 +109,7 @@ class FirstVersionBatch(NamedTuple):
 
     @classmethod
     def among(cls, rows: list[Row]) -> tuple[FirstVersionBatch, list[Row]]:
-        """And the other rows."""
+        """Split ``rows`` into a batch of first versions and the remaining rows."""
         own = [row for row in rows if row.version == row.entity]
         names, blocks = [row.entity for row in own], [row.block for row in own]
         others = [row for row in rows if row.version != row.entity]
@@ -117,7 +120,7 @@ class FirstVersionBatch(NamedTuple):
         return Row(name, name, written, written, self.blocks[place])
 
     def parts(self, bytes_max: int) -> Iterator[FirstVersionBatch]:
-        """Whose blocks have no more, on average."""
+        """Split into batches whose blocks total at most ``bytes_max`` on average."""
         count = len(self.names) // (sum(map(len, self.blocks)) // bytes_max + 1) + 1
         for begin in range(0, len(self.names), count):
             some = slice(begin, begin + count)
@@ -125,7 +128,7 @@ class FirstVersionBatch(NamedTuple):
 
 
 class SegmentBuilder:
-    """A page that is being filled."""
+    """Accumulates rows into a segment and tracks its size."""
 
     def __init__(self, rows_max: int = PAGE_ROWS_MAX) -> None:
         self.page = Segment()
@@ -135,7 +138,7 @@ class SegmentBuilder:
 
     @property
     def is_full(self) -> bool:
-        """While it is not, there is room for some more of the largest rows."""
+        """Until this is true, there is room for several more rows of the largest size."""
         return (
             len(self.page) >= self._rows_max
             or self._root_bytes >= ROOT_BYTES_MAX * 3 // 4
@@ -152,8 +155,8 @@ class SegmentBuilder:
         self._root_bytes += _SECTION_BYTES + len(key.entry)
 
 
-# The usual row lives and replaces none, as all do in a full backup and a first load. It has one
-# length, so it is packed and unpacked as a whole: a fifth of what CBOR libraries take for it.
+# A *usual* row is live and replaces nothing, as in full backups and bulk loads. It has a fixed
+# length, so it is packed as one struct, in a fifth of the time that a CBOR library takes.
 
 _KIND: Final = b"\x64kind\x6bkotoba-page\x64rows"
 _END: Final = b"\x66format" + dumps(FORMAT)
@@ -162,7 +165,7 @@ _USUAL_HEAD: Final = b"\x86" + _LINK
 _U64: Final = b"\x1b"
 _NULLS: Final = b"\xf6\xf6"
 _USUAL_FROM: Final = 1 << 32
-"""Smaller numbers are written shorter."""
+"""CBOR encodes smaller numbers in fewer bytes."""
 _USUAL: Final = Struct(">10s32s9s32ssQsQ2s")
 _USUAL_FIELDS: Final = Struct(">10x32s9x32sxQxQ2x")
 _USUAL_ROOT: Final = re.compile(
@@ -171,7 +174,7 @@ _USUAL_ROOT: Final = re.compile(
 
 
 def _usual_places() -> list[tuple[int, bytes]]:
-    """Those of a usual row at which not any byte may stand, and those that may."""
+    """List the constrained offsets of a usual row, with the bytes allowed at each."""
     lowest, highest = (
         _USUAL.pack(_USUAL_HEAD, digest, _LINK, digest, _U64, time, _U64, time, _NULLS)
         for digest, time in ((bytes(32), 1 << 56), (b"\xff" * 32, (1 << 62) - 1))
@@ -187,7 +190,7 @@ _USUAL_PLACES: Final = _usual_places()
 
 
 def encode_page(page: Segment) -> tuple[Digest, bytes]:
-    """Its name, and its bytes. The same page always has the same name."""
+    """Return the segment's name and bytes. Equal segments have equal names."""
     assert len(page) <= PAGE_ROWS_MAX
     root = _root_of(page.keys, len(page.rows), b"".join(map(_listed, page.rows)))
     blocks = [(row.version, row.block) for row in page.rows if row.version is not None]
@@ -195,8 +198,11 @@ def encode_page(page: Segment) -> tuple[Digest, bytes]:
 
 
 def pages_of_firsts(digests: list[Digest], blocks: list[bytes], at: Timestamp) -> Iterator[bytes]:
-    """As many as it takes for first versions that were all written ``at`` one time, to be sent and
-    not kept: what :func:`encode_page` makes of their rows, without an object for each."""
+    """Encode first versions, all written ``at`` one time, into as many segments as needed.
+
+    Equivalent to :func:`encode_page`, but without row objects and with faster compression, since
+    these segments are sent rather than stored.
+    """
     half = len(blocks) // 2
     if half and (len(blocks) > PAGE_ROWS_MAX or sum(map(len, blocks)) > PAGE_BYTES_MAX // 2):
         yield from pages_of_firsts(digests[:half], blocks[:half], at)
@@ -276,8 +282,10 @@ class _Root(msgspec.Struct, frozen=True):
 
 
 def decode_page(packed: bytes, name: Digest | None = None) -> Segment:
-    """The page in ``packed``, which must be the one with ``name``. Every block has its hash; what
-    is in one, :func:`~cluster_core.jobs.archive.rows.content_of` tells. Raises BackupDamaged."""
+    """Decode a segment, and verify its ``name`` and every block's hash. Raises BackupDamaged.
+
+    Block contents are validated by :func:`~cluster_core.jobs.archive.rows.content_of`.
+    """
     try:
         return _decoded(_unpacked(packed), name)
     except _UNREADABLE as error:
@@ -286,8 +294,10 @@ def decode_page(packed: bytes, name: Digest | None = None) -> Segment:
 
 
 def decode_firsts(packed: bytes, at: Timestamp) -> FirstVersionBatch:
-    """As :func:`decode_page`, in half the time, of one that must have nothing but first versions
-    that were written ``at`` one time."""
+    """Decode a segment that must contain only first versions written ``at`` one time.
+
+    Takes half the time of :func:`decode_page`.
+    """
     with suppress(*_UNREADABLE):
         unpacked = _unpacked(packed)
         sections = list(islice(archived_blocks(unpacked), 1 + PAGE_ROWS_MAX + 1))
@@ -299,7 +309,7 @@ def decode_firsts(packed: bytes, at: Timestamp) -> FirstVersionBatch:
             and unpacked.startswith(archive([], roots=names[:1]))
         ):
             return FirstVersionBatch(names[1:], blocks[1:], [at] * (len(names) - 1))
-    decode_page(packed)  # says what is damaged
+    decode_page(packed)  # raises a more specific error if it is damaged
     raise BackupDamaged("a page of a first load has first versions, all of its as_of")
 
 
@@ -332,7 +342,9 @@ def _decoded(unpacked: bytes, name: Digest | None) -> Segment:
 
 
 def _usual_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Segment | None:
-    """None for any other, also for a damaged one: the long way says what is wrong with that."""
+    """Fast path for a segment of usual rows. Returns None otherwise; the slow path reports
+    errors.
+    """
     found = _USUAL_ROOT.fullmatch(encoded)
     if found is None:
         return None
@@ -354,7 +366,7 @@ def _usual_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Segme
 
 
 def _any_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Segment:
-    require_tame(encoded)  # libipld makes room for all that each list in a list says it has
+    require_tame(encoded)  # libipld preallocates the declared length of every nested list
     root = msgspec.convert(decode_dag_cbor(encoded), _Root, builtin_types=(bytes,))
     rows = [_row(listed, blocks) for listed in root.rows]
     if any(decode_remembered(key.entry).transaction for key in root.keys):

@@ -1,4 +1,4 @@
-"""The environment variables that configure an object store, checked before obstore reads them.
+"""Object store settings: validates the environment variables before obstore reads them.
 
 obstore panics on a malformed URL or header value, and none of its errors names the variable. The
 messages here name the variable and never quote its value, which may be a secret.
@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 __all__ = ["PREFIXES", "client_options", "malformed_setting", "unparsable_setting"]
 
 PREFIXES: Final = {"s3": "AWS_", "gs": "GOOGLE_", "az": "AZURE_"}
-"""Of the variables that apply to each URL scheme."""
+"""The prefix of the variables that apply to each URL scheme."""
 
 _URLS: Final = re.compile(
     r"AWS_(ENDPOINT(_URL(_S3|_STS)?)?|(STS|METADATA)_ENDPOINT|CONTAINER_CREDENTIALS_FULL_URI)"

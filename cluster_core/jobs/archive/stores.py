@@ -1,9 +1,8 @@
-"""Real targets, by obstore: buckets of S3 and its likes, of Google and of Azure; and folders.
+"""Object store and file system targets (S3, Google Cloud Storage, Azure, folders), using obstore.
 
-Credentials, regions and endpoints are those of the environment (``AWS_*``, ``GOOGLE_*``,
-``AZURE_*``). The work is done by threads, beside the event loop: ours, which call the library's
-blocking functions. Its coroutines are woken by threads of its own, and one of them that still wants
-the interpreter when that ends aborts the process.
+Credentials, regions and endpoints come from the environment (``AWS_*``, ``GOOGLE_*``,
+``AZURE_*``). Our own threads call obstore's blocking functions. Its coroutines are avoided: they
+are woken by its own threads, which abort the process if they need the interpreter during shutdown.
 """
 
 from __future__ import annotations
@@ -35,11 +34,12 @@ from cluster_core.jobs.archive.store_settings import (
 __all__ = ["Bucket", "Folder"]
 
 RETRY_S: Final = 10
-"""The library tries again for so long; then whoever asked hears of it, and tells the operator."""
+"""obstore retries for this long before the caller sees the error and reports it."""
 
 REQUEST_S: Final = 120
-"""The time limit of one request, unless ``AWS_TIMEOUT`` or its like sets one: as long as a backup
-waits for a page. The library's default of 30 s is too short for a page on a slow link."""
+"""The request timeout unless ``AWS_TIMEOUT`` or an equivalent is set. It equals a backup's wait for
+one segment; obstore's default of 30 s is too short on a slow link.
+"""
 
 _THREADS: Final = ThreadPoolExecutor(8, "target")
 
@@ -56,11 +56,11 @@ _HINTS: Final = {
     "TimedOut": "the request timed out",
     "BadScheme": "an endpoint without TLS needs AWS_ALLOW_HTTP=true",
 }
-"""By what the library's story has, where its own words would mislead."""
+"""Explanations for misleading obstore errors, keyed by a fragment of the error text."""
 
 
 class Bucket:
-    """A :class:`~cluster_core.common.ports.Target`."""
+    """A :class:`~cluster_core.common.ports.Target` in an object store."""
 
     def __init__(self, url: str) -> None:
         self.url = url
@@ -78,7 +78,9 @@ class Bucket:
         return from_url(self.url, client_options=options, retry_config=retries)
 
     async def _do(self, verb: str, work: Callable[[], _T]) -> _T:
-        """What the library says may name paths and hosts: all of it is for the log only."""
+        """Run ``work`` in a thread. The raw error may name paths and hosts, so it is only
+        logged.
+        """
         try:
             return await asyncio.get_running_loop().run_in_executor(_THREADS, work)
         except BaseException as error:
@@ -143,8 +145,11 @@ class Bucket:
 
 
 class Folder(Bucket):
-    """The library syncs nothing: so a file is written under another name, synced, and then gets its
-    own. The folder must exist, for one that is missing may be a disk that is not mounted."""
+    """A target in a local folder.
+
+    obstore does not fsync, so each file is written under a temporary name, synced and renamed. The
+    folder must exist: a missing one may be an unmounted disk.
+    """
 
     def _open(self) -> ObjectStore:
         if not os.path.isdir(self.url):
@@ -167,7 +172,7 @@ class Folder(Bucket):
 
 
 def _seal(file: Path) -> None:
-    """It has the graph: not every user of the machine may read it, where a disk knows of users."""
+    """Hide the file from other users, if the file system supports that, and sync it."""
     with suppress(PermissionError):
         file.chmod(0o640)
     _sync(file)
@@ -183,7 +188,7 @@ def _sync(*paths: Path) -> None:
 
 
 def _reason(error: Exception) -> str:
-    """The few words of a long story that tell an operator what to do."""
+    """Extract the actionable part of a long error message."""
     if isinstance(error, OSError) and error.strerror:
         return error.strerror
     for sign, reason in _HINTS.items():

@@ -1,9 +1,8 @@
-"""Which targets there are, and which of them a node may use.
+"""Backup target URLs, and the allow-list of targets that a server may use.
 
-A target is a folder (``/var/backups/kotoba``) or a place in an object store (``s3://bucket/graph``,
-``gs://…``, ``az://…``). A node uses only those that lie below one that its settings name: else an
-administrator's key would write files wherever the process may, and lend its credentials to any
-host.
+A target is a folder (``/var/backups/kotoba``) or an object store prefix (``s3://bucket/graph``,
+``gs://…``, ``az://…``). A server uses only targets below one named in its settings. Otherwise an
+admin key could write files anywhere the process can, and send its credentials to any host.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _SEGMENT: Final = re.compile(r"(?!\.\.?\Z)[\w.@+=, -]+")
 
 
 def canonical(url: str) -> str:
-    """The one spelling of a target. Raises InvalidRequest for what is none."""
+    """Return the canonical form of a target URL. Raises InvalidRequest if it is malformed."""
     match = _URL.fullmatch(url) if len(url) <= TARGET_BYTES_MAX else None
     if match is None:
         raise _invalid("must be the whole path of a folder, or begin with s3://, gs:// or az://")
@@ -35,14 +34,14 @@ def canonical(url: str) -> str:
 
 
 def open_store(url: str) -> Target:
-    """The real one, with the credentials of the environment. Nothing is asked of it yet."""
+    """Create a real target with the environment's credentials. Performs no I/O."""
     from cluster_core.jobs.archive.stores import Bucket, Folder
 
     return Folder(url) if url.startswith("/") else Bucket(url)
 
 
 class Targets:
-    """Those below ``allowed``, as ``opener`` opens them."""
+    """Opens targets with ``opener``, provided that they are below one in ``allowed``."""
 
     def __init__(
         self, allowed: Sequence[str], opener: Callable[[str], Target] = open_store
@@ -55,7 +54,7 @@ class Targets:
         return self._opener(self.permit(url))
 
     def permit(self, url: str) -> str:
-        """Its one spelling. Raises InvalidRequest where it may not be used."""
+        """Return the canonical URL. Raises InvalidRequest if the target is not allowed."""
         url = canonical(url)
         if not any(f"{url}/".startswith(f"{root.rstrip('/')}/") for root in self.allowed):
             raise _invalid(

@@ -1,12 +1,12 @@
-"""Whether a chain of backups is whole, by nothing but its files.
+"""Offline verification of a backup chain, from its files alone.
 
-- *Hashes*: every page is the one that its manifest names, every block the one that its page names,
-  and a node or an edge.
-- *Sums*: the rows of each partition add up to what the manifest says.
-- *Links*: every row replaces the very row that lived before it; and at the moment asked for, each
-  edge has both its ends.
+- *Hashes*: every segment matches its manifest, every block matches its segment, and every block
+  is a valid node or edge.
+- *Checksums*: the rows of each partition add up to the checksum in the manifest.
+- *Links*: every row replaces exactly the preceding live row, and every edge has both endpoints at
+  the requested time.
 
-It keeps what lives in memory, some 200 bytes for each entity.
+Live entities are kept in memory, at about 200 bytes each.
 """
 
 from __future__ import annotations
@@ -29,22 +29,22 @@ from cluster_core.jobs.archive.segments import Segment
 __all__ = ["Verified", "verify"]
 
 AHEAD: Final = 4
-"""Pages that are asked for while one is looked at."""
+"""The number of segments to prefetch."""
 
 _HASH_BYTES: Final = 32
 
 
 class Verified(NamedTuple):
-    """The graph at the chain's moment."""
+    """A summary of the graph at the chain's timestamp."""
 
     vertices: int
     edges: int
     total: int
-    """Its sum."""
+    """The checksum of the graph."""
 
 
 class _Graph:
-    """Of each entity that lives: the hash of its row, and behind it the two ends of an edge."""
+    """The live entities: each maps to its row hash, followed by both endpoints for an edge."""
 
     def __init__(self) -> None:
         self.lives: dict[Digest, bytes] = {}
@@ -72,7 +72,7 @@ class _Graph:
 async def verify(
     repository: BackupRepository, chain: Chain, on_rows: Callable[[int], None] = lambda rows: None
 ) -> Verified:
-    """``on_rows`` hears how many more were looked at. Raises BackupDamaged, TargetFailed."""
+    """Verify ``chain``, reporting progress to ``on_rows``. Raises BackupDamaged, TargetFailed."""
     graph = _Graph()
     for manifest in chain.backups:
         try:
@@ -117,5 +117,5 @@ async def _pages(repository: BackupRepository, manifest: Manifest) -> AsyncGener
         while asked:
             yield await asked.popleft()
     finally:
-        # Not cancelled: their threads would go on all the same.
+        # Cancelling would not stop their threads, so wait for them.
         await asyncio.gather(*asked, return_exceptions=True)

@@ -1,4 +1,4 @@
-"""The backups of a node, composed: what administrators ask, and what it looks after by itself."""
+"""Backup service of a server: administrative requests and the background loop that runs jobs."""
 
 from __future__ import annotations
 
@@ -50,24 +50,24 @@ log = logging.getLogger("kotoba.backup")
 LOOK_EVERY_S: Final = 0.5
 
 ARCHIVE_SHARE: Final = 0.5
-"""Of a core, for all who ask a node for pages."""
+"""The share of a core for all segment requests to one server together."""
 
 
 class ArchivePage(NamedTuple):
-    """A page as a backup would have it (``jobs/archive/segments.py``)."""
+    """One segment in backup format (``jobs/archive/segments.py``), as returned to a client."""
 
     packed: bytes
     cluster_id: str
     upto: Timestamp
     closed: Timestamp
-    """In every partition: the latest ``upto`` that could have been asked for."""
+    """The closed timestamp across all partitions: the latest possible ``upto``."""
     cursor: bytes | None
-    """Of the next page; None: this is the last one."""
+    """The cursor of the next segment, or None after the last."""
     is_empty: bool = False
 
 
 class Backups:
-    """See the module. ``publish(type, node, detail)`` reports an event."""
+    """Composes the job table, pins and runners. ``publish(type, node, detail)`` emits an event."""
 
     def __init__(
         self,
@@ -105,15 +105,18 @@ class Backups:
         self._closed = closed
         self._publish = publish
         self._told = clock.latest
-        """What ended by then is no news."""
+        """Backups that ended by this time need no event."""
         self._running: dict[str, tuple[Evaluation, asyncio.Task[None]]] = {}
         self._tasks: asyncio.TaskGroup | None = None
 
-    # What administrators ask.
+    # Administrative requests.
 
     async def ask(self, wish: BackupRequest, deadline: Callable[[], float]) -> BackupJobStatus:
-        """See :meth:`~cluster_core.cluster.KotobaCluster.back_up`. A new target is looked at first,
-        so that a misspelt one gets no job; ``deadline`` is asked when it has answered."""
+        """See :meth:`~cluster_core.cluster.KotobaCluster.back_up`.
+
+        A new target is probed first, so a misspelt one creates no job. ``deadline`` is called after
+        the probe.
+        """
         wish.check()
         target = self._means.targets.permit(wish.target)
         if all(job.target != target for job in self._table.known()):
@@ -128,7 +131,7 @@ class Backups:
         return list(map(self._status, await self._table.all(deadline)))
 
     def known(self) -> list[BackupJobStatus]:
-        """As this node's replica of the meta group has them."""
+        """Return the jobs in the local replica of the meta group, which may be stale."""
         return list(map(self._status, self._table.known()))
 
     def _status(self, job: BackupJob) -> BackupJobStatus:
@@ -177,10 +180,10 @@ class Backups:
                 )
         raise trouble
 
-    # What it looks after.
+    # Background work.
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run jobs, publish events and maintain pins until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
         try:
             async with asyncio.TaskGroup() as self._tasks:

@@ -1,9 +1,9 @@
-"""All partitions of one backup, page by page, led by the leader of the meta group.
+"""Backup copier: the meta leader copies all partitions of one backup, segment by segment.
 
-One replica reads a page and writes it to the target; another reads the same range for its sum. The
-page counts when the two agree. Where they do not, or one is gone, the next two are asked: so the
-work of a dead node is taken over from its last page on, and a replica that has rotted is outvoted.
-Followers come first, and among them who has done least.
+One replica reads a segment and writes it to the target, and a second computes the checksum of the
+same range. The segment counts if they agree. If they differ or one fails, the next pair is tried,
+so a dead server's work resumes from its last segment and a corrupt replica is outvoted. Followers
+are preferred, and among them the least used.
 """
 
 from __future__ import annotations
@@ -36,29 +36,30 @@ from cluster_core.replication.router import Router
 __all__ = ["AGAIN_S", "STEP_S", "STEP_S_MAX", "BackupCopier", "RetryBudget"]
 
 STEP_S: Final = 15.0
-"""For a step, at first: so long a lost frame holds up its partition. That a node is gone is known
-much sooner."""
+"""The initial step timeout, which is how long a lost frame stalls a partition. A dead server is
+detected much sooner.
+"""
 STEP_S_MAX: Final = 120.0
-"""A page at the smallest share, to a slow target. The time doubles whenever it did not suffice."""
+"""The timeout doubles on expiry up to this: enough for the smallest share and a slow target."""
 
 AGAIN_S: Final = 0.5
 
 SHUNNED_S: Final = 10.0
-"""A node that could not do a step is the last to be asked for so long."""
+"""A server that failed a step is tried last for this long."""
 
 PER_NODE: Final = 2
-"""Partitions at a time: while one waits for the target, the other is read."""
+"""Concurrent partitions per server: one is read while the other waits for the target."""
 
 
 class RetryBudget:
-    """With a cluster that lacks something it never ends; with all else after ``seconds``."""
+    """Retries transient cluster errors without limit, and other errors for ``seconds``."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
         self._deadline: float | None = None
 
     def bear(self, error: KotobaError) -> None:
-        """Raise ``error``, unless it is worth another try."""
+        """Raise ``error`` unless it should be retried."""
         if isinstance(error, RetryError | OutcomeUnknown):
             return
         self._deadline = self._deadline or within(self._seconds)
@@ -67,7 +68,7 @@ class RetryBudget:
 
 
 class BackupCopier:
-    """See the module. It goes on from ``copied``, and keeps that up to date."""
+    """Copies the partitions of one backup, resuming from ``copied`` and updating it."""
 
     def __init__(
         self,
@@ -80,7 +81,7 @@ class BackupCopier:
     ) -> None:
         self.copied = copied
         self.troubles: dict[int, str] = {}
-        """Of the partitions that do not get on."""
+        """The last error of each stalled partition."""
         self._reading = reading
         self._router = router
         self._step = SegmentRequest("write", span, job.target, job.share)
@@ -90,7 +91,7 @@ class BackupCopier:
         self._shunned: dict[NodeId, float] = {}
 
     async def run(self) -> None:
-        """Until all is copied. Raises what does not pass."""
+        """Copy everything. Raises an error that outlasts its retry budget."""
         partitions = iter(range(len(self.copied)))
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -117,7 +118,7 @@ class BackupCopier:
             await asyncio.sleep(AGAIN_S)
 
     async def _by_any(self, step: SegmentRequest) -> SegmentResult:
-        """Raises the trouble that is least likely to pass."""
+        """Try each pair of replicas. If all fail, raise the error least likely to be transient."""
         group = group_of(step.partition)
         leader, now = self._router.leader(group), within(0)
         nodes = sorted(

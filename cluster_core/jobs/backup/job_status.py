@@ -1,4 +1,4 @@
-"""Jobs as people are told of them."""
+"""Backup job status and events, as shown to users."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def _backup_status(backup: Backup, partition_count: int) -> BackupStatus:
 def news_of(
     jobs: list[BackupJob], told: Timestamp
 ) -> list[tuple[Timestamp, EventType, NodeId, str]]:
-    """What has ended since ``told``, in order. Every reader hears of it: it names no target."""
+    """List backups that ended after ``told``, in order. Any reader sees these, so omit targets."""
     return sorted(
         (one.ended, _TYPES[one.state], one.ended_by, f"backup {one.number} of the job {job.id}")
         for job in jobs

@@ -1,8 +1,8 @@
-"""The jobs of backups, as the meta group keeps them.
+"""Backup job table, stored in the meta group.
 
-A job and its pin change in one command, so the pin is always where the job needs it. How far each
-partition is stands beside the job: whoever leads next goes on from there, and only the pages that
-are named there count, whatever a node that was given up may still write.
+A job and its pin change in one command, so the pin is always where the job needs it. Each
+partition's progress is stored beside the job, and the next leader resumes from it. Only segments
+listed there count, whatever an abandoned server may still write.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from cluster_core.topology.membership.bootstrap import InitialCluster
 __all__ = ["JOBS_MAX", "Copied", "JobTable"]
 
 JOBS_MAX: Final = 16
-"""Each has its own share of a core."""
+"""Each job takes its own share of a core."""
 
 LEASE_INTERVALS: Final = 3
 
@@ -38,7 +38,9 @@ _JOBS: Final = b"backups"
 
 
 class Copied(msgspec.Struct, array_like=True, frozen=True):
-    """Of one partition. ``position`` is that of its next page; None: there is none."""
+    """The progress of one partition. ``position`` is that of its next segment, or None when
+    done.
+    """
 
     span: Span
     position: bytes | None = b""
@@ -56,7 +58,7 @@ _decode_copied: Final = msgspec.msgpack.Decoder(Copied).decode
 
 
 class JobTable:
-    """See the module. ``on_change`` is called at the leader when an administrator has decided."""
+    """Reads and updates backup jobs. ``on_change`` runs on the leader after an admin's change."""
 
     def __init__(
         self,
@@ -78,7 +80,7 @@ class JobTable:
         meta.serve("backup.stop", self._serve_stop)
         meta.serve("backup.jobs", self._serve_jobs)
 
-    # At any node.
+    # On any server.
 
     async def ask(self, wish: BackupRequest, deadline: float) -> BackupJob:
         return _decode_job(await self._meta.ask("backup.ask", _encode(wish), deadline))
@@ -90,15 +92,18 @@ class JobTable:
         return list(_decode_jobs(await self._meta.ask("backup.jobs", b"", deadline)).values())
 
     def known(self) -> list[BackupJob]:
-        """As this node's replica of the meta group has them."""
+        """Return the jobs in the local replica of the meta group, which may be stale."""
         replica = self._meta.replica
         return list(_jobs_in(None if replica is None else replica.state(_JOBS)).values())
 
     # At the meta leader.
 
     def newest(self, evaluation: Evaluation) -> dict[str, BackupJob]:
-        """A job has no chain any more, and its next backup is a full one, when its pin has ended;
-        or when the cluster was recovered since, and may lack what the chain has."""
+        """Return the leader's latest jobs.
+
+        A job loses its chain, making its next backup a full one, if its pin has expired or if the
+        cluster was recovered since and may lack what the chain has.
+        """
         jobs = _jobs_in(evaluation.plain(keys.state(META_GROUP, _JOBS)))
         pins = self._pins.newest(evaluation).pins if jobs else {}
         for job in list(jobs.values()):
@@ -108,7 +113,7 @@ class JobTable:
         return jobs
 
     def copied(self, evaluation: Evaluation, job_id: str, span: Span) -> list[Copied]:
-        """Of each partition."""
+        """Return the progress of each partition."""
         values = (
             evaluation.plain(_copied_key(job_id, partition)) for partition in self._partitions
         )
@@ -122,8 +127,10 @@ class JobTable:
         change: Callable[[BackupJob, Timestamp], BackupJob],
         copied: Mapping[int, Copied] = {},
     ) -> BackupJob:
-        """Decide what ``change`` makes of a job now, unless the leadership that began with ``led``
-        is over. Raises NoLeader, and NotFound for a job that was stopped."""
+        """Commit ``change`` to a job, provided that the leadership ``led`` still holds.
+
+        Raises NoLeader, or NotFound if the job was stopped.
+        """
         replica, evaluation = self._meta.leading()
         if evaluation is not led:
             raise NoLeader("another has led the cluster meanwhile")
@@ -205,9 +212,12 @@ class JobTable:
         *,
         has_progressed: bool,
     ) -> Pin | None:
-        """Only progress renews it, and not that of a try after a failure: each may come as far, for
-        ever. One that has ended under a backup comes back when that is whole, and no sooner: a disk
-        may be full."""
+        """Compute the job's pin.
+
+        Only progress renews the lease, and not progress of a retry after a failure, which could
+        repeat forever. A pin that expired during a backup returns only when that backup completes,
+        because a disk may be full.
+        """
         if job is None or job.needs is None:
             return None
         if before is None or before.needs is None or job.chain != before.chain:
@@ -217,7 +227,9 @@ class JobTable:
         return old and Pin(job.needs, self._lease(job, now) if renews else old.ends)
 
     def _lease(self, job: BackupJob, now: Timestamp) -> Timestamp:
-        """Without a schedule somebody may have one of his own: it shows in the last increment."""
+        """Return the lease end. Without a schedule, infer an external one from the last
+        increment.
+        """
         interval = (job.every_s or 0) * 1000 << COUNTER_BITS
         if not interval and job.chain and job.chain.last.after:
             interval = job.chain.last.upto - job.chain.last.after

@@ -1,11 +1,11 @@
-"""Jobs: what the cluster remembers of its backups to one target. Values, and how they change.
+"""Backup job state: immutable values and their transitions. There is one job per target.
 
-A backup is *queued*, then *starting* (history is pinned, nothing else is known), then *copying*
-(its span is decided), and in the end *done* or *failed*. A job works on one at a time.
+A backup is *queued*, then *starting* (history is pinned), then *copying* (its span is fixed), and
+finally *done* or *failed*. A job runs one backup at a time.
 
-A job's *chain* is where its next increment would begin. A full backup is taken at the end of an
-increment where there can be one, so that no moment is missing, and so that two ways to the same sum
-can be compared: a hole in the chain shows then, and not at a restore.
+A job's *chain* marks where its next increment starts. Where possible, a full backup is taken at
+the end of an increment. That leaves no gap in time and gives two checksums of the same state to
+compare, so a hole in the chain is found then rather than at restore time.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from cluster_core.jobs.backup.throttle import SHARE_MIN, Share
 __all__ = ["EVERY_S_MAX", "Backup", "BackupJob", "BackupRequest", "ChainEnd"]
 
 ENDED_KEPT: Final = 10
-"""Of a job, to be looked at."""
+"""The number of finished backups that a job keeps for display."""
 
 AGAIN_AFTER_S: Final = 600
-"""A scheduled backup that failed is tried again after so long at most."""
+"""The longest delay before a failed scheduled backup is retried."""
 
 EVERY_S_MAX: Final = 366 * 86_400
 
@@ -38,7 +38,7 @@ _Every = Annotated[int, Meta(ge=1, le=EVERY_S_MAX)]
 
 
 class BackupRequest(msgspec.Struct, array_like=True, frozen=True):
-    """What an administrator asks for; see :meth:`~cluster_core.cluster.KotobaCluster.back_up`."""
+    """An administrator's request; see :meth:`~cluster_core.cluster.KotobaCluster.back_up`."""
 
     target: str
     full: bool = False
@@ -68,23 +68,23 @@ class BackupRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Backup(msgspec.Struct, array_like=True, frozen=True):
-    """One that is wanted, under way, or over."""
+    """One queued, running or finished backup."""
 
     number: int
     asked: Timestamp
     scheduled: bool = False
     full: bool = False
     after: Timestamp | None = None
-    """Where it was said: then it is of no chain."""
+    """An explicit start time. Such a backup belongs to no chain."""
     state: Literal["queued", "starting", "copying", "done", "failed"] = "queued"
     needs: Timestamp | None = None
-    """History from then on."""
+    """History must be kept from this time on."""
     span: Span | None = None
     partitions_done: int = 0
     rows: int = 0
     size: int = 0
     detail: str | None = None
-    """What it waits for, or why it failed."""
+    """The reason why it is waiting or has failed."""
     ended: Timestamp | None = None
     ended_by: NodeId = ""
 
@@ -93,7 +93,7 @@ class ChainEnd(msgspec.Struct, array_like=True, frozen=True):
     full: Span
     last: Span
     total: bytes
-    """The sum of the graph there."""
+    """The checksum of the graph at the end of ``last``."""
 
 
 class BackupJob(msgspec.Struct, array_like=True, frozen=True):
@@ -103,14 +103,14 @@ class BackupJob(msgspec.Struct, array_like=True, frozen=True):
     every_s: int | None = None
     full_every_s: int | None = None
     count: int = 0
-    """Of all its backups."""
+    """The number of backups ever created for this job."""
     backups: tuple[Backup, ...] = ()
-    """In the order of their turns."""
+    """In execution order."""
     chain: ChainEnd | None = None
     doubt: str | None = None
-    """What the last comparison of sums has found, if anything."""
+    """The mismatch found by the last checksum comparison, if any."""
     saved: Timestamp | None = None
-    """The end of the last backup of a chain, also when that cannot go on."""
+    """The end of the chain's last backup, even if the chain cannot be continued."""
 
     @property
     def current(self) -> Backup | None:
@@ -122,13 +122,13 @@ class BackupJob(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def needs(self) -> Timestamp | None:
-        """Where its pin has to be: it moves only behind what is finished."""
+        """The timestamp that the pin must hold. It advances only when a backup has finished."""
         needed = [one.needs for one in self.backups if one.needs is not None]
         return min(needed + ([self.chain.last.upto] if self.chain else []), default=None)
 
     @property
     def due(self) -> Timestamp | None:
-        """When its schedule wants the next one."""
+        """The time of the next scheduled backup."""
         last = self.last_ended
         if self.every_s is None or self.current is not None or last is None or last.ended is None:
             return None
@@ -137,8 +137,10 @@ class BackupJob(msgspec.Struct, array_like=True, frozen=True):
         return last.asked + _of_s(self.every_s)
 
     def asked(self, wish: BackupRequest, now: Timestamp) -> BackupJob:
-        """With one more backup, which may wait behind a scheduled one, but for no other. A schedule
-        stays unless another is given. Raises AlreadyExists."""
+        """Add a requested backup, which may queue only behind a scheduled one.
+
+        The schedule is kept unless the request has a new one. Raises AlreadyExists.
+        """
         waiting = [one for one in self.backups if one.ended is None and not one.scheduled]
         if waiting:
             raise AlreadyExists(
@@ -161,8 +163,10 @@ class BackupJob(msgspec.Struct, array_like=True, frozen=True):
         return self.noted(state="starting", needs=now if after is None else after)
 
     def planned(self, cluster: str, upto: Timestamp, *, may_go_on: bool) -> BackupJob:
-        """With the span of the current one. ``may_go_on``: the chain's history is still kept, and
-        its backups are still there."""
+        """Fix the span of the current backup.
+
+        ``may_go_on`` says that the chain's history and its backups still exist.
+        """
         backup = self._current
         if backup.after is not None:
             return self.noted(state="copying", span=Span(cluster, backup.after, upto))
@@ -178,7 +182,7 @@ class BackupJob(msgspec.Struct, array_like=True, frozen=True):
         return replace(self, count=number)._instead(before, whole)
 
     def noted(self, **changes: object) -> BackupJob:
-        """With these fields of the current one."""
+        """Update fields of the current backup."""
         return self._instead(replace(self._current, **changes))
 
     def finished(self, manifest: Manifest, now: Timestamp, node: NodeId) -> BackupJob:

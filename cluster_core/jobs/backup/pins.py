@@ -1,12 +1,12 @@
-"""Pins: names for moments from which on history is kept, beyond the retention.
+"""History pins: named timestamps that hold back MVCC garbage collection beyond the retention.
 
-The meta group has the table of all pins. A partition's leader obeys only what its own log says: the
-lowest of them, with the version of the table (``replication/mvcc_gc.py``). Two rules:
+The meta group stores the table of pins. A partition's leader obeys only its own log, which has the
+lowest pin and the table's version (``replication/mvcc_gc.py``). Two rules apply:
 
-1. A pin counts once each partition's log has it (:meth:`Pins.hold`): from then on no leader can be
-   uninformed. That it has risen, or is gone, leaders learn from their replica of the meta group.
-2. A pin that is not renewed ends with its lease; and so does one that keeps more than the retention
-   would, as soon as a disk is full. Who forgot it must not fill the disks.
+1. A pin takes effect once every partition's log has it (:meth:`Pins.hold`), so that no leader can
+   miss it. Leaders learn from their meta group replica that a pin has advanced or is gone.
+2. A pin expires with its lease unless renewed. A pin older than the retention also expires as
+   soon as a disk is full. A forgotten pin must not fill the disks.
 """
 
 from __future__ import annotations
@@ -57,14 +57,14 @@ __all__ = [
 log = logging.getLogger("kotoba.backup")
 
 PINS_MAX: Final = 64
-"""Beside those of backups. The table is one value, and all are in every status."""
+"""The limit excludes pins of backups. The table is a single value and appears in every status."""
 
 LEASE_S_MAX: Final = 366 * 86_400
 
 PIN_NAME_PATTERN: Final = r"^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$"
 
 OF_BACKUPS: Final = "backup-"
-"""So begin the names of those that jobs keep."""
+"""The name prefix of pins owned by backup jobs."""
 
 _TABLE: Final = b"pins"
 
@@ -72,17 +72,17 @@ _TABLE: Final = b"pins"
 class Pin(msgspec.Struct, array_like=True, frozen=True):
     timestamp: Timestamp
     ends: Timestamp
-    """Unless it is renewed."""
+    """The end of the lease."""
 
 
 class PinTable(msgspec.Struct, array_like=True, frozen=True):
     version: int = 0
-    """Grows when the lowest pin changes."""
+    """Incremented when the lowest pin changes."""
     pins: dict[str, Pin] = {}
 
     @property
     def pinned(self) -> Pinned:
-        """What partitions are to know of it."""
+        """The part of the table that partitions store."""
         floor = min((one.timestamp for one in self.pins.values()), default=None)
         return Pinned(self.version, floor)
 
@@ -100,7 +100,7 @@ _decode_hold: Final = msgspec.msgpack.Decoder(tuple[GroupId, Pinned]).decode
 
 
 class Pins:
-    """See the module. ``is_full`` says whether the disk of any node is."""
+    """Manages pins and sends them to partitions. ``is_full()`` is true if any disk is full."""
 
     def __init__(
         self,
@@ -123,13 +123,15 @@ class Pins:
         meta.serve("pins.table", self._serve_table)
         router.rpc.handle("pins.hold", self._serve_hold)
 
-    # What administrators ask.
+    # Administrative requests.
 
     async def put(
         self, name: str, timestamp: Timestamp | None, lease_s: int | None, deadline: float
     ) -> PinStatus:
-        """Keep history from ``timestamp`` on, or from now on; or move a pin forward, and renew it.
-        Returns when it counts. Raises InvalidRequest, TooLarge, HistoryCollected."""
+        """Create a pin at ``timestamp`` (default: now), or advance and renew an existing one.
+
+        Returns once it is in effect. Raises InvalidRequest, TooLarge and HistoryCollected.
+        """
         if not re.fullmatch(PIN_NAME_PATTERN, name) or name.startswith(OF_BACKUPS):
             why = f"must be 1 to 64 letters, digits, . _ or -, and not begin with {OF_BACKUPS}"
             raise invalid([{"where": "name", "why": why}])
@@ -148,15 +150,14 @@ class Pins:
         return self._status(name, table.pins[name])
 
     async def keep(self, name: str, timestamp: Timestamp | None, deadline: float) -> None:
-        """As :meth:`put`, but that one which is there stays where it is, unless ``timestamp`` is
-        later."""
+        """Like :meth:`put`, but an existing pin moves only if ``timestamp`` is later."""
         there = self._applied().pins.get(name)
         await self.put(
             name, max(there.timestamp, timestamp or 0) if there else timestamp, None, deadline
         )
 
     async def advance(self, name: str, timestamp: Timestamp, deadline: float) -> None:
-        """Only one that is there, and only for progress: without any its lease is to end."""
+        """Advance and renew an existing pin. Without progress, its lease is left to expire."""
         there = self._applied().pins.get(name)
         if there is not None and there.timestamp < timestamp:
             await self.put(name, timestamp, None, deadline)
@@ -170,7 +171,7 @@ class Pins:
         return self._statuses(_decode_table(await self._meta.ask("pins.table", b"", deadline)))
 
     def known(self) -> list[PinStatus]:
-        """As this node's replica of the meta group has them."""
+        """Return the pins in the local replica of the meta group, which may be stale."""
         return self._statuses(self._applied())
 
     def _applied(self) -> PinTable:
@@ -194,7 +195,7 @@ class Pins:
         return _table_in(evaluation.plain(keys.state(META_GROUP, _TABLE)))
 
     def write(self, draft: Draft, evaluation: Evaluation, name: str, new: Pin | None) -> PinTable:
-        """Let ``draft`` set a pin, or remove it."""
+        """Set a pin in ``draft``, or remove it if ``new`` is None."""
         before = self.newest(evaluation)
         others = {other: one for other, one in before.pins.items() if other != name}
         table = PinTable(before.version, others if new is None else {**others, name: new})
@@ -250,9 +251,12 @@ class Pins:
     # In the partitions.
 
     async def hold(self, table: PinTable, deadline: float) -> Timestamp:
-        """Return when every partition's log has ``table``, with the time since which all of them
-        keep their history. Each leader has answered by then: so this node's clock is above every
-        write that was acknowledged before the call."""
+        """Wait until every partition's log has ``table``; return the time since which all keep
+        history.
+
+        Every leader has responded by then, so this server's clock is above every write acknowledged
+        before the call.
+        """
 
         async def at_leader(group: GroupId) -> bytes:
             body = _encode((group, table.pinned))
@@ -292,7 +296,7 @@ class Pins:
         return replica.propose(draft, self._deadline())
 
     def look(self) -> None:
-        """Bring what is led here up to date. Raises what a draft does."""
+        """Update the groups led here. Raises the errors of a draft."""
         if self._meta.replica is None:
             return
         lowest = self._applied().pinned
@@ -310,7 +314,7 @@ class Pins:
 
 
 def collected(kept_since: Timestamp) -> HistoryCollected:
-    """For who asks for an earlier time."""
+    """Build the error for a request that needs history before ``kept_since``."""
     since = format_timestamp(kept_since)
     return HistoryCollected(
         f"history is kept since {rfc3339(kept_since)}, and no longer", kept_since=since

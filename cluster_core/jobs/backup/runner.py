@@ -1,11 +1,11 @@
-"""One job, at the leader of the meta group: each of its backups, step by step.
+"""Backup runner: executes the backups of one job on the meta leader.
 
-Every step begins with what the job says, and ends with a command that changes it. So it may be cut
-off anywhere, and whoever leads next does it again:
+Each step starts from the job's stored state and ends with a command that changes it. A step can
+therefore be interrupted anywhere, and the next leader repeats it:
 
-1. *queued*: pin the present.
-2. *starting*: see that every partition has the pin; then take the time, and decide the span.
-3. *copying*: write ``job.json``, let every node find it, copy, write ``backup.json``.
+1. *queued*: pin the current time.
+2. *starting*: wait until every partition has the pin, then take a timestamp and fix the span.
+3. *copying*: write ``job.json``, check that every server sees it, copy, write ``backup.json``.
 """
 
 from __future__ import annotations
@@ -43,12 +43,12 @@ log = logging.getLogger("kotoba.backup")
 _T = TypeVar("_T")
 
 NOTE_EVERY_S: Final = 0.5
-"""Between two commands that say how far it is: so much work is done again after a crash."""
+"""The interval between progress checkpoints, and so the work repeated after a crash."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunnerContext:
-    """What all jobs of a node work with."""
+    """The dependencies shared by all backup runners of a server."""
 
     cluster_id: str
     table: JobTable
@@ -62,7 +62,7 @@ class RunnerContext:
 
 
 class BackupRunner:
-    """See the module; for the leadership that began with ``led``."""
+    """Runs one job for as long as the meta leadership ``led`` lasts."""
 
     def __init__(self, means: RunnerContext, led: Evaluation, id: str) -> None:
         self._means = means
@@ -70,7 +70,7 @@ class BackupRunner:
         self._id = id
 
     async def run(self) -> None:
-        """Until nothing is left to do. Raises NoLeader and the like."""
+        """Run until no backup is due. Raises NoLeader and similar errors."""
         while job := self._means.table.newest(self._led).get(self._id):
             if job.current is not None:
                 await self._advance(job, job.current)
@@ -123,7 +123,7 @@ class BackupRunner:
     async def _plan(self, job: BackupJob, backup: Backup, repository: BackupRepository) -> None:
         means = self._means
         kept_since = await means.pins.hold(means.pins.newest(self._led), self._deadline())
-        # The meta group opens after a restore before the partitions do.
+        # After a restore, the meta group opens before the partitions do.
         kept_since = max(kept_since, self._led.mode.begins)
         if backup.after is not None and backup.after < kept_since:
             raise collected(kept_since)
@@ -145,7 +145,9 @@ class BackupRunner:
     async def _write(
         self, job: BackupJob, backup: Backup, span: Span, repository: BackupRepository
     ) -> Manifest:
-        """A target that fails at once was most likely misspelt: who asked hears of it at once."""
+        """Write the backup. A target that fails before any progress is probably misspelt: no
+        retry.
+        """
         patience = RetryBudget(self._patience_s if backup.rows or backup.partitions_done else 0)
         await self._insist(patience, lambda: self._begin(job, span, repository))
         copied = await self._copy(job, span)
@@ -163,11 +165,11 @@ class BackupRunner:
             await asyncio.sleep(AGAIN_S)
 
     async def _begin(self, job: BackupJob, span: Span, repository: BackupRepository) -> None:
-        """Three folders of one name on three machines would hold a third each."""
+        """Write ``job.json`` and check that all servers see it, so that the target is shared."""
         await repository.begin(span)
         reading, look = self._means.reading, SegmentRequest("look", span, job.target, job.share)
         for node in reading.nodes():
-            with suppress(RetryError, OutcomeUnknown):  # it looks before its first page
+            with suppress(RetryError, OutcomeUnknown):  # it checks before its first write
                 await reading.ask(node, look, within(STEP_S))
 
     async def _copy(self, job: BackupJob, span: Span) -> list[Copied]:
@@ -203,7 +205,7 @@ class BackupRunner:
         await self._means.table.change(self._led, self._id, change, new)
 
     async def _end(self, copied: list[Copied], repository: BackupRepository) -> Manifest:
-        """Who led before may have come as far, with other pages: then his backup is the one."""
+        """Write the manifest. If a previous leader already wrote one, that manifest stands."""
         span = copied[0].span
         manifest = await repository.manifest(span.folder)
         if manifest is None:
@@ -236,7 +238,7 @@ async def _has(repository: BackupRepository, span: Span) -> bool:
 
 
 def _indexes(meta: Evaluation, upto: Timestamp) -> tuple[ArchivedIndex, ...]:
-    """Those that are declared now; a unique one only if the graph obeyed it at ``upto``."""
+    """List the current indexes. A unique one is included only if it was enforced at ``upto``."""
 
     def counts(index: IndexDefinition) -> bool:
         if index.unique:

@@ -1,11 +1,11 @@
-"""What a replica has of a backup, in the order of its keys.
+"""Backup scanner: reads a replica's rows and idempotency records in key order.
 
-A *position* is a key without its group, and the tables come by their letters: of a full backup
-answers of batches, requests, entities; of an increment changes, then requests by their time. So a
-position means the same at every replica, and whoever has one can go on where another left off.
+A *position* is a key without its group. Tables are read in the order of their letters: batch
+responses, requests and entities for a full backup; changes, then requests by time for an
+increment. A position therefore means the same on every replica, and any replica can resume a scan.
 
-The replica must have applied all up to the backup's end, and keep its history from its beginning
-on; the caller sees to that, the latter when all is read.
+The caller ensures that the replica has applied everything up to the backup's end, and checks after
+reading that it has kept its history since the backup's start.
 """
 
 from __future__ import annotations
@@ -36,17 +36,17 @@ from cluster_core.txn.idempotency import (
 __all__ = ["BackupScanner", "Found"]
 
 Found = tuple[bytes, Sequence[Row], Sequence[RequestKey]]
-"""The position behind a pair that was looked at, and what came of that: mostly one row, or none."""
+"""The position after a scanned pair, and what the pair yielded: usually at most one row."""
 
 _GROUP_BYTES: Final = 2
 _TABLE_BYTES: Final = 3
 
 _UNTIMED: Final = b"\xff"
-"""Before the positions of an increment that has to look through all requests: these come last."""
+"""The prefix of positions in an increment that must scan all requests. It sorts last."""
 
 
 class BackupScanner:
-    """Of one partition. Deletions of the last ``recent_ms`` belong to a full backup."""
+    """Scans one partition. A full backup includes the deletions of the last ``recent_ms``."""
 
     def __init__(self, engine: Engine, partition: int, span: Span, recent_ms: int) -> None:
         self._engine = engine
@@ -56,14 +56,14 @@ class BackupScanner:
         self._recent = span.upto - (recent_ms << COUNTER_BITS)
 
     def everything(self, position: bytes) -> Iterator[Found]:
-        """From ``position`` on. Each table is scanned as it is when its turn comes."""
+        """Scan from ``position``. Each table is read as it is when the scan reaches it."""
         if self._span.after is None:
             yield from self._all_requests(position)
             yield from self.rows(position)
             return
         yield from self.rows(position)
         is_untimed = position.startswith(_UNTIMED)
-        # Times that were noted stay, also when their pin has ended since the page before.
+        # The time index stays valid even if its pin has expired since the previous segment.
         if position.startswith(keys.ASKED) or (not is_untimed and self._is_timed()):
             yield from self._timed_requests(max(self._span.after, self._recent), position)
         else:
@@ -71,8 +71,10 @@ class BackupScanner:
                 yield _UNTIMED + reached, rows, found
 
     def by_time(self, position: bytes) -> Iterator[Found]:
-        """As :meth:`everything` of an increment, but never with a look at older requests: for a
-        cluster that follows, and asks several times a second. Raises HistoryCollected."""
+        """Like :meth:`everything` for an increment, but never scans older requests.
+
+        A standby calls this several times a second. Raises HistoryCollected.
+        """
         if not self._is_timed():
             raise HistoryCollected(
                 "the source has not kept what the follower lacks, for its pin has ended: empty "
@@ -82,7 +84,7 @@ class BackupScanner:
         yield from self._timed_requests(self._span.after or 0, position)
 
     def _is_timed(self) -> bool:
-        """It is, where some pin has been there all the while."""
+        """Requests are indexed by time if some pin has existed throughout the span."""
         since = timed_since(self._engine, self._group)
         return since is not None and since <= (self._span.after or 0)
 
@@ -93,7 +95,9 @@ class BackupScanner:
             yield key[_GROUP_BYTES:] + b"\0", (), self._asked(key[len(begin) :])
 
     def _asked(self, name: bytes) -> list[RequestKey]:
-        """Nothing of what was aborted, or has expired; what was renewed since comes later."""
+        """Look up a record. Skip it if aborted or expired; if renewed since, it is archived
+        later.
+        """
         value = self._engine.get(DATA, remembered_key(self._group, name))
         entry, upto = value and decode_remembered(value), self._span.upto
         if not entry or not (self._span.after or 0) < entry.timestamp <= upto:
@@ -106,7 +110,7 @@ class BackupScanner:
         return found
 
     def rows(self, position: bytes, until: bytes | None = None) -> Iterator[Found]:
-        """Only that of which all replicas have the same, whenever they are asked."""
+        """Scan only rows, which are the same on all replicas whenever they are read."""
         after, group = self._span.after, self._group
         if after is None:
             prefix = keys.table_prefix(group, keys.ENTITY)
@@ -152,12 +156,12 @@ class BackupScanner:
             record, before = self._engine.get(DATA, version), self._before(entity, written)
             if record is None:
                 raise BackupDamaged(f"a version of {entity.hex()} is missing")
-            # What one transaction creates and deletes has never been.
+            # An entity created and deleted by one transaction was never visible.
             rows = (_checked(entity, written, record, before),) if record or before else ()
             yield key[_GROUP_BYTES:] + b"\0", rows, ()
 
     def _before(self, entity: EntityId, written: Timestamp) -> tuple[Timestamp, bytes] | None:
-        """The version that lived until then."""
+        """Return the version that was live just before ``written``."""
         found = mvcc.read_at(self._engine, keys.entity(self._group, entity), written - 1)
         return found if found is not None and found[1] else None
 
@@ -166,8 +170,11 @@ class BackupScanner:
         yield from self._requests(keys.DEDUPE, position)
 
     def _requests(self, table: bytes, position: bytes) -> Iterator[Found]:
-        """What was staged by the backup's end is decided, for that is closed; and the entry of what
-        was aborted went with the decision."""
+        """Scan a table of idempotency records.
+
+        The backup's end is closed, so every transaction staged by then is decided, and the records
+        of aborted ones are gone.
+        """
         prefix, batch = keys.table_prefix(self._group, table), b""
         after, upto = self._span.after or 0, self._span.upto
         for key, value in self._engine.scan(
@@ -177,7 +184,7 @@ class BackupScanner:
             if after < entry.timestamp <= upto:
                 found.append(self._key(name, replace(entry, transaction=b"")))
                 if table == keys.ANSWER and name[:NONCE_BYTES] != batch:
-                    # The entry that leads to them is renewed with each: it may be above the end.
+                    # Each operation renews the batch's record, so that may be later than the end.
                     batch = name[:NONCE_BYTES]
                     found.append(self._key(batch, IdempotencyRecord(entry.fingerprint, [], upto)))
             yield key[_GROUP_BYTES:] + b"\0", (), found
@@ -189,11 +196,11 @@ class BackupScanner:
 def _checked(
     entity: EntityId, written: Timestamp, record: bytes, before: tuple[Timestamp, bytes] | None
 ) -> Row:
-    """What has rotted on a disk must not be archived."""
+    """Build a row and verify its hash, so that on-disk corruption is never archived."""
     try:
         row = row_of(entity, written, record, before)
         if row.entity.startswith(entity) and row.version in (None, sha256(row.block).digest()):
             return row
-    except Exception:  # whatever it is that bytes at random make of a decoder
+    except Exception:  # corrupt bytes can make a decoder raise anything
         pass
     raise BackupDamaged(f"the record of {entity.hex()} has another hash")

@@ -1,7 +1,7 @@
-"""One page of a partition, read at any node that has a replica of it.
+"""Segment reader: reads one backup segment on any server with a replica of the partition.
 
-Each page is a scan of its own, so none holds up compaction for long. It begins when the backup's
-end is closed at that replica, and counts only if the replica has kept its history until it is over.
+Each segment is a separate scan, so none blocks compaction for long. The scan starts once the
+backup's end is closed on the replica, and is valid only if the replica kept its history throughout.
 """
 
 from __future__ import annotations
@@ -38,16 +38,16 @@ __all__ = ["POSITION_BYTES_MAX", "SegmentReader", "SegmentRequest", "SegmentResu
 log = logging.getLogger("kotoba.backup")
 
 CLOSED_WITHIN_S: Final = 3.0
-"""Then whoever asked hears that it is not, and may ask another replica."""
+"""After this wait the request fails, so that the caller can try another replica."""
 
 LOOKED_MAX: Final = 50_000
-"""Pairs for one page, however few of them belong to it."""
+"""The most pairs scanned for one segment, however few of them match."""
 
 AT_ONCE: Final = 8
-"""Pages that a node has in memory for one target."""
+"""The most segments that a server holds in memory for one target."""
 
-DESKS_MAX: Final = 32
-"""Targets that a node keeps open: more than there may be jobs."""
+OPEN_TARGETS_MAX: Final = 32
+"""The most targets that a server keeps open. It exceeds the limit on jobs."""
 
 POSITION_BYTES_MAX: Final = 32
 
@@ -55,9 +55,13 @@ _Position = Annotated[bytes, Meta(max_length=POSITION_BYTES_MAX)]
 
 
 class SegmentRequest(msgspec.Struct, array_like=True, frozen=True):
-    """What a node is asked for. ``look``: whether ``target`` has this backup's beginning;
-    ``write``: the page at ``position``, to that target; ``send``: the same, to who asks; ``sum``:
-    only the sum of the rows from there ``until`` another position, or the end."""
+    """One step of a backup, sent to a server.
+
+    - ``look``: check that ``target`` has this backup's ``job.json``.
+    - ``write``: write the segment at ``position`` to the target.
+    - ``send``: return that segment to the caller.
+    - ``sum``: return the checksum of the rows from ``position`` to ``until`` or the end.
+    """
 
     wanted: Literal["look", "write", "send", "sum"]
     span: Span
@@ -70,8 +74,10 @@ class SegmentRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class SegmentResult(msgspec.Struct, array_like=True, frozen=True):
-    """What came of a step. ``position`` is that of the next one, None behind the last. A page
-    without anything is not written, and has no name."""
+    """The result of a step. ``position`` is that of the next segment, or None after the last.
+
+    An empty segment is not written and has no name.
+    """
 
     sum: bytes = b""
     position: _Position | None = None
@@ -86,19 +92,19 @@ _decode_step: Final = msgspec.msgpack.Decoder(SegmentRequest).decode
 _decode_piece: Final = msgspec.msgpack.Decoder(SegmentResult).decode
 
 
-class _Desk:
-    """What this node has of its work for one target."""
+class _TargetState:
+    """This server's state for one target."""
 
     def __init__(self, repository: BackupRepository | None, pace: Throttle) -> None:
         self.repository = repository
         self.pace = pace
         self.room = asyncio.Semaphore(AT_ONCE)
         self.shared: Span | None = None
-        """Whose beginning it has found there."""
+        """The backup whose ``job.json`` was last found in the target."""
 
 
 class SegmentReader:
-    """See the module."""
+    """Sends segment requests to servers, and serves them from local replicas."""
 
     def __init__(
         self,
@@ -115,21 +121,24 @@ class SegmentReader:
         self._targets = targets
         self._config = config
         self._steady_s = steady_s
-        self._desks: dict[str, _Desk] = {}
+        self._states: dict[str, _TargetState] = {}
         router.rpc.handle("backup.step", self._serve, cancellable=True)
 
     def readers(self, partition: int) -> list[NodeId]:
-        """The nodes in reach that are to have a replica of it."""
+        """Return the reachable servers that should have a replica of the partition."""
         reached = self.nodes()
         return [node for node in self._router.tables[group_of(partition)].nodes if node in reached]
 
     def nodes(self) -> list[NodeId]:
-        """All in reach."""
+        """Return all reachable servers, including this one."""
         return [self._router.node_id, *sorted(self._router.rpc.peers)]
 
     async def ask(self, node: NodeId, step: SegmentRequest, deadline: float) -> SegmentResult:
-        """Raises HistoryCollected, TargetFailed, BackupDamaged for a replica that is,
-        InvalidRequest for a target that ``node`` may not use; and what may pass."""
+        """Run ``step`` on a server.
+
+        Raises HistoryCollected, TargetFailed, BackupDamaged (corrupt replica), InvalidRequest
+        (target not allowed there) or a transient error.
+        """
         if node != self._router.node_id:
             rpc = self._router.rpc
             answer = await rpc.request(node, "backup.step", _encode(step), deadline=deadline)
@@ -142,7 +151,7 @@ class SegmentReader:
         except KotobaError:
             raise
         except Exception:
-            # As a peer would answer: then another replica is asked.
+            # Fail as a peer would, so that another replica is tried.
             log.exception("partition %d cannot be read for a backup", step.partition)
             raise InternalError(f"{name_of(node)} cannot read partition {step.partition}") from None
 
@@ -150,65 +159,59 @@ class SegmentReader:
         return _encode(await self._take(_decode_step(body)))
 
     async def _take(self, step: SegmentRequest) -> SegmentResult:
-        cypher_history = self._cypher_history(step.target)
+        state = self._state_of(step.target)
         try:
-            if (
-                step.wanted in ("look", "write")
-                and cypher_history.repository
-                and cypher_history.shared != step.span
-            ):
-                await cypher_history.repository.require_shared(step.span)
-                cypher_history.shared = step.span
+            if step.wanted in ("look", "write") and state.repository and state.shared != step.span:
+                await state.repository.require_shared(step.span)
+                state.shared = step.span
             if step.wanted == "look":
                 return SegmentResult()
-            async with cypher_history.room:
-                return await (self._sum if step.wanted == "sum" else self._page)(
-                    step, cypher_history
-                )
+            async with state.room:
+                return await (self._sum if step.wanted == "sum" else self._page)(step, state)
         except (BackupDamaged, TargetFailed) as error:
             log.warning("a backup is held up here: %s", error)
             raise type(error)(f"at {name_of(self._router.node_id)}, {error.detail}") from None
 
-    def _cypher_history(self, target: str) -> _Desk:
-        if target not in self._desks:
+    def _state_of(self, target: str) -> _TargetState:
+        if target not in self._states:
             repository = BackupRepository(self._targets.open(target)) if target else None
-            if len(self._desks) == DESKS_MAX:
-                del self._desks[next(iter(self._desks))]
-            self._desks[target] = _Desk(repository, Throttle(self._steady_s))
-        return self._desks[target]
+            if len(self._states) == OPEN_TARGETS_MAX:
+                del self._states[next(iter(self._states))]
+            self._states[target] = _TargetState(repository, Throttle(self._steady_s))
+        return self._states[target]
 
-    async def _page(self, step: SegmentRequest, cypher_history: _Desk) -> SegmentResult:
+    async def _page(self, step: SegmentRequest, state: _TargetState) -> SegmentResult:
         draft = SegmentBuilder(self._config.backup.page_rows)
-        position = await self._read(step, cypher_history, draft)
+        position = await self._read(step, state, draft)
         page = draft.page
-        async with cypher_history.pace.turn(step.share):
+        async with state.pace.turn(step.share):
             total = _sum_of(page)
             name, packed = encode_page(page)
         if step.wanted == "send":
             return SegmentResult(
                 total, position, name if page else None, len(page.rows), len(packed), packed
             )
-        if not page or cypher_history.repository is None:
+        if not page or state.repository is None:
             return SegmentResult(total, position)
-        await cypher_history.repository.put_page(step.span, name, packed)
+        await state.repository.put_page(step.span, name, packed)
         return SegmentResult(total, position, name, len(page.rows), len(packed))
 
-    async def _sum(self, step: SegmentRequest, cypher_history: _Desk) -> SegmentResult:
-        """A page's worth at a time: what differs here may be any number of rows."""
+    async def _sum(self, step: SegmentRequest, state: _TargetState) -> SegmentResult:
+        """Sum one segment's worth at a time: a diverged replica may have any number of rows."""
         total, position = 0, step.position
         while True:
             draft = SegmentBuilder(self._config.backup.page_rows)
-            reached = await self._read(replace(step, position=position), cypher_history, draft)
-            async with cypher_history.pace.turn(step.share):
+            reached = await self._read(replace(step, position=position), state, draft)
+            async with state.pace.turn(step.share):
                 total = added(total, sum_of(draft.page.rows))
             if reached is None:
                 return SegmentResult(total.to_bytes(32, "big"))
             position = reached
 
     async def _read(
-        self, step: SegmentRequest, cypher_history: _Desk, draft: SegmentBuilder
+        self, step: SegmentRequest, state: _TargetState, draft: SegmentBuilder
     ) -> bytes | None:
-        """Fill ``draft``; the position behind it, None at the end."""
+        """Fill ``draft`` and return the next position, or None at the end."""
         replica = await self._closed_replica(step)
         recent_ms = self._config.replication.dedupe_retention_ms
         scanning = BackupScanner(self._engine, step.partition, step.span, recent_ms)
@@ -218,9 +221,9 @@ class SegmentReader:
             else (scanning.by_time if step.by_time else scanning.everything)(step.position)
         )
         try:
-            return await _fill(draft, found, cypher_history.pace, step.share, replica)
+            return await _fill(draft, found, state.pace, step.share, replica)
         finally:
-            _require_kept(replica, step.span)  # also what explains why something was missing
+            _require_kept(replica, step.span)  # also explains an error about a missing version
 
     async def _closed_replica(self, step: SegmentRequest) -> Replica:
         group, loop = group_of(step.partition), asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""Work that takes no more than its share of a core: short turns, and rests between them."""
+"""CPU throttle: limits background work to a share of a core with short time slices and sleeps."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from msgspec import Meta
 __all__ = ["SHARE_MIN", "Share", "Throttle"]
 
 TURN_S: Final = 0.002
-"""So long a request may wait for it, as for a query."""
+"""The length of a time slice: a request waits no longer for it than for a query."""
 
 REST_S_MAX: Final = 1.0
-"""A turn in which the process stood still was no work."""
+"""Caps the sleep, since a slice during which the process was paused was not work."""
 
 SHARE_MIN: Final = 0.01
 
@@ -23,7 +23,7 @@ Share = Annotated[float, Meta(ge=SHARE_MIN, le=1.0)]
 
 
 class Throttle:
-    """All who take turns at one have the share together."""
+    """A throttle whose users share one CPU budget."""
 
     def __init__(self, steady_s: Callable[[], float]) -> None:
         self._steady_s = steady_s
@@ -32,7 +32,9 @@ class Throttle:
 
     @asynccontextmanager
     async def turn(self, share: float) -> AsyncIterator[Callable[[], bool]]:
-        """For work that awaits nothing; it is given what says when it is time to stop."""
+        """Run one time slice, which must not await. Yields a function that tells when it is
+        over.
+        """
         async with self._lock:
             rested = self._steady_s()
             await asyncio.sleep(self._owed_s if self._owed_s >= TURN_S else 0)

@@ -1,41 +1,39 @@
-"""Refounding: what is left of a cluster that has lost a majority for good becomes a new cluster.
+"""Disaster recovery after permanent quorum loss: the surviving servers form a new cluster.
 
-No protocol can decide that by itself, since who is cut off looks, from inside, like who is left
-over. So an operator does, who vouches that the lost will not come back, while all survivors are
-stopped:
+No protocol can decide this, because a partitioned minority looks the same from inside as a set of
+survivors. An operator asserts that the lost servers will not return, and stops all survivors:
 
-1. Each survivor's store is *inspected*: what of the old cluster it has (``inspection.py``).
-2. From all of that the new cluster is *planned*, once, by a pure function (``plan.py``). The
-   plan says what goes on where, and what may be lost.
-3. Each survivor's store is *rewritten* as the plan says, by one write that is there or not
-   (``rewrite.py``). Then it starts as ever.
+1. Each survivor's store is *inspected* (``inspection.py``).
+2. A pure function *plans* the new cluster once, from all inspections (``plan.py``). The plan says
+   which replicas continue and what may be lost.
+3. Each survivor's store is *rewritten* in one atomic write (``rewrite.py``), and starts normally.
 
-What comes of it is a :class:`~cluster_core.topology.membership.bootstrap.InitialCluster` like any other, of the
-survivors alone. All that was ever told apart by a number goes on above the highest that any of them
-has seen: replica ids, terms, indexes, times. What follows from it:
+The result is an ordinary :class:`~cluster_core.topology.membership.bootstrap.InitialCluster` of the
+survivors. Replica ids, terms, index ids and timestamps continue above the highest that any
+survivor has seen. The design rules are:
 
-**Nobody hears the lost.** The new cluster has an id of its own, so whoever returns from the old one
-is refused, with his votes, his lists and his tables.
+**Lost servers are fenced.** The new cluster has a new id, so a returning server is refused, along
+with its votes, member lists and partition tables.
 
-**One replica of each partition goes on by itself.** The plan names it, and there is one plan: two
-never go on alone. It is one that has all that any survivor has applied; among those, the one that
-would win a vote (§5.4.1). By the vote alone it would be wrong: where the entry that made an older
-one committed went to the lost, a survivor may have applied what the winner's log never had.
+**Exactly one replica of each partition continues as sole voter.** The single plan names it. It
+has every entry that any survivor has applied, and among such replicas it would win an election
+(Raft §5.4.1). The election rule alone is not enough: if the entry that committed an older one
+reached only lost servers, a survivor may have applied an entry that the winner's log never had.
 
-**The others learn from it, under new ids.** They keep what they have, so nothing is copied that is
-there. By their old ids a majority of the configuration in their logs, all of them survivors, could
-elect one of their own beside it.
+**The other replicas become learners with new ids.** They keep their data, so nothing is copied
+needlessly. With their old ids, survivors that form a majority of the configuration in their logs
+could elect a second leader.
 
-**The meta group begins anew**, with what it had decided (API keys, indexes) as the first entry of
-its log, applied at every survivor. Its member list and its tables are those of the founding. By an
-old table a node would remove the only copy of a partition.
+**The meta group restarts** with its former state (API keys, indexes) as the first log entry,
+applied on every survivor. Its member list and partition tables are new, since an old table could
+make a server delete the only copy of a partition.
 
-**Where nothing is left, a partition begins empty**: else every query would wait for it.
+**A partition with no surviving replica starts empty.** Otherwise every query would wait for it.
 
-A survivor that was not rewritten yet is refused like the lost, and its partitions wait for it. One
-that has run since it was inspected refuses the plan. A store belongs to one cluster, so stores of
-which only some were rewritten make no other plan together: the first is carried out everywhere, or
-who lacks it is given up.
+A survivor that has not been rewritten is refused like a lost server, and its partitions wait for
+it. One that has run since its inspection rejects the plan. A store belongs to one cluster, so a
+partly rewritten set of stores cannot yield a second plan: either the first is applied everywhere,
+or the remaining stores are abandoned.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What the meta group has decided, as the new cluster begins with it.
+"""Catalog recovery: the initial state of the meta group in the recovered cluster.
 
-Its member list and its tables are made anew, by the founding. API keys and all else go along as
-they are. Only of indexes the partitions may know more than what is left of the meta group.
+Bootstrap recreates the member list and partition tables. API keys and all other state are carried
+over unchanged, except for indexes, of which partitions may know more than the meta group does.
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ _MADE_ANEW: Final = frozenset(
 def carried_over(
     before: Pairs, initial_cluster: InitialCluster, built: Sequence[IndexDefinition]
 ) -> Pairs:
-    """What the meta group of ``founding`` begins with, keys and values of DATA.
+    """Return the initial DATA pairs of the new meta group.
 
-    ``before`` is what is left of the old one, ``built`` what the partitions have of indexes.
+    ``before`` is the surviving state of the old one; ``built`` lists the partitions' indexes.
     """
     state = {
         key: value
@@ -61,13 +61,13 @@ def carried_over(
 def _indexes(
     declared: Iterable[IndexDefinition], built: Iterable[IndexDefinition], highest: int
 ) -> Iterator[IndexDefinition]:
-    """All are looked at anew: whether every partition has it, or none any more.
+    """Yield every index as building or dropping, so that all partitions are checked again.
 
-    States only move forward, so whoever saw an index dropped is right. Of two on the same property
-    the later one was declared after the other was dropped.
+    States only move forward, so an index is dropped if any source says so. Of two indexes on one
+    property, the later was declared after the earlier was dropped.
 
-    A unique index is built anew, under the next id after ``highest``: partitions may have gone back
-    to different moments, so that a vertex lacks its key, or one is owned by nobody who exists.
+    A unique index is rebuilt under a new id above ``highest``. Partitions may have rolled back to
+    different times, so a vertex may lack its key, or a key may belong to a missing vertex.
     """
     known = {one.id: one for one in built} | {one.id: one for one in declared}
     dropped = {one.id for one in (*declared, *built) if one.state >= IndexState.DROPPING}

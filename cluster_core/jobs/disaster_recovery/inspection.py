@@ -1,4 +1,4 @@
-"""What a store still has of its cluster: all that a plan has to know, and none of the graph."""
+"""Store inspection for disaster recovery: the metadata that a plan needs, without graph data."""
 
 from __future__ import annotations
 
@@ -33,8 +33,9 @@ from cluster_core.topology.placement.table import GroupTable
 __all__ = ["FORMAT", "GroupInspection", "ReplicaInspection", "StoreInspection", "inspect"]
 
 FORMAT: Final = 2
-"""The format of the files that carry remains and plans between machines. Their digests cover every
-field, so any new field needs a new format, even a trailing field of a nested struct."""
+"""The format version of inspection and plan files. Their digests cover every field, so any new
+field needs a new version, even a trailing field of a nested struct.
+"""
 
 _READ_BYTES: Final = 1 << 20
 
@@ -42,46 +43,46 @@ _decode_table: Final = msgspec.msgpack.Decoder(GroupTable).decode
 
 
 class ReplicaInspection(msgspec.Struct, frozen=True, kw_only=True):
-    """A replica, as its disk has it."""
+    """The on-disk state of one replica."""
 
     id: ReplicaId
     term: int
-    """The highest that it has entered."""
+    """The highest term that the replica has entered."""
     terms: tuple[tuple[int, int], ...]
-    """Of its log: where each term begins, and which. The first is that of the entry before it."""
+    """The (first index, term) pairs of the log, starting with the entry just before it."""
     last: int
     """Index of the last entry."""
     applied: int
     written_at: Timestamp
-    """Of the last command in the log."""
+    """The timestamp of the last command in the log."""
     configuration: Configuration
-    """The latest in the log, which counts."""
+    """The latest configuration in the log, which is the one in effect."""
     differs: bool
-    """Its state was seen to be another than that of the others."""
+    """True if a consistency check found that the replica had diverged."""
     salvaged: Literal["no", "prefix", "gaps"] = "no"
     """From a damaged store: an earlier state of the replica, or one with parts missing."""
 
     def term_at(self, index: int) -> int:
-        """Of the entry at ``index``; of what is before the log, the lowest that is known."""
+        """Return the term at ``index``, or the lowest known term for an index before the log."""
         place = bisect_right(self.terms, index, key=lambda begins: begins[0]) - 1
         return self.terms[max(place, 0)][1]
 
     def has(self, index: int, term: int) -> bool:
-        """Whether this entry, which is committed, is in the log, or was."""
+        """Return True if this committed entry is in the log or was compacted from it."""
         return index < self.terms[0][0] or (index <= self.last and self.term_at(index) == term)
 
 
 class GroupInspection(msgspec.Struct, frozen=True, kw_only=True):
-    """Of one group. ``highest`` is the highest replica id of it that this store has heard of."""
+    """A store's view of one group. ``highest`` is the highest replica id that it has seen."""
 
     highest: ReplicaId
     replica: ReplicaInspection | None
     indexes: tuple[IndexDefinition, ...]
-    """Whatever its log has of property indexes, also those that are gone."""
+    """The group's property index definitions, including dropped ones."""
 
 
 class StoreInspection(msgspec.Struct, frozen=True, kw_only=True):
-    """Of one store. ``ceiling`` is above every time that its node has given."""
+    """The inspection of one store. ``ceiling`` exceeds every timestamp that its server issued."""
 
     format: int
     name: NodeName
@@ -90,30 +91,29 @@ class StoreInspection(msgspec.Struct, frozen=True, kw_only=True):
     known: KnownMembers
     ceiling: Timestamp
     inspected_at: Timestamp
-    """By the wall clock of its machine."""
+    """Taken from the machine's wall clock."""
     groups: dict[GroupId, GroupInspection]
     decided: list[tuple[bytes, bytes]]
-    """All that the meta group has decided, as far as its log here goes: keys and values of DATA."""
+    """The DATA pairs of the meta group, with its whole local log applied."""
 
     @property
     def latest(self) -> Timestamp:
-        """Of all times that this store has seen."""
+        """The latest timestamp that this store has seen."""
         replicas = [one.replica for one in self.groups.values() if one.replica is not None]
         return max(self.ceiling, *(one.written_at for one in replicas), 0)
 
     @property
     def digest(self) -> bytes:
-        """Another one, as soon as the node has run."""
+        """A digest that changes as soon as the server runs again."""
         as_it_is = msgspec.structs.replace(self, inspected_at=0)
         return sha256(msgspec.msgpack.encode(as_it_is)).digest()
 
 
 async def inspect(engine: Engine, now: Timestamp) -> StoreInspection:
-    """Look through the store of a node that does not run. ``now`` is what its machine shows.
+    """Inspect the store of a stopped server. ``now`` is the machine's wall clock.
 
-    Nothing in it changes, but that a replacement by a snapshot is completed, if a crash had
-    interrupted one: the replica is neither the old nor the new one until then. Raises
-    InvalidRequest for a store that belongs to no cluster.
+    The only change is to finish a snapshot installation that a crash interrupted, since such a
+    replica is neither old nor new. Raises InvalidRequest if the store belongs to no cluster.
     """
     name, identity = Identity.find(engine) or ("", None)
     if identity is None or identity.initial_cluster is None or identity.known is None:
@@ -200,7 +200,7 @@ def _replica(
 
 
 def _terms(log: LogStore) -> Iterator[tuple[int, int]]:
-    """They never decrease along a log, so each step is a bisection."""
+    """Yield the first index of each term. Terms never decrease, so bisection finds them."""
     index, last = log.first_index() - 1, log.last_index()
     while index <= last:
         term = log.term(index)
@@ -209,7 +209,7 @@ def _terms(log: LogStore) -> Iterator[tuple[int, int]]:
 
 
 def _unapplied(log: LogStore, applied: int) -> Iterator[Entry]:
-    """What the log has behind what is applied: committed or not, nobody knows any more."""
+    """Yield the entries after ``applied``. It is no longer known which were committed."""
     index, last = applied + 1, log.last_index()
     while index <= last:
         for entry in log.entries(index, last + 1, _READ_BYTES):

@@ -1,5 +1,7 @@
-"""What becomes of the remains: a pure function of all of them together. Its rules are in
-``jobs/disaster_recovery/__init__.py``."""
+"""Recovery planner: a pure function from the survivors' inspections to the new cluster.
+
+The package docstring states the rules.
+"""
 
 from __future__ import annotations
 
@@ -31,29 +33,29 @@ __all__ = ["LostMember", "PartitionPlan", "RecoveryPlan", "plan"]
 
 
 class PartitionPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """What becomes of a partition."""
+    """The recovery plan for one partition."""
 
     partition: int
     node: NodeName
-    """Where it goes on, or begins anew."""
+    """The server on which the partition continues, or starts empty."""
     learners: tuple[NodeName, ...]
-    """Who has a part of it too, and learns the rest from there."""
+    """The other servers with a replica, which catch up from ``node``."""
     loss: Loss
     written_at: Timestamp
-    """Of the last write that is left; 0 where none is."""
+    """The timestamp of the last surviving write, or 0."""
     differs: bool
-    """What goes on was seen to differ from other replicas, and nothing else could."""
+    """True if the chosen replica had diverged and there was no alternative."""
 
 
 class LostMember(msgspec.Struct, frozen=True):
-    """A member that is given up, and where it was."""
+    """An abandoned member and its last known address."""
 
     name: NodeName
     address: str
 
 
 class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """A plan: the new cluster, and what its founders bring along."""
+    """The new cluster and the state that its members start with."""
 
     format: int
     replaces: str
@@ -61,28 +63,29 @@ class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True):
     initial_cluster: InitialCluster
     known: KnownMembers
     ceiling: Timestamp
-    """Above every time that the old cluster has given, as far as anybody knows."""
+    """Above every timestamp that the old cluster is known to have issued."""
     terms: dict[GroupId, int]
-    """In which the groups begin."""
+    """The first term of each group."""
     decided: list[tuple[bytes, bytes]]
-    """What the meta group begins with, keys and values of DATA."""
+    """The initial DATA pairs of the meta group."""
     as_found: dict[str, bytes]
-    """By store, the digest of its remains: none may have run since."""
+    """The inspection digest by store id. No store may have run since."""
     partitions: tuple[PartitionPlan, ...]
     decisions: Loss
-    """Of the meta group: API keys and indexes."""
+    """The possible loss in the meta group: API keys and indexes."""
     gone: tuple[LostMember, ...]
     seal: bytes = b""
-    """A digest of all the rest: it travels as a file, and what came of half of another plan, at one
-    node or at all of them, could not be undone."""
+    """A digest of the other fields. The plan travels as a file, and applying a corrupt one on any
+    server could not be undone.
+    """
 
     @property
     def is_whole(self) -> bool:
-        """Whether this is what was planned."""
+        """True if the plan matches its seal."""
         return self.seal == self._digest()
 
     def sealed(self) -> RecoveryPlan:
-        """As it is to be carried out."""
+        """Return the plan with its seal set."""
         return msgspec.structs.replace(self, seal=self._digest())
 
     def _digest(self) -> bytes:
@@ -91,9 +94,9 @@ class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
-    """The cluster that those make who left ``remains``.
+    """Plan a new cluster from the inspections in ``remains``.
 
-    Raises InvalidRequest where they are no survivors of one cluster, or can go on as they are.
+    Raises InvalidRequest if they are not survivors of one cluster, or need no recovery.
     """
     _require_survivors(remains)
     survivors = {one.name: one for one in sorted(remains, key=lambda one: one.name)}
@@ -111,7 +114,7 @@ def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
             f"nothing is lost: {', '.join(survivors)} can go on without the others; start as ever, "
             "and let go of who is dead with `kotoba members remove NAME --force`"
         )
-    # The lost went on until now at most. A clock that is ahead must not take the new cluster along.
+    # Lost servers ran until now at the latest. One fast clock must not advance the new cluster.
     until = max(min(one.inspected_at for one in remains), *(one.latest for one in remains))
     initial_cluster = msgspec.structs.replace(
         old,
@@ -164,16 +167,16 @@ def _refused(why: str) -> InvalidRequest:
     return InvalidRequest(why, errors=[])
 
 
-# Who is there, and who is not.
+# Surviving and lost members.
 
 
 def _newest(remains: Iterable[StoreInspection]) -> KnownMembers:
-    """What the one knows who has heard most of the members."""
+    """Return the most recent member list among the survivors."""
     return max((one.known for one in remains), key=lambda known: known.members.version)
 
 
 def _members(remains: Sequence[StoreInspection]) -> Iterator[Profile]:
-    """The founders, by name, as they were described last. One has to be a voter."""
+    """Yield the latest profile of each survivor, in name order. At least one must be a voter."""
     newest = _newest(remains).members
     profiles = []
     for one in remains:
@@ -195,7 +198,7 @@ def _itself(one: StoreInspection) -> Member:
 
 
 def _place(one: StoreInspection) -> Endpoints:
-    """Where the node was last."""
+    """Return the server's last known addresses."""
     itself = _itself(one)
     joined = Endpoints(0, itself.profile.address, itself.profile.peer_address)
     return one.known.places.get(itself.node_id, joined)
@@ -210,11 +213,11 @@ def _gone(remains: Sequence[StoreInspection]) -> Iterator[LostMember]:
             yield LostMember(member.name, max(places, key=lambda place: place.start).address)
 
 
-# What becomes of the groups.
+# Groups.
 
 
 def _fates(groups: Sequence[SurvivingGroup], voters: Sequence[NodeName]) -> Iterator[PartitionPlan]:
-    """Of the partitions. Where several nodes could go on with one, it is the one with fewest."""
+    """Plan each partition. Among equal candidates, choose the server with the fewest so far."""
     burden = Counter[NodeName]()
     for number, group in enumerate(groups):
         if number == META_GROUP:
@@ -236,7 +239,7 @@ def _fates(groups: Sequence[SurvivingGroup], voters: Sequence[NodeName]) -> Iter
 def _places(
     groups: Sequence[SurvivingGroup], members: Sequence[Profile], fates: Sequence[PartitionPlan]
 ) -> Iterator[Places]:
-    """Of the meta group, which all of them have alike, and then of each partition."""
+    """Yield the placement of the meta group, which is on every member, then of each partition."""
     numbers = {member.node_id: number for number, member in enumerate(members)}
     witnesses = [numbers[one.node_id] for one in members if one.role == "witness"]
     voters = [numbers[one.node_id] for one in members if one.role != "witness"]
@@ -248,7 +251,7 @@ def _places(
 
 
 def _cluster_id(old: InitialCluster, members: Sequence[Profile], until: Timestamp) -> str:
-    """Another one for each plan."""
+    """Derive a cluster id that differs for each plan."""
     text = "\n".join([old.cluster_id, str(until), *(member.store_id for member in members)])
     return sha256(text.encode()).hexdigest()[:32]
 
@@ -256,7 +259,7 @@ def _cluster_id(old: InitialCluster, members: Sequence[Profile], until: Timestam
 def _lost(
     fates: Iterable[PartitionPlan], until: Timestamp
 ) -> Iterator[tuple[Timestamp, Timestamp]]:
-    """Since when something may be lost, and until when."""
+    """Yield the time range in which writes may have been lost, if any."""
     since = [fate.written_at for fate in fates if fate.loss != "nothing"]
     if since:
         yield min(since), until

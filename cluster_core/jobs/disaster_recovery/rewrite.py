@@ -1,4 +1,4 @@
-"""A survivor's store becomes that of a founder of the new cluster, by one write."""
+"""Store rewrite for disaster recovery: one atomic write moves a survivor to the new cluster."""
 
 from __future__ import annotations
 
@@ -30,10 +30,9 @@ __all__ = ["rewrite"]
 
 
 async def rewrite(engine: Engine, recovery_plan: RecoveryPlan) -> bool:
-    """Carry out the plan in the store of a survivor that does not run; durable when it returns.
+    """Durably apply the plan to the store of a stopped survivor. Returns False if already applied.
 
-    False where that was done before. Raises InvalidRequest, and changes nothing, for a store that
-    the plan does not know, or not as it is now.
+    Raises InvalidRequest and changes nothing if the plan does not cover the store as it is now.
     """
     if recovery_plan.format != FORMAT:
         raise _refused("this plan is of another version of this program: make it anew")
@@ -58,7 +57,7 @@ async def rewrite(engine: Engine, recovery_plan: RecoveryPlan) -> bool:
                 _begin_meta_group(batch, recovery_plan)
             elif here in table.voters:
                 _go_on(engine, batch, group, table, recovery_plan.terms[group])
-            elif group in with_gaps:  # as a learner it would keep them
+            elif group in with_gaps:  # as a learner it would keep its gaps
                 _clear(batch, group)
             batch.put(RAFT, *encode_replica_record(group, replica_record))
     engine.write(batch)
@@ -80,7 +79,7 @@ def _clear(batch: Batch, group: GroupId) -> None:
 
 
 def _begin_meta_group(batch: Batch, recovery_plan: RecoveryPlan) -> None:
-    """All founders have the same, so that it is committed and applied from the beginning."""
+    """Write the first entry. It is the same on all members, so it starts committed and applied."""
     _clear(batch, META_GROUP)
     command = Command(recovery_plan.ceiling, puts=[*chain.from_iterable(recovery_plan.decided)])
     term = recovery_plan.terms[META_GROUP]
@@ -92,7 +91,9 @@ def _begin_meta_group(batch: Batch, recovery_plan: RecoveryPlan) -> None:
 
 
 def _go_on(engine: Engine, batch: Batch, group: GroupId, table: GroupTable, term: int) -> None:
-    """The latest configuration in a log counts, and here it has one voter: this replica."""
+    """Make this replica the sole voter by appending a configuration; the latest one takes
+    effect.
+    """
     log = LogStore(engine, group)
     configuration = encode_configuration(Configuration.of(table.voters, table.learners))
     log.append(batch, (Entry(term, log.last_index() + 1, configuration, CONFIGURATION),))

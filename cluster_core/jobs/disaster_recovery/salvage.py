@@ -88,7 +88,7 @@ async def reconcile(engine: Engine, gaps: Sequence[Gap], identity: Mapping[bytes
 def _restore_local_replicas(
     engine: Engine, group: GroupId, gaps: Sequence[Gap], replica: int
 ) -> None:
-    """Record a replica whose record is lost. Any id will do, since a recovery assigns new ones."""
+    """Recreate a lost replica record. Any id will do, since a recovery assigns new ones."""
     if not gaps or read_replica_record(engine, group).here != NOBODY:
         return
     prefix, batch = keys.group_prefix(group), engine.batch()

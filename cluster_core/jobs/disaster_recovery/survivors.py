@@ -1,4 +1,4 @@
-"""One group in all that is left: which of its replicas may go on by itself, and what that loses."""
+"""Surviving replicas of one group: chooses the one that continues, and estimates the data loss."""
 
 from __future__ import annotations
 
@@ -13,12 +13,13 @@ from cluster_core.raft import VoteResult
 __all__ = ["Loss", "SurvivingGroup"]
 
 Loss = Literal["nothing", "last writes", "damaged parts", "everything"]
-"""A majority of the replicas is there; none is, and what was acknowledged last may have been
-elsewhere; the only replica left has gaps as well; nothing of the group is there."""
+"""In order: a majority survives; no majority survives, so the last acknowledged writes may be lost;
+the only surviving replica also has gaps; no replica survives.
+"""
 
 
 class SurvivingGroup:
-    """``found`` is what each survivor has of it."""
+    """One group across all survivors. ``found`` has each survivor's inspection of it."""
 
     def __init__(self, found: Mapping[NodeName, GroupInspection]) -> None:
         self._found = found
@@ -28,20 +29,20 @@ class SurvivingGroup:
 
     @property
     def next_id(self) -> ReplicaId:
-        """Above every replica id that any survivor has heard of."""
+        """An id above every replica id that any survivor has seen."""
         return 1 + max(one.highest for one in self._found.values())
 
     @property
     def next_term(self) -> int:
-        """Above every term that any of them has entered."""
+        """A term above every term that any surviving replica has entered."""
         return 1 + max((one.term for one in self.replicas.values()), default=0)
 
     def heirs(self) -> list[NodeName]:
-        """Those whose replica may go on: all are equally good. None where nothing is left.
+        """Return the equally good servers whose replica may continue; empty if none survives.
 
-        Each has all that any survivor has applied, which surely was acknowledged. Of these one wins
-        that has not differed from the others, and then by its log, as in an election (§5.4.1).
-        A salvaged replica with gaps is the last resort.
+        Each has every entry that any survivor applied, since those were surely acknowledged. A
+        replica that has not diverged is preferred, then the most up-to-date log (Raft §5.4.1). A
+        salvaged replica with gaps is the last resort.
         """
         left = {name: one for name, one in self.replicas.items() if one.last}
         left = {name: one for name, one in left.items() if one.salvaged != "gaps"} or left
@@ -58,7 +59,7 @@ class SurvivingGroup:
         return [name for name, rank in sorted(ranks.items()) if rank == best]
 
     def loss(self, heir: NodeName | None) -> Loss:
-        """What may be lost where ``heir`` goes on, or nobody can."""
+        """Return the possible loss if ``heir`` continues. None means that no replica can."""
         if heir is None:
             return "everything"
         if self.replicas[heir].salvaged == "gaps":
@@ -68,9 +69,9 @@ class SurvivingGroup:
         return "nothing" if vote is VoteResult.WON else "last writes"
 
     def written_at(self, heir: NodeName | None) -> Timestamp:
-        """Of the last write that is left."""
+        """Return the timestamp of the last surviving write."""
         return 0 if heir is None else self.replicas[heir].written_at
 
     def indexes(self, heir: NodeName | None) -> tuple[IndexDefinition, ...]:
-        """What is left of property indexes."""
+        """Return the surviving property index definitions."""
         return () if heir is None else self._found[heir].indexes

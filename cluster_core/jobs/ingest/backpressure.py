@@ -1,4 +1,4 @@
-"""A bound on the bytes that are under way."""
+"""Backpressure for ingest: a bound on the bytes in flight."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ __all__ = ["ByteBudget"]
 
 
 class ByteBudget:
-    """Who has waited for :meth:`room` takes what he needs in the same turn of the loop."""
+    """A byte semaphore. After :meth:`room`, call :meth:`taken` without awaiting in between."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._taken = 0
         self._freed = asyncio.Event()
         self._first_in_line = asyncio.Lock()
-        """Hundreds may wait: what is freed wakes one."""
+        """Hundreds of tasks may wait; a release wakes only the first."""
 
     async def room(self, size: int = 0) -> None:
-        """Return when so many more are within the bound, or nothing else is under way."""
+        """Wait until ``size`` more bytes fit, or nothing else is in flight."""
         async with self._first_in_line:
             while self._taken and self._taken + size > self._bytes_max:
                 self._freed.clear()

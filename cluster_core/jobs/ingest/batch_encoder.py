@@ -1,9 +1,12 @@
-"""The short way for *usual* rows: first versions whose properties take a kilobyte at most.
+"""Vectorized encoding of *usual* rows: first versions with at most a kilobyte of properties.
 
-Nearly all rows of a large graph are such. The long way calls a dozen functions for each, and takes
-several times as long. This one joins and cuts the bytes of many at once (``byte_matrix.py``), so it
-repeats what ``graph/records.py`` and ``storage/keys.py`` lay down; a test holds both ways against
-each other. What is not usual at one look is left to the long way, which says what is wrong with it.
+Nearly all rows of a large graph are usual. The row-by-row path (``segment_loader.pairs_of``) calls
+a dozen functions per row and is several times slower. Any row that is not clearly usual is left to
+that path, which also reports errors.
+
+This module mirrors, in numpy, the ENTITY, OUT and IN keys of ``storage/keys.py`` and the
+first-version records of ``graph/records.py``. Sizes and constants come from those modules; only
+the field order is repeated. ``test_keys_of_rows.py`` checks that both paths give the same bytes.
 """
 
 from __future__ import annotations
@@ -53,19 +56,19 @@ from cluster_core.storage.keys import ENTITY, GROUP_BYTES, IN, LABEL_END, OUT, T
 __all__ = ["LABEL_BYTES_MAX", "BatchEncoder", "Edges", "label_in", "labels_in"]
 
 LABEL_BYTES_MAX: Final = 255
-"""Encoded; of all that a vertex has."""
+"""The limit on the encoded size of all labels of an entity together."""
 
 _ENCODED_BYTES_MAX: Final = 1 << 10
 _EMPTY_TEXT: Final = 0x60
 _SHORT_TEXT_MAX: Final = 23
-"""CBOR adds the length of such a text to the first byte; of a longer one it is in the second."""
+"""CBOR stores a length up to this in a string's first byte, and a longer one in the second."""
 _NO_VERTEX: Final = (b"", b"", b"")
 
 _T = TypeVar("_T")
 
 
 class Edges(NamedTuple):
-    """Fields of first versions whose labels, which are encoded, have one length."""
+    """The fields of first-version edges whose encoded labels have the same length."""
 
     label: Matrix
     nonce: Matrix
@@ -74,7 +77,7 @@ class Edges(NamedTuple):
 
     @property
     def text(self) -> Matrix:
-        """Of their labels."""
+        """The labels without their CBOR headers."""
         is_short = self.label.shape[1] <= 1 + _SHORT_TEXT_MAX
         return self.label[:, 1 if is_short else 2 :]
 
@@ -82,24 +85,24 @@ class Edges(NamedTuple):
         return self if which.all() else Edges(*(field[which] for field in self))
 
     def block_heads(self) -> Matrix:
-        """Their blocks up to the properties."""
+        """Return the blocks up to the properties."""
         fields: list[Matrix | bytes] = _among_fixed(EDGE_FIXED, self)
         return side_by_side(*fields)
 
     def record_heads(self) -> Matrix:
-        """Their records, likewise."""
+        """Return the records up to the properties (mirrors ``records.first_record``)."""
         label, *rest = self
         return side_by_side(bytes((EDGE,)), *rest, LABELS_LENGTH.pack(label.shape[1]), label)
 
     def entries(self, table: bytes, names: Matrix) -> tuple[Matrix | bytes, ...]:
-        """The fields of their keys in OUT or IN, without group and time."""
+        """Return the OUT or IN key fields without group and timestamp (as ``keys.out_edge``)."""
         near, far = (self.source, self.target) if table == OUT else (self.target, self.source)
         near, far, edge = near[:, :ID_BYTES], far[:, :ID_BYTES], names[:, :ID_BYTES]
         return table, near, self.text, LABEL_END, far, edge
 
 
 def _among_fixed(fixed: Iterable[_T], fields: Iterable[_T]) -> list[_T]:
-    """As they stand in a block: in turn, and what is fixed at both ends."""
+    """Interleave the fixed parts of a block with its fields, starting and ending with fixed."""
     first, *rest = fixed
     return [first, *chain(*zip(fields, rest, strict=True))]
 
@@ -118,26 +121,26 @@ def labels_in(encoded: bytes) -> tuple[str, ...] | None:
 
 
 def _decoded(encoded: bytes) -> Any:
-    """None unless it is small, and what this database would write."""
+    """Decode a small, canonically encoded value. Returns None for anything else."""
     try:
         content = decode_dag_cbor(encoded) if len(encoded) <= _ENCODED_BYTES_MAX else None
         return content if encode_dag_cbor(content) == encoded else None
-    except Exception:  # whatever a decoder makes of bytes that were made to harm it
+    except Exception:  # malicious input can make a decoder raise anything
         return None
 
 
 class BatchEncoder:
-    """Adds to ``pairs`` those of usual rows, for ``count`` partitions."""
+    """Encodes usual rows into ``pairs`` for a cluster of ``count`` partitions."""
 
     def __init__(self, count: int, limits: LimitConfig) -> None:
         self.pairs: list[PairBatch] = []
         self._count = count
         self._limits = limits
         self._names: set[str] = set()
-        """Of properties, that have passed."""
+        """Property names that have already been validated."""
 
     def add(self, firsts: FirstVersionBatch) -> list[int]:
-        """The places of those that are not usual."""
+        """Encode the usual rows and return the positions of the others."""
         blocks, names = firsts.blocks, matrix_of(firsts.names, DIGEST_BYTES)
         times = written(~np.array(firsts.written, np.uint64), TIMESTAMP_BYTES)
         are_small = sizes_of(blocks) <= self._limits.entity_bytes_max
@@ -150,7 +153,7 @@ class BatchEncoder:
         return others
 
     def _add_edges(self, blocks: list[bytes], size: int, names: Matrix, times: Matrix) -> Column:
-        """Of each whether it is usual, here and below. ``size``: of their encoded labels."""
+        """Encode edges with encoded labels of ``size`` bytes. Returns a mask of the usual ones."""
         sizes = _among_fixed(map(len, EDGE_FIXED), (size, NONCE_BYTES, DIGEST_BYTES, DIGEST_BYTES))
         heads = matrix_of(blocks, width := sum(sizes))
         edges = Edges(*cut(heads, *sizes)[1::2])
@@ -188,10 +191,10 @@ class BatchEncoder:
         return are_usual
 
     def _homes(self, vertices: Matrix) -> Matrix:
-        """Their groups."""
+        """Return the group prefix of each vertex (mirrors ``partition_of``)."""
         return written(numbers_in(vertices[:, :ID_BYTES]) % self._count + group_of(0), GROUP_BYTES)
 
-    # Whether what is encoded is usual, and within the limits.
+    # Checks that an encoded field is usual and within the limits.
 
     def _is_label(self, encoded: bytes) -> bool:
         return len(encoded) <= self._limits.label_bytes_max and label_in(encoded) is not None
@@ -214,13 +217,12 @@ class BatchEncoder:
         return is_label(name) and len(name.encode()) <= self._limits.property_name_bytes_max
 
     def _are_values(self, encoded: bytes) -> bool:
-        """Of properties with lists, dates and the like. An item takes a byte at least."""
+        """Check properties with lists, dates and the like. Every item takes at least one byte."""
         return len(encoded) <= self._limits.entity_items_max and are_properties(encoded)
 
 
 def _label_sizes(blocks: list[bytes]) -> Column:
-    """Of those that begin as the blocks of edges do, how long the encoded label says that it is; of
-    the others 0."""
+    """Return the declared size of each edge block's encoded label, and 0 for other blocks."""
     head = EDGE_FIXED[0]
     begins, first, second = cut(matrix_of(blocks, len(head) + 2), len(head), 1, 1)
     short = first[:, 0].astype(int) - _EMPTY_TEXT

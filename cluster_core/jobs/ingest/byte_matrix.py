@@ -1,8 +1,8 @@
-"""Many strings of bytes as one matrix of numpy, each a row: a field of all is then some columns.
+"""Byte matrices: many byte strings as the rows of one numpy array, with fields as column ranges.
 
-To cut a field out of a string, or to join some, takes Python a tenth of a microsecond, and a
-restore does it some dozens of times for each edge. To a row of a matrix it is done in a hundredth.
-Each call takes microseconds, though: it pays from some hundred rows on.
+Slicing or joining a string costs 0.1 µs in Python, and a restore does it dozens of times per edge.
+On a matrix it costs 0.01 µs per row. Each call has microseconds of overhead, so this pays off from
+a few hundred rows.
 """
 
 from __future__ import annotations
@@ -31,8 +31,7 @@ __all__ = [
 
 
 class _Numpy:
-    """Loaded at its first use: it takes a tenth of a second and 12 MB, and most starts of a node
-    see no restore."""
+    """Imports numpy lazily: that takes 0.1 s and 12 MB, and most servers never run a restore."""
 
     def __getattr__(self, name: str) -> Any:
         setattr(self, name, found := getattr(import_module("numpy"), name))
@@ -47,13 +46,13 @@ else:
 
 Matrix: TypeAlias = "NDArray[np.uint8]"
 Column: TypeAlias = "NDArray[Any]"
-"""One thing of each row."""
+"""One value per row."""
 
 _T = TypeVar("_T")
 
 
 def matrix_of(strings: Sequence[bytes], width: int) -> Matrix:
-    """Of their beginnings; shorter ones are filled with zeros."""
+    """Build a matrix of the first ``width`` bytes of each string, padded with zeros."""
     return np.array(strings, f"S{width}").view(np.uint8).reshape(-1, width)
 
 
@@ -63,7 +62,7 @@ def strings_in(matrix: Matrix) -> list[bytes]:
 
 
 def numbers_in(matrix: Matrix) -> Column:
-    """Of rows with 2 or 8 bytes, the highest first."""
+    """Read rows of 2 or 8 bytes as big-endian integers."""
     size = matrix.shape[1]
     return matrix.view(f">u{size}")[:, 0].astype(f"u{size}")
 
@@ -74,12 +73,12 @@ def written(numbers: Column, size: int) -> Matrix:
 
 
 def cut(matrix: Matrix, *sizes: int) -> list[Matrix]:
-    """Its first fields."""
+    """Slice leading fields of the given sizes."""
     return [matrix[:, begin:end] for begin, end in pairwise(accumulate(sizes, initial=0))]
 
 
 def side_by_side(*fields: Matrix | bytes) -> Matrix:
-    """Those that are bytes stand in every row."""
+    """Concatenate fields. A ``bytes`` field is repeated in every row."""
     count = next(len(field) for field in fields if not isinstance(field, bytes))
     parts = [np.frombuffer(one, np.uint8) if isinstance(one, bytes) else one for one in fields]
     sizes = [part.shape[-1] for part in parts]
@@ -94,7 +93,7 @@ def sizes_of(strings: Sequence[bytes]) -> Column:
 
 
 def passing(strings: list[bytes], passes: Callable[[bytes], bool]) -> Column:
-    """Of each whether it does. Many are the same, and each is asked once."""
+    """Return a mask of the strings that pass, testing each distinct string once."""
     failing = {string for string in dict.fromkeys(strings) if not passes(string)}
     if not failing:
         return np.ones(len(strings), bool)
@@ -102,18 +101,18 @@ def passing(strings: list[bytes], passes: Callable[[bytes], bool]) -> Column:
 
 
 def rows_passing(matrix: Matrix, passes: Callable[[bytes], bool]) -> Column:
-    """As :func:`passing`. Often all are the same."""
+    """Like :func:`passing`, with a shortcut for when all rows are equal."""
     if (matrix == matrix[0]).all():
         return np.full(len(matrix), passes(matrix[0].tobytes()))
     return passing(strings_in(matrix), passes)
 
 
 def places_by(numbers: Column) -> Iterator[tuple[int, Column]]:
-    """Each that occurs and is not 0, with where it does. They are small."""
+    """Yield each distinct nonzero number with its positions. The numbers must be small."""
     occurring: Iterable[int] = np.bincount(numbers).nonzero()[0].tolist()
     return ((number, np.flatnonzero(numbers == number)) for number in occurring if number)
 
 
 def chosen(items: list[_T], places: Column) -> list[_T]:
-    """``places`` ascend."""
+    """Select ``items`` at ``places``, which must be ascending."""
     return items if len(places) == len(items) else [items[at] for at in places.tolist()]

@@ -1,8 +1,8 @@
-"""The leader of the meta group takes a restore from step to step (``job.py``).
+"""Ingest driver: the meta leader advances a restore or bulk load through its states (``job.py``).
 
-It acts on what is applied, so on what was decided, and notes each step on condition that the job is
-still as it saw it. One that is deposed may go on for a while: what it asks for is what its
-successor does too, or is of a turn that partitions have left.
+The driver acts only on applied state, and records each step by compare-and-set on the job. A
+deposed leader may continue for a while: its requests either duplicate its successor's or carry a
+mode turn that the partitions have left.
 """
 
 from __future__ import annotations
@@ -53,36 +53,39 @@ log = logging.getLogger("kotoba.restore")
 LOOK_EVERY_S: Final = 0.1
 
 NOTE_EVERY_S: Final = 1.0
-"""Between two entries that say how far it is: so much is done again after a crash."""
+"""The interval between progress checkpoints, and so the work repeated after a crash."""
 
 RETRY_S: Final = 2.0
-"""After trouble that an election does not mend."""
+"""The delay after an error that an election will not fix."""
 
 PASSING_S: Final = 10.0
-"""What an election mends is told when it has come again for so long."""
+"""A transient error is reported once it has recurred for this long."""
 
 LISTED_S: Final = 60.0
-"""A target may have thousands of manifests: not every try reads them again."""
+"""The lifetime of the cached backup list. A target may have thousands of manifests."""
 
 WORKS_PER_NODE: Final = 6
-"""Partitions at a time: whoever leads them, each node has one to work on while others wait
-for disks."""
+"""Concurrent partitions per server, so that each has work while others wait for disks, wherever the
+leaders are.
+"""
 
 _PASSING: Final = (NoLeader, OutcomeUnknown, Unavailable, Conflict)
 
 _Decide = Callable[[Job, Evaluation, Draft], Job]
-"""Writes what goes into one entry with a job, and says what becomes of that."""
+"""Returns the job's next state, and adds any writes that must share its log entry."""
 
 
 async def chain_in(
     targets: Targets, target: str, cluster: str | None, as_of: Timestamp | None
 ) -> Chain:
-    """The backups that have a moment. Raises what says why there are none."""
+    """Find the backup chain that covers ``as_of``, or raise an error that says why there is
+    none.
+    """
     return await BackupRepository(targets.open(target)).chain(cluster, as_of)
 
 
 def give_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
-    """From here on partitions go back to what they were, and so do the indexes."""
+    """Abort the job: start returning the partitions and indexes to their former state."""
     draft.enter(evaluation.mode.next("open"))
     if job.state != "preparing":
         for index in job.indexes:
@@ -91,7 +94,9 @@ def give_up(job: Job, evaluation: Evaluation, draft: Draft) -> Job:
 
 
 class IngestDriver:
-    """See the module. ``on_change`` hears of every state of a job that this node applies."""
+    """Drives the ingest job. ``on_change`` is called for each job state that this server
+    applies.
+    """
 
     def __init__(
         self,
@@ -115,10 +120,10 @@ class IngestDriver:
         self._on_change = on_change
         self._seen: tuple[int, Job | None] = (-1, None)
         self._listed: tuple[int, float, tuple[Manifest, ...]] = (0, 0.0, ())
-        """For which turn, and until when, these are the backups."""
+        """The cached backup list, with its turn and expiry time."""
 
     def applied(self) -> Job | None:
-        """The last job, as this node knows it."""
+        """Return the latest job that this server has applied."""
         replica = self._meta.replica
         if replica is not None and replica.applied != self._seen[0]:
             value, (index, before) = replica.state(JOB), self._seen
@@ -129,7 +134,7 @@ class IngestDriver:
         return self._seen[1]
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Drive the job whenever this server is the meta leader, until cancelled."""
         looks, now = Ticker(LOOK_EVERY_S), asyncio.get_running_loop().time
         stuck: tuple[Job | None, float] = (None, 0.0)
         while True:
@@ -146,7 +151,7 @@ class IngestDriver:
                     await self._complain(job, error)
 
     async def _complain(self, before: Job, error: KotobaError) -> None:
-        """Say what is in the way; it is tried again all the same."""
+        """Record the error in the job. The step is retried regardless."""
         job = self.applied()
         assert job is not None
         is_loading = job.state in ("loading", "damaged")
@@ -181,7 +186,9 @@ class IngestDriver:
                 await self._note(job, replace(job, state="given_up"))
 
     async def _decide(self, job: Job, decide: _Decide) -> Job:
-        """Raises Conflict where ``job`` is no longer the newest: an operator was faster."""
+        """Commit a job change. Raises Conflict if ``job`` is stale, as after an operator's
+        change.
+        """
         replica, evaluation = self._meta.leading()
         newest = evaluation.plain(JOB_KEY)
         if newest is None or decode_job(newest) != job:
@@ -199,7 +206,9 @@ class IngestDriver:
     # The steps.
 
     async def _prepare(self, job: Job, mode: Mode) -> None:
-        """Indexes are declared only when no partition has data."""
+        """Enter restore mode. Indexes are declared only once all partitions are known to be
+        empty.
+        """
         try:
             await self._partitions.enter(mode)
         except AlreadyExists as error:
@@ -209,7 +218,7 @@ class IngestDriver:
             await self._decide(job, _declare)
 
     async def _await_indexes(self, job: Job) -> None:
-        """Those of a partition are built at once while it is empty, and never behind the check."""
+        """Wait for the indexes: they build instantly while empty, and never after verification."""
         _, evaluation = self._meta.leading()
         if all(one.state is IndexState.READY for one in evaluation.definitions.values()):
             await self._note(job, replace(job, state="loading", is_loaded=True, problem=""))
@@ -255,7 +264,7 @@ class IngestDriver:
     async def _work_off(
         self, job: Job, work: Callable[[int], Coroutine[Any, Any, Tally]], at_once: int
     ) -> Job:
-        """Do those of its ``count`` that are not done; the job as noted then."""
+        """Run the job's remaining work items and return the job as last recorded."""
         loop = asyncio.get_running_loop()
         done, tally, noted_at = job.done, job.tally, loop.time()
         under_way: deque[asyncio.Task[Tally]] = deque()
@@ -287,12 +296,15 @@ class IngestDriver:
         return await note()
 
     def _open(self, job: Job, evaluation: Evaluation, draft: Draft) -> Job:
-        """The time of this entry is above all that any partition has closed: each has answered
-        since it entered its mode, and closed nothing after that."""
+        """Open the cluster.
+
+        This entry's timestamp is above every closed timestamp: each partition has responded since
+        entering restore mode, and has closed nothing since.
+        """
         mode = evaluation.mode
         gap = job.as_of, draft.timestamp
         draft.enter(mode.copied(job.as_of, job.source) if job.source else mode.restored(gap))
-        for index in job.tally.twins:  # built the usual way, it is conflicted and names them
+        for index in job.tally.twins:  # a normal backfill reports the duplicates
             twinned = evaluation.definitions[index]
             drop_in(draft, twinned)
             declare_in(draft, evaluation, twinned)

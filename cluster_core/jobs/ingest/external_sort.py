@@ -1,8 +1,8 @@
-"""Sorting more keys than memory holds: in runs, which are cut into chunks and merged later.
+"""External merge sort for ingest: sorted runs are stored in chunks and merged later.
 
-A *run* is sorted pairs (``pair_batch.py``). Its *chunks* lie in the family GATHERED, each under its
-first key, among those of all other runs. Who reads them in this order has, when he comes to a
-chunk, every key below its first. So he keeps no more of a run than one chunk.
+A *run* is a sorted batch of pairs (``pair_batch.py``). Its *chunks* are stored in the GATHERED
+column family under their first keys, interleaved with those of other runs. A scan that reaches a
+chunk has seen every key below that chunk's first, so a merge holds only one chunk per run.
 """
 
 from __future__ import annotations
@@ -24,38 +24,38 @@ from cluster_core.storage import keys
 __all__ = ["STRETCHES", "Merge", "Stretch", "by_table", "chunks_of", "encoded_parts"]
 
 CHUNKS_MIN: Final = 8
-"""Of each table in a run: who merges holds so small a part of it."""
+"""Chunks per table of a run, so that a merge holds only this fraction of the run."""
 CHUNK_PAIRS_MIN: Final = 64
-"""A chunk costs as much as these."""
+"""The overhead of a chunk equals the cost of this many pairs."""
 CHUNK_BYTES_MAX: Final = 32 << 10
-"""Unless it is one pair."""
+"""A single pair may exceed this."""
 LIST_PAIRS: Final = 16_000
 TURN_BYTES: Final = 256 << 10
-"""Merged and written at a time: 2,000 usual records, in three milliseconds."""
+"""Bytes merged and written per time slice: 2,000 usual records, or 3 ms."""
 
 Stretch = tuple[bytes, bytes]
-"""From one table to below another, with no table between that a restore writes key by key."""
+"""A half-open range of tables that contains no table which ingest writes key by key."""
 
 STRETCHES: Final[tuple[Stretch, ...]] = (
     (keys.ENTITY, keys.after(keys.ENTITY)),
     (keys.IN, keys.after(keys.PROPERTY)),
     (keys.VERSION, keys.after(keys.VERSION)),
 )
-"""No table file has keys of two of them."""
+"""No SST file spans two of these ranges."""
 
 _ABOVE_ALL: Final = b"\xff" * 3
 
 _LEVEL: Final = -1
-"""Of zstd. It leaves half, which each replica writes twice."""
+"""The zstd level. It halves the data, which each replica writes twice."""
 
 
 def by_table(run: PairBatch) -> Iterator[tuple[bytes, PairBatch]]:
-    """Its pairs by what they begin with: group and table."""
+    """Split a run by group and table prefix."""
     return run.by_prefix(3)
 
 
 def _parts(pairs: PairBatch, bytes_max: int) -> list[PairBatch]:
-    """Each within ``bytes_max``, or one pair."""
+    """Split into parts of at most ``bytes_max``, or of a single pair."""
     size = pairs.size
     if size <= bytes_max or len(pairs) == 1:
         return [pairs]
@@ -63,8 +63,10 @@ def _parts(pairs: PairBatch, bytes_max: int) -> list[PairBatch]:
 
 
 def encoded_parts(pairs: PairBatch, bytes_max: int) -> list[tuple[bytes, bytes]]:
-    """The first key of each, and the part: within ``bytes_max``, or one pair. To encode pairs takes
-    no longer than to add up their lengths."""
+    """Return (first key, encoded part) for parts of at most ``bytes_max``, or of a single pair.
+
+    Encoding the pairs is no slower than adding up their lengths.
+    """
     encoded = pairs.encode()
     if len(encoded) <= bytes_max or len(pairs) == 1:
         return [(pairs.key(0), encoded)]
@@ -73,7 +75,7 @@ def encoded_parts(pairs: PairBatch, bytes_max: int) -> list[tuple[bytes, bytes]]
 
 
 def chunks_of(group: GroupId, run: PairBatch, index: int) -> list[bytes]:
-    """Keys and values of GATHERED in turn, for the entry at ``index`` of the group's log."""
+    """Return alternating GATHERED keys and values for the log entry at ``index``."""
     packer = zstd.ZstdCompressor(_LEVEL)
     chunks: list[bytes] = []
     for _, pairs in by_table(run):
@@ -95,14 +97,14 @@ def _decoded(encoded: bytes) -> PairBatch:
 
 
 def _breadth(pairs: PairBatch) -> int:
-    """The same for widths of which none is twice another, and for all of the usual ones."""
+    """Classify key width. Widths in a class differ by less than 2x; all usual widths share one."""
     return (pairs.width // 64).bit_length()
 
 
 class _Waiting:
-    """Pairs that were read, in sorted lists that are short enough to be sorted in a turn.
+    """Buffered pairs, in sorted lists short enough to sort in one time slice.
 
-    Only those of one breadth share a list: a long key makes all others as wide.
+    Each list has one width class, because a long key pads all others to its width.
     """
 
     def __init__(self) -> None:
@@ -123,7 +125,7 @@ class _Waiting:
         self._lists.append(PairBatch.merged(chunks))
 
     def take_below(self, end: bytes) -> Iterator[PairBatch]:
-        """In order, a turn's at a time."""
+        """Remove and yield the pairs below ``end`` in order, one time slice's worth at a time."""
         while due := [one for one in self._lists if one.key(0) < end]:
             few = LIST_PAIRS // 2 // len(due) + 1
             last = min((one.key(few) for one in due if len(one) > few), default=end)
@@ -139,8 +141,7 @@ class _Waiting:
 
 
 class Merge:
-    """The pairs that are gathered of a stretch now, in order and each key once. ``last`` is the key
-    behind which it goes on."""
+    """Merges the stored runs of a table range in key order, without duplicates, after ``last``."""
 
     def __init__(self, engine: Engine, group: GroupId, stretch: Stretch, last: bytes) -> None:
         prefix = keys.table_prefix(group, keys.GATHERED)
@@ -149,7 +150,7 @@ class Merge:
         self._parts = self._merged(engine.scan(GATHERED, prefix + stretch[0], prefix + stretch[1]))
 
     def take(self) -> Iterable[Pair] | None:
-        """What a turn of the loop has time for, which may be nothing; None at the end."""
+        """Return one time slice's worth of pairs, possibly empty, or None at the end."""
         return next(self._parts, None)
 
     def _merged(self, chunks: Iterator[Pair]) -> Iterator[Iterable[Pair]]:
@@ -169,7 +170,7 @@ class Merge:
         yield from map(self._new, waiting.take_below(_ABOVE_ALL))
 
     def _new(self, part: PairBatch) -> PairBatch:
-        """Pages may have come twice."""
+        """Drop duplicates, since a segment may have been delivered twice."""
         if new := part[part.up_to(self.last) :].distinct():
             self.last = new.key(-1)
             self.taken_bytes += new.size

@@ -1,14 +1,14 @@
-"""A restore as the meta group remembers it: whoever leads there next goes on from this.
+"""Ingest job state: a restore or bulk load as stored in the meta group, for any leader to resume.
 
 ::
 
     preparing ─▶ indexing ─▶ loading ─▶ checking ─────────▶ waiting ─▶ opening ─▶ done
-                              ▲   │         └─▶ differs ─insist─▲
-             mended, or insist└ damaged
+                              ▲   │         └─▶ differs ─force──▲
+            repaired, or force└ damaged
     any of these before opening ─give up─▶ emptying ─▶ given_up
 
-Every step may be repeated, by the same leader or another: keys end in the times of their versions,
-and nothing is collected meanwhile, so neither order nor number of tries changes what is stored.
+Every step is idempotent, on any leader. Keys end in their version's timestamp and garbage
+collection is suspended, so neither the order nor the number of attempts affects what is stored.
 """
 
 from __future__ import annotations
@@ -28,37 +28,36 @@ from cluster_core.storage import keys
 __all__ = ["JOB", "JOB_KEY", "Job", "Tally", "decode_job", "encode_job", "sum_bytes"]
 
 JOB: Final = b"restore"
-"""Name of the state that holds the last one."""
+"""The name of the state key that holds the latest job."""
 JOB_KEY: Final = keys.state(META_GROUP, JOB)
 
 _BALANCE: Final = 1 << 62
 
 
 def sum_bytes(total: int) -> bytes:
-    """A sum (``archive/rows.py``) as it travels."""
+    """Encode a checksum (``archive/rows.py``) for storage or the wire."""
     return added(total).to_bytes(32, "big")
 
 
 class Tally(msgspec.Struct, array_like=True, frozen=True):
-    """What was counted of pages and of stores; tallies are added in any order."""
+    """Counters and checksums from loading and verification. Tallies can be added in any order."""
 
     rows: int = 0
-    """That were loaded."""
+    """Rows loaded."""
     request_keys: int = 0
-    """Of the hour before the moment that is restored."""
+    """Idempotency records from the hour before the restored time."""
     passed_over: int = 0
-    """Damaged pages."""
+    """Damaged segments that were skipped."""
     total: Digest = bytes(32)
-    """The sum of what lives in the stores, and of what the backup has after the moment."""
+    """The checksum of the live stored rows, plus the backup's rows after the restored time."""
     vertices: int = 0
     edges: int = 0
     balance: int = 0
-    """Checksums of the entries that the records of edges call for, less those of the entries that
-    there are."""
+    """The checksum of the adjacency entries that edge records imply, minus that of those found."""
     dangling: int = 0
-    """Entries of edges at a vertex that is not there."""
+    """Adjacency entries whose vertex is missing."""
     twins: tuple[int, ...] = ()
-    """Unique indexes in which two vertices have the same key."""
+    """Unique indexes with duplicate keys."""
 
     def __add__(self, other: Tally) -> Tally:
         return Tally(
@@ -74,7 +73,7 @@ class Tally(msgspec.Struct, array_like=True, frozen=True):
         )
 
     def differences(self, total: bytes) -> str:
-        """From a graph with this sum whose edges are whole, in a sentence; empty without any."""
+        """Describe how this differs from an intact graph with checksum ``total``; empty if not."""
         found = {
             f"damaged pages were passed over ({self.passed_over:,})": self.passed_over,
             "the sum of the nodes and edges is not the one that they should have": (
@@ -87,45 +86,46 @@ class Tally(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Job(msgspec.Struct, array_like=True, frozen=True):
-    """See the module."""
+    """The replicated state of a restore, a bulk load or the initial copy of a standby."""
 
     as_of: Timestamp
-    """The moment of the graph; that of a first load is when it began."""
+    """The timestamp of the graph. For a bulk load, it is the start time."""
     target: str = ""
     cluster: str = ""
-    """Where the backups lie, and whose they are."""
+    """For a restore: the location of the backups, and the cluster that wrote them."""
     initial: str = ""
-    """Instead of these: what its client calls a first load, whose pages it sends."""
+    """For a bulk load: the name chosen by the client, which sends the segments."""
     indexes: tuple[IndexDefinition, ...] = ()
-    """To be declared; from ``indexing`` on those that were, with their ids."""
+    """The indexes to declare; from ``indexing`` on, the declared ones with their ids."""
     api_keys: tuple[ApiKey, ...] = ()
-    """To be let in when the cluster opens."""
+    """The API keys to add when the cluster opens."""
     keeps_keys: bool = False
-    """Whether Idempotency-Keys are loaded."""
+    """True if idempotency records are loaded."""
     wait_until: Timestamp = 0
-    """Where retries would not find the keys of the backup: when they have expired."""
+    """If retries could not find the backup's idempotency records: the time when those expire."""
     turn: int = 0
-    """Of the mode in which it is done: partitions take nothing of another."""
+    """The turn of the job's mode. Partitions reject requests from any other turn."""
     state: RestoreState = "preparing"
     began: Timestamp = 0
     chain: bytes = b""
-    """Tells the backups whose pages are counted from others that have the same moment."""
+    """Identifies the backup chain being counted, since several chains may cover the same time."""
     total: Digest = b""
-    """The sum that the tally must come to."""
+    """The expected checksum."""
     done: int = 0
     count: int = 0
-    """Pages while it loads, partitions while it checks; the first ``done`` are in the tally."""
+    """Segments while loading, partitions while checking. The first ``done`` are in the tally."""
     tally: Tally = Tally()
     is_loaded: bool = False
-    """Whether pages may have reached a partition."""
+    """True if segments may have reached a partition."""
     passes_over: bool = False
-    """The operator wants what can be had."""
+    """True if the operator chose to skip damaged segments."""
     problem: str = ""
     source: str = ""
-    """Of a first copy (``jobs/standby/initial_copy.py``): the address of the cluster that is followed."""
+    """For an initial copy (``jobs/standby/initial_copy.py``): the address of the primary."""
     base: Timestamp = 0
-    """The time of the full backup that it has begun with. A later one is never taken instead: that
-    lacks the deletions of what was loaded already."""
+    """The time of the full backup that loading started from. A later one is never substituted,
+    because it lacks the deletions of rows already loaded.
+    """
 
     @property
     def is_over(self) -> bool:
@@ -133,12 +133,12 @@ class Job(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def is_bulk_load(self) -> bool:
-        """A first copy has a name too, and the sum of a backup."""
+        """An initial copy also has a name, but uses the checksum kind of a backup."""
         return bool(self.initial) and not self.source
 
     @property
     def opens_at(self) -> Timestamp:
-        """Not before: what is written afterwards must be newer than all that was restored."""
+        """The earliest time to open: new writes must be later than everything restored."""
         return max(self.as_of, self.wait_until if self.tally.request_keys else 0)
 
     def status(self) -> RestoreStatus:

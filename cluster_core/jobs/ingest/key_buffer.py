@@ -1,11 +1,10 @@
-"""A leader gathers the keys that come for a partition before its log gets them.
+"""Write batching for ingest: a partition's leader combines incoming keys into large log entries.
 
-A page has a few hundred keys for each partition. An entry of a log costs as much as those do, and
-the longer the runs are, the less must be held to merge them (``external_sort.py``). So the keys of a page
-wait for those of the next ones, as long as pages keep coming. Who has twice ``PAGES_GATHERED``
-under way is kept waiting only for his last ones.
+A segment has a few hundred keys per partition, and a log entry's overhead costs as much as those.
+Longer runs also need less memory to merge (``external_sort.py``). Keys therefore wait while
+segments keep arriving. A sender with twice ``PAGES_GATHERED`` in flight waits only for its last.
 
-Nothing is promised of what waits here. Whoever brought keys is answered by the entry that has them.
+Buffered keys are not durable. A sender gets its response when the entry with its keys is applied.
 """
 
 from __future__ import annotations
@@ -24,13 +23,13 @@ __all__ = ["PAGES_GATHERED", "KeyBuffer"]
 PAGES_GATHERED: Final = 32
 
 ENTRY_BYTES: Final = 768 << 10
-"""Keys and values in one entry of a log, and one more piece: five milliseconds to sort and pack."""
+"""The size of a log entry, exceeded by at most one run: 5 ms to sort and compress."""
 
 LINGER_S: Final = 0.25
-"""For so long nothing more has come, then an entry goes as it is."""
+"""An entry is proposed once nothing has been added for this long."""
 
 ENTRIES_MAX: Final = 8
-"""Under way from this node."""
+"""The most entries in flight from this server."""
 
 
 @dataclass(slots=True)
@@ -43,22 +42,25 @@ class _Entry:
 
 
 class KeyBuffer:
-    """See the module. ``load`` makes one of some encoded runs and proposes it to a group, if its
-    mode is of that turn; it returns when that is applied."""
+    """Buffers encoded runs by group and mode turn.
+
+    ``load`` merges runs, proposes them if the group is still in that turn, and returns once
+    applied.
+    """
 
     def __init__(self, load: Callable[[GroupId, int, list[bytes]], Awaitable[None]]) -> None:
         self._load = load
         self._open: dict[tuple[GroupId, int], _Entry] = {}
-        """Those that take more: none that was proposed."""
+        """Entries that still accept runs. None of them has been proposed."""
         self._under_way = asyncio.Semaphore(ENTRIES_MAX)
 
     def add(self, group: GroupId, turn: int, run: bytes, *, lingers: bool) -> Awaitable[None]:
-        """As ``load``, of one. ``lingers``: more may come before this is done."""
+        """Buffer one run; the result completes when it is applied. ``lingers``: wait for more."""
         entry = self._open.get((group, turn))
         if entry is None or entry.size >= ENTRY_BYTES:
             entry = self._open[group, turn] = _Entry()
             entry.applied = asyncio.create_task(self._propose(group, turn, entry))
-            unheeded(entry.applied)  # all who wait for it may give up
+            unheeded(entry.applied)  # every waiter may give up
         entry.runs.append(run)
         entry.size += len(run)
         entry.added_at = asyncio.get_running_loop().time()

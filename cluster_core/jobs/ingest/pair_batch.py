@@ -1,7 +1,7 @@
-"""Many keys with their values, to be sorted, cut and sent without an object for each key.
+"""Key-value batches that are sorted, split and sent without a Python object per key.
 
-The keys are one array of strings of one width. Each is followed by a mark, and then by zeros. No
-key begins another (``storage/mvcc.py``), so they have the order that they would have alone.
+The keys form one array of fixed-width strings, each followed by a marker and zero padding. No key
+is a prefix of another (``storage/mvcc.py``), so padding does not change their order.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from cluster_core.jobs.ingest.byte_matrix import Column, Matrix, np, side_by_sid
 __all__ = ["PairBatch"]
 
 _MARK: Final = b"\1"
-"""numpy takes zeros at the end of a string for filling, and a key may end with one."""
+"""numpy treats trailing zeros as padding, and a key may end in zero."""
 
 _Width = Annotated[int, Meta(gt=3 + len(_MARK), le=1 << 17)]
-"""Group, table, and more."""
+"""A key is longer than its group and table prefix."""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(tuple[_Width, bytes, list[bytes]]).decode
 
 
 class PairBatch:
-    """See the module. None is ever changed."""
+    """An immutable batch of keys and values."""
 
     __slots__ = ("_keys", "_values")
 
@@ -44,21 +44,21 @@ class PairBatch:
 
     @classmethod
     def of_fields(cls, *fields: Matrix | bytes, values: list[bytes]) -> PairBatch:
-        """Whose keys are these fields side by side."""
+        """Build a batch whose keys are the concatenated ``fields``."""
         keys = side_by_side(*fields, _MARK)
         assert len(keys) == len(values)
         return cls(keys.view(f"S{keys.shape[1]}")[:, 0], _objects(values))
 
     @classmethod
     def merged(cls, some: Sequence[PairBatch]) -> PairBatch:
-        """Those of all, in order; twice what two have. It is fastest where each is sorted."""
+        """Merge into one sorted batch, keeping duplicates. Fastest if each input is sorted."""
         keys = np.concatenate([one._keys for one in some])
         values = np.concatenate([one._values for one in some])
         return cls(keys, values)[keys.argsort(kind="stable")]
 
     @classmethod
     def decode(cls, encoded: bytes) -> PairBatch:
-        """Raises ValueError, or what msgspec does."""
+        """Raises ValueError or a msgspec error."""
         width, keys, values = _decode(encoded)
         if not values or len(keys) != width * len(values):
             raise ValueError("these are no pairs")
@@ -75,7 +75,7 @@ class PairBatch:
 
     def __iter__(self) -> Iterator[Pair]:
         rows = self.narrowed()._matrix
-        if rows[:, -1].all():  # of one length, as most are
+        if rows[:, -1].all():  # all keys have one length, as is usual
             keys = strings_in(rows[:, :-1])
         else:
             keys = [key[:-1] for key in self._keys.tolist()]
@@ -87,38 +87,38 @@ class PairBatch:
 
     @property
     def size(self) -> int:
-        """Of keys and values, in bytes."""
+        """The size of keys and values in bytes."""
         keys = int(np.strings.str_len(self._keys).sum()) - len(self) * len(_MARK)
         return keys + sum(map(len, self._values.tolist()))
 
     @property
     def width(self) -> int:
-        """What each key takes in memory."""
+        """The padded size of each key."""
         return self._keys.itemsize
 
     def key(self, place: int) -> bytes:
         return bytes(self._keys[place])[:-1]
 
     def narrowed(self) -> PairBatch:
-        """No wider than the longest of these keys."""
+        """Reduce the padding to fit the longest key."""
         width = np.strings.str_len(self._keys).max(initial=1 + len(_MARK))
         return PairBatch(self._keys.astype(f"S{width}", copy=False), self._values)
 
     def parted_by(self, tables: bytes) -> tuple[PairBatch, PairBatch]:
-        """Those of these tables, and the others."""
+        """Split into the pairs of ``tables`` and the rest."""
         are_of = np.isin(self._matrix[:, 2:3].ravel(), list(tables))
         return (self[are_of], self[~are_of]) if are_of.any() else (self[:0], self)
 
     def cut(self, count: int) -> list[PairBatch]:
-        """Into so many, as far as there are."""
+        """Split into at most ``count`` non-empty parts."""
         count = min(count, len(self))
         cuts = pairwise(len(self) * number // max(count, 1) for number in range(count + 1))
         return [self[begin:end] for begin, end in cuts]
 
-    # Of those that are sorted.
+    # These methods require a sorted batch.
 
     def below(self, key: bytes) -> int:
-        """How many are. ``key`` may be the beginning of keys, here and below."""
+        """Count the keys below ``key``. Here and in :meth:`up_to`, it may be a key prefix."""
         return int(self._keys.searchsorted(key))
 
     def up_to(self, key: bytes) -> int:
@@ -127,13 +127,13 @@ class PairBatch:
         return int(self._keys.searchsorted(key + _MARK, "right")) if is_there else count
 
     def distinct(self) -> PairBatch:
-        """Each key once."""
+        """Drop duplicate keys."""
         are_first = np.ones(len(self), bool)
         are_first[1:] = self._keys[1:] != self._keys[:-1]
         return self if are_first.all() else self[are_first]
 
     def by_prefix(self, size: int) -> Iterator[tuple[bytes, PairBatch]]:
-        """Those that begin with the same ``size`` bytes, and these."""
+        """Group by the first ``size`` bytes of the key."""
         if not self:
             return
         prefixes = self._keys.astype(f"S{size}")

@@ -1,8 +1,8 @@
-"""What a restore asks of the leaders of partitions: to enter a mode, and to take keys.
+"""Ingest RPCs to partition leaders: change the mode, and accept keys.
 
-Each request names the turn of its mode (``replication/mode.py``), and a leader compares it with
-that of its own log in the turn of the loop in which it proposes. So nothing of a restore is written
-before a partition was found empty, nor after it was opened or emptied, however late it comes.
+Each request carries the turn of its mode (``replication/mode.py``). The leader compares it with its
+own log and proposes without yielding in between. However late a request arrives, it writes nothing
+before the partition was found empty, or after it was opened or emptied.
 """
 
 from __future__ import annotations
@@ -45,34 +45,34 @@ from cluster_core.txn.idempotency import decode_remembered
 __all__ = ["TIMEOUT_S", "DataGroup", "IngestPartitions", "KeyRun", "all_of", "pieces_of"]
 
 TIMEOUT_S: Final = 20.0
-"""Of one request. All are busy, and nobody waits but the restore."""
+"""The request timeout. It is long because all servers are busy and only the ingest waits."""
 
 TRIES_MAX: Final = 4
 RETRY_S: Final = 0.2
 
 PIECE_BYTES: Final = 64 << 10
-"""Keys and values in one, unless it is a single pair."""
+"""The size limit of a :class:`KeyRun`, unless it has a single pair."""
 
 PARCEL_BYTES: Final = 512 << 10
-"""Pieces in one request, and one more."""
+"""The size of one request, exceeded by at most one run."""
 
 BYTES_UNDER_WAY_MAX: Final = 24 << 20
-"""From this node to another: less than the queue to a peer holds."""
+"""The limit per peer. It is below the capacity of the queue to a peer."""
 
 _GRAPH: Final = (*VERSIONED, keys.VERSION)
 _REQUESTS: Final = (keys.DEDUPE, keys.ANSWER)
 _CONTESTED: Final = b"".join((keys.UNIQUE, *_REQUESTS))
-"""Tables in which one key may come with several values."""
+"""Tables in which one key may arrive with different values."""
 _SORTED: Final = b"".join(table for table in _GRAPH if table not in _CONTESTED)
 
 _T = TypeVar("_T")
 
 DataGroup = Annotated[int, msgspec.Meta(ge=1, lt=1 << 16)]
-"""That of a partition."""
+"""The group id of a partition."""
 
 
 class _Enter(msgspec.Struct, array_like=True, frozen=True):
-    """``empties``: what was restored goes; ``forgets``: Idempotency-Keys too."""
+    """A mode change. ``empties`` deletes the ingested data, ``forgets`` idempotency records too."""
 
     group: DataGroup
     mode: Mode
@@ -81,7 +81,7 @@ class _Enter(msgspec.Struct, array_like=True, frozen=True):
 
 
 class KeyRun(msgspec.Struct, array_like=True, frozen=True):
-    """``run`` is encoded (``pair_batch.py``): many wait, and objects that wait make all others slow."""
+    """Sorted pairs for one group. ``run`` stays encoded, as many live objects slow the process."""
 
     group: DataGroup
     turn: int
@@ -98,7 +98,7 @@ _decode_twins: Final = msgspec.msgpack.Decoder(list[int]).decode
 
 
 async def all_of(works: Iterable[Awaitable[_T]]) -> list[_T]:
-    """What all give. Raises the first error, but only when none is at work any more."""
+    """Gather all results. Raises the first error, but only after all have finished."""
     outcomes = await asyncio.gather(*works, return_exceptions=True)
     results = []
     for outcome in outcomes:
@@ -109,7 +109,7 @@ async def all_of(works: Iterable[Awaitable[_T]]) -> list[_T]:
 
 
 class IngestPartitions:
-    """See the module. Whatever fails may be asked for again."""
+    """Sends and serves the ingest RPCs of partitions. Any failed request may be retried."""
 
     def __init__(self, router: Router, clock: HybridClock, partition_count: int) -> None:
         self.count = partition_count
@@ -130,7 +130,7 @@ class IngestPartitions:
         self._router.rpc.handle(method, serve)
 
     async def ask(self, group: GroupId, method: str, request: object) -> bytes:
-        """What the leader of ``group`` answers."""
+        """Send a request to the leader of ``group`` and return its response."""
         body, deadline = _encode(request), within(TIMEOUT_S)
         return await self._router.at_leader(
             group, deadline, lambda node: self._ask_at(node, method, body, deadline)
@@ -142,7 +142,9 @@ class IngestPartitions:
         return await self._router.rpc.request(node, method, body, deadline=deadline)
 
     async def insist(self, group: GroupId, method: str, request: object) -> bytes:
-        """As :meth:`ask`, for a step of much work that a passing error would have begun anew."""
+        """Like :meth:`ask`, with retries, so that a transient error does not restart a long
+        step.
+        """
         for _ in range(TRIES_MAX - 1):
             with suppress(OutcomeUnknown, Overloaded, Unavailable):
                 return await self.ask(group, method, request)
@@ -152,12 +154,14 @@ class IngestPartitions:
     # Modes.
 
     async def require_empty(self) -> None:
-        """Raise AlreadyExists where any has data. It changes nothing, and promises nothing."""
+        """Raise AlreadyExists if any partition has data. This is only an advisory check."""
         await all_of(self.ask(group, "restore.empty", group) for group in self._groups)
 
     async def enter(self, mode: Mode, *, empties: bool = False, forgets: bool = False) -> None:
-        """Return when the logs of all have ``mode``, or a later one. Raises AlreadyExists where one
-        that has data is to be restored."""
+        """Wait until every partition's log has ``mode`` or a later one.
+
+        Raises AlreadyExists if a partition with data is asked to enter restore mode.
+        """
         await all_of(
             self.ask(group, "restore.enter", _Enter(group, mode, empties, forgets))
             for group in self._groups
@@ -176,7 +180,7 @@ class IngestPartitions:
         tables: tuple[bytes, ...] = ()
         if asked.mode.name == "restoring":
             _require_empty(replica, evaluation)
-            tables = _GRAPH  # followers may not have collected their deletions, which would hide
+            tables = _GRAPH  # uncollected tombstones on followers would hide restored rows
         elif asked.empties and evaluation.mode.name == "restoring":
             tables = (*_GRAPH, *_REQUESTS) if asked.forgets else _GRAPH
         draft = self._draft(replica)
@@ -188,14 +192,16 @@ class IngestPartitions:
         return b""
 
     def restoring(self, group: GroupId, turn: int) -> tuple[Replica, Evaluation]:
-        """As :meth:`Router.leading`. Raises Conflict unless its log is at this ``turn``."""
+        """Like :meth:`Router.leading`. Raises Conflict unless the group is restoring in
+        ``turn``.
+        """
         replica, evaluation = self._router.leading(group)
         if (evaluation.mode.name, evaluation.mode.turn) != ("restoring", turn):
             raise Conflict("this restore is over")
         return replica, evaluation
 
     async def propose(self, group: GroupId, turn: int, fill: Callable[[Draft], None]) -> None:
-        """Return when an entry is applied that was filled while the log was at this ``turn``."""
+        """Fill an entry while the group is in ``turn``, and wait until it is applied."""
         replica, _ = self.restoring(group, turn)
         replica.require_room()
         draft = self._draft(replica)
@@ -210,13 +216,15 @@ class IngestPartitions:
     # Keys.
 
     async def put(self, pieces: list[KeyRun]) -> tuple[int, ...]:
-        """Return when their groups have them: gathered, or what is contested in its place. The
-        answer has the unique indexes in which another vertex has one of these keys."""
+        """Deliver runs to their groups, and return the unique indexes that had duplicates.
+
+        Contested keys are written in place; all others are stored for the external sort.
+        """
         answers = await all_of(map(self._put, self._parcels(pieces)))
         return tuple(sorted({index for twins in answers for index in twins}))
 
     def _parcels(self, pieces: list[KeyRun]) -> list[list[KeyRun]]:
-        """Those for one node go together: a request costs as much as 200 keys do."""
+        """Batch runs by leader, since a request costs as much as 200 keys."""
         parcels: list[list[KeyRun]] = []
         filling: dict[NodeId | None, tuple[list[KeyRun], int]] = {}
         for piece in pieces:
@@ -238,7 +246,7 @@ class IngestPartitions:
         return [index for answer in answers for index in decoded(answer, _decode_twins)]
 
     async def _deliver(self, parcel: list[KeyRun]) -> list[bytes]:
-        """Where a leader is another by now, each piece looks for its own. Some then come twice."""
+        """Send a batch. After a leader change each run is routed alone, and some arrive twice."""
         if (node := self._router.ready_leader(parcel[0].group)) is not None:
             with suppress(NoLeader):
                 body = _encode(parcel)
@@ -281,7 +289,7 @@ class IngestPartitions:
 
 
 def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
-    """Also deletions count: what they hide can still be read as of an earlier time."""
+    """Deletions count as data too, since earlier versions can still be read."""
     if evaluation.is_writing or any(
         next(replica.scan(table), None) for table in (keys.ENTITY, keys.UNIQUE)
     ):
@@ -292,7 +300,7 @@ def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
 
 
 def pieces_of(pairs: list[PairBatch], turn: int, *, lingers: bool) -> list[KeyRun]:
-    """For the groups that their keys begin with. ``lingers``: as in ``key_buffer.py``."""
+    """Sort pairs and split them into runs by group. For ``lingers``, see ``key_buffer.py``."""
     if not (some := list(filter(None, pairs))):
         return []
     contested, others = PairBatch.merged(some).parted_by(_CONTESTED)
@@ -305,12 +313,12 @@ def pieces_of(pairs: list[PairBatch], turn: int, *, lingers: bool) -> list[KeyRu
 
 
 def _require_own(group: GroupId, found: set[bytes], tables: bytes) -> None:
-    """Raise InvalidRequest for what would harm the replica, or another one."""
+    """Raise InvalidRequest for keys outside the allowed tables of this group."""
     if not found <= {keys.table_prefix(group, bytes((table,))) for table in tables}:
         raise InvalidRequest("these are no keys of this partition")
 
 
 def _is_later(entry: bytes, other: bytes) -> bool:
-    """Of what was remembered under one Idempotency-Key."""
+    """Compare two idempotency records of the same key by timestamp."""
     is_later: bool = decode_remembered(entry).timestamp > decode_remembered(other).timestamp
     return is_later

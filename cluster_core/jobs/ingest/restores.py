@@ -1,7 +1,7 @@
-"""What operators ask of a restore: to begin, how far it is, to go on all the same, to give up. And
-what the client of a first load does: it sends the pages itself, and says when that was all.
+"""Restore and bulk load requests: start, show status, force past an obstacle, and give up.
 
-Each may be asked again by who has not heard the answer.
+The client of a bulk load also sends the segments and signals the end. Every request is safe to
+retry after a lost response.
 """
 
 from __future__ import annotations
@@ -48,14 +48,13 @@ __all__ = ["INITIAL_PATTERN", "Restores", "begun", "given_up", "newest_job"]
 INITIAL_PATTERN: Final = r"^[A-Za-z0-9._-]{1,64}$"
 
 JOB_BYTES_MAX: Final = 1 << 20
-"""It is in an entry of the meta group's log every second. A thousand API keys take a sixth."""
+"""The job is written to the meta log every second. A thousand API keys take a sixth of this."""
 
 _NEVER: Final = "this cluster was never restored"
 
 
 class _RestoreCommand(msgspec.Struct, array_like=True, frozen=True):
-    """Of the job that there is. An obstacle is to be passed; ``initial`` and ``total`` go with
-    ``finish``."""
+    """A change to the current job: give up, finish (with ``initial`` and ``total``) or force."""
 
     what: Literal["give_up", "finish", "damaged", "differs", "waiting"]
     initial: str = ""
@@ -67,7 +66,7 @@ _decode_asked: Final = msgspec.msgpack.Decoder(_RestoreCommand).decode
 
 
 class Restores:
-    """See the module."""
+    """The restore and bulk load service of a server. Composes the parts of this package."""
 
     def __init__(
         self,
@@ -115,7 +114,7 @@ class Restores:
         forget_keys: bool,
         deadline: Callable[[], float],
     ) -> RestoreStatus:
-        """``deadline`` is asked when the target has answered, which may take its time."""
+        """Start a restore. ``deadline`` is called after the target, which may be slow, responds."""
         chain = await chain_in(self._targets, target, cluster, as_of)
         self._require_fit(chain)
         last = chain.backups[-1]
@@ -164,7 +163,7 @@ class Restores:
             )
 
     async def load(self, initial: str, deadline: float) -> RestoreStatus:
-        """Begin a first load."""
+        """Start a bulk load."""
         if not re.fullmatch(INITIAL_PATTERN, initial):
             why = "must be 1 to 64 letters, digits, dots, hyphens or underscores"
             raise invalid([{"where": "initial", "why": why}])
@@ -175,7 +174,7 @@ class Restores:
         return decided.status()
 
     async def _serve_begin(self, peer: NodeId, body: bytes) -> bytes:
-        """A cluster that is at work is asked before any of its partitions refuses a write."""
+        """Check emptiness first, so that a cluster in use never starts refusing writes."""
         asked = decode_job(body)
         before = newest_job(self._meta.leading()[1])
         if before is None or before.is_over:
@@ -185,7 +184,7 @@ class Restores:
     # While it is under way.
 
     def known(self) -> RestoreStatus | None:
-        """As this node has it, which may be old."""
+        """Return the locally applied status, which may be stale."""
         job = self.driver.applied()
         return None if job is None else job.status()
 
@@ -199,7 +198,7 @@ class Restores:
         return (await self._ask(_RestoreCommand("give_up"), deadline)).status()
 
     async def add_page(self, initial: str, packed: bytes, deadline: float) -> int:
-        """Return how many rows it has, when the partitions have them."""
+        """Load one segment and return its row count once the partitions have it."""
         job = await self._job(deadline)
         _require_loading(job, initial)
         return await self.pages.load_firsts(packed, job.turn, job.as_of)
@@ -242,7 +241,7 @@ class Restores:
         return await self._change(changed)
 
     async def _change(self, change: Callable[[Job | None, Evaluation, Draft], Job]) -> bytes:
-        """``change`` writes to the draft only where it gives another job."""
+        """Commit a job change. ``change`` may write to the draft only if it changes the job."""
         replica, evaluation = self._meta.leading()
         before, draft = newest_job(evaluation), self._meta.draft(replica)
         try:
@@ -286,8 +285,7 @@ def begun(asked: Job, before: Job | None, evaluation: Evaluation, draft: Draft) 
 
 
 def _insisted(job: Job, seen: Obstacle) -> Job:
-    """Past what is in the way now, and no further: what the operator has not been told he has not
-    allowed."""
+    """Force the job past the obstacle that the operator has seen, and no other."""
     if job.state != seen:
         raise InvalidRequest(f"the state of the restore is {job.state}, not {seen}")
     match seen:

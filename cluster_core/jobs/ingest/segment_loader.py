@@ -1,7 +1,8 @@
-"""From a page to the partitions: records, pointers, the entries of edges, Idempotency-Keys.
+"""Segment loader: converts a segment to keys and sends them to the partitions.
 
-Any node does it, for any page, in any order. What depends on which version is the last (labels,
-values, unique keys) is left for when all are there (``verifier.py``).
+It writes records, version pointers, adjacency entries and idempotency records. Any server can load
+any segment, in any order. Entries that depend on the latest version (labels, property values,
+unique keys) are built after all segments have arrived (``verifier.py``).
 """
 
 from __future__ import annotations
@@ -49,15 +50,15 @@ from cluster_core.txn.idempotency import (
 __all__ = ["SegmentLoader", "in_turns", "pairs_of"]
 
 BYTES_PER_TURN: Final = 64 << 10
-"""Of blocks between two pauses: 400 small rows take 6 ms, and so many links 15."""
+"""Block bytes per time slice: 400 small rows take 6 ms, and as many links 15 ms."""
 USUAL_BYTES_PER_TURN: Final = 384 << 10
-"""Of those that go the short way: 2,500 edges take 4 ms, and rows with many properties 20."""
+"""The same for the vectorized path: 2,500 edges take 4 ms, rows with many properties 20 ms."""
 UNPACKED_BYTES_MAX: Final = 32 << 20
-"""Of the pages of a first load that a node works on, and one more: a small one may hold 16 MiB."""
+"""Decompressed bulk load bytes per server, plus one segment. A small one may expand to 16 MiB."""
 
 
 class _Fetch(msgspec.Struct, array_like=True, frozen=True):
-    """One page of a backup; the rest is as in the job."""
+    """A request to load one backup segment. The other fields are copied from the job."""
 
     span: Span
     name: Digest
@@ -73,7 +74,7 @@ _decode_tally: Final = msgspec.msgpack.Decoder(Tally).decode
 
 
 async def in_turns(rows: list[Row]) -> AsyncIterator[Row]:
-    """With pauses by their sizes, and one at first: their page was decoded in this turn."""
+    """Iterate in time slices. Yields to the loop first, as the segment was just decoded."""
     time_slice = TimeSlice(BYTES_PER_TURN)
     time_slice.work = BYTES_PER_TURN
     for row in rows:
@@ -83,7 +84,7 @@ async def in_turns(rows: list[Row]) -> AsyncIterator[Row]:
 
 
 def pairs_of(row: Row, partition_count: int, limits: LimitConfig) -> list[Pair]:
-    """The keys that follow from ``row`` alone, in whichever partitions. Raises BackupDamaged."""
+    """Return the pairs that follow from ``row`` alone, in any partition. Raises BackupDamaged."""
     record, ends, lives = b"", row.ends, row.version is not None
     if lives:
         content = bounded_content_of(row, limits)
@@ -98,8 +99,11 @@ def pairs_of(row: Row, partition_count: int, limits: LimitConfig) -> list[Pair]:
 
 
 def _remembered(key: RequestKey, partition_count: int) -> list[Pair]:
-    """The answer to an operation of a batch comes with an entry that leads to it: the backup may
-    have that only as it was renewed after the moment that is restored."""
+    """Return the pairs of an idempotency record.
+
+    An operation of a batch also needs the batch's own record, which the backup may have only as
+    renewed after the restored time.
+    """
     if key.partition >= partition_count:
         raise BackupDamaged("a page has an Idempotency-Key of no partition")
     group, batch = group_of(key.partition), key.name[:NONCE_BYTES]
@@ -111,7 +115,7 @@ def _remembered(key: RequestKey, partition_count: int) -> list[Pair]:
 
 
 class SegmentLoader:
-    """See the module."""
+    """Loads segments locally, and distributes those of a backup among the servers."""
 
     def __init__(
         self, partitions: IngestPartitions, rpc: PeerRpc, targets: Targets, config: ClusterConfig
@@ -126,12 +130,14 @@ class SegmentLoader:
 
     @property
     def nodes(self) -> list[NodeId]:
-        """Those that share the work."""
+        """The servers that share the work."""
         return sorted({self._rpc.node_id, *self._rpc.peers})
 
     async def fetch(self, job: Job, span: Span, name: Digest, number: int) -> Tally:
-        """Have a page of a backup loaded by the node whose turn it is, else by any other: one may
-        not reach the target. Raises BackupDamaged only where none has another reason."""
+        """Load a backup segment on a server chosen round-robin, falling back to the others.
+
+        A server may be unable to reach the target. Raises BackupDamaged only if all report it.
+        """
         body = _encode(_Fetch(span, name, job.target, job.turn, job.as_of, job.keeps_keys))
         nodes, errors = self.nodes, []
         first = number % len(nodes)
@@ -157,8 +163,10 @@ class SegmentLoader:
     async def load(
         self, page: Segment, turn: int, as_of: Timestamp, *, keeps_keys: bool, lingers: bool = True
     ) -> Tally:
-        """Return when the partitions have all of ``page`` up to ``as_of``. Raises BackupDamaged
-        before they get anything of it. ``lingers``: as in ``key_buffer.py``."""
+        """Load the rows up to ``as_of`` and wait until the partitions have them.
+
+        Raises BackupDamaged before anything is sent. For ``lingers``, see ``key_buffer.py``.
+        """
         rows = [row for row in page.rows if row.written <= as_of]
         keys = [key for key in page.keys if as_of - self._retention < key.written <= as_of]
         later = sum_of([row for row in page.rows if row.written > as_of])
@@ -168,12 +176,12 @@ class SegmentLoader:
             count = self._partitions.count
             pairs.append(PairBatch.of([pair for key in keys for pair in _remembered(key, count)]))
         pieces = pieces_of(pairs, turn, lingers=lingers)
-        del page, rows, pairs  # tens of thousands of objects, and the pieces will wait
+        del page, rows, pairs  # free tens of thousands of objects before the wait
         await self._partitions.put(pieces)
         return tally
 
     async def load_firsts(self, packed: bytes, turn: int, as_of: Timestamp) -> int:
-        """As :meth:`load`, of a page that a client has made; how many rows it has."""
+        """Like :meth:`load` for a segment built by a client. Returns its row count."""
         await self._unpacked.room()
         firsts = decode_firsts(packed, as_of)
         check_size(max(firsts.blocks, key=len, default=b""), self._limits)
@@ -188,7 +196,7 @@ class SegmentLoader:
     async def _pairs_of(
         self, firsts: FirstVersionBatch, others: list[Row], *, are_ours: bool
     ) -> list[PairBatch]:
-        """``are_ours``: a cluster has written them, in whichever version."""
+        """Encode rows. ``are_ours`` means that a cluster, of any release, wrote them."""
         packing = BatchEncoder(self._partitions.count, self._limits)
         for some in firsts.parts(USUAL_BYTES_PER_TURN):
             await asyncio.sleep(0)

@@ -1,11 +1,11 @@
-"""The leader of a partition writes what was gathered as table files, once for all replicas.
+"""SST builder: a partition's leader merges the sorted runs into SST files, once for all replicas.
 
-Each file is an entry of the log, which a replica takes into its store as a whole when it applies
-it. So a file is where any entry is, and no replica without it wins an election. Files follow each
-other without overlap, and nothing lies in their way: no store has to merge them.
+Each file is a log entry, which a replica ingests whole when it applies it. Files are therefore as
+durable as any entry, and a replica without one cannot win an election. They overlap neither each
+other nor existing data, so they need no compaction.
 
-Who asks says behind which key to go on. A leader that has just been there has kept its place; any
-other finds it again. What is written twice is the same.
+The caller names the key to continue after. The same leader resumes its cached merge, and any other
+seeks to that key. Writing a file twice is harmless.
 """
 
 from __future__ import annotations
@@ -27,22 +27,25 @@ from cluster_core.replication.router import confirm
 __all__ = ["SstBuilder"]
 
 TABLE_BYTES: Final = 3 << 20
-"""Keys and values in a file, and one turn's more. It has about half of that, and holds up the loop
-of a replica for some milliseconds and four syncs."""
+"""Key and value bytes per file, plus one time slice's worth. The file is about half that size, and
+stalls a replica's event loop for a few milliseconds and four syncs.
+"""
 
 TURNS_MAX: Final = 300
-"""For one file. Who has to read far before he comes to a key says that he is still there."""
+"""Time slices per file, so that a long scan for the first key still responds in time."""
 
 TABLES_MAX: Final = 3
-"""Under way from this node: less than the queue to a peer holds."""
+"""The most files in flight from this server. They fit in the queue to a peer."""
 
 CROWDED_S: Final = 0.1
-"""Between two looks at a store that has to merge before it takes more."""
+"""The polling interval while the store waits for compaction."""
 
 
 class _Write(msgspec.Struct, array_like=True, frozen=True):
-    """One file of a stretch, with keys behind ``last``. The answer is its own last key; empty
-    where there are no more."""
+    """A request for one SST file of a table range, with keys after ``last``.
+
+    The response is the file's last key, or empty if no keys remain.
+    """
 
     group: DataGroup
     turn: int
@@ -51,7 +54,7 @@ class _Write(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Place(NamedTuple):
-    """Where a merge goes on, in the leadership that began it."""
+    """A suspended merge, valid only in the leadership that started it."""
 
     asked: _Write
     evaluation: Evaluation
@@ -62,7 +65,7 @@ _decode_write: Final = msgspec.msgpack.Decoder(_Write).decode
 
 
 class SstBuilder:
-    """See the module."""
+    """Requests and builds the SST files of partitions."""
 
     def __init__(self, partitions: IngestPartitions, engine: Engine) -> None:
         self._partitions = partitions
@@ -72,7 +75,7 @@ class SstBuilder:
         partitions.serve("restore.table", self._serve_write)
 
     async def write(self, group: GroupId, turn: int, stretch: Stretch) -> None:
-        """Return when all that was gathered of ``stretch`` before is in the partition's tables."""
+        """Write all runs stored so far for ``stretch`` into the partition's SST files."""
         asked = _Write(group, turn, STRETCHES.index(stretch))
         while last := await self._partitions.insist(group, "restore.table", asked):
             asked = msgspec.structs.replace(asked, last=last)
@@ -96,7 +99,7 @@ class SstBuilder:
         return then.last
 
     async def _until_uncrowded(self) -> None:
-        """A store that gets files faster than it can merge them would hold up the whole node."""
+        """Wait for compaction. Ingesting faster than the store compacts would stall the server."""
         for _ in range(int(TIMEOUT_S / 2 / CROWDED_S)):
             if not self._engine.is_crowded():
                 return
@@ -113,7 +116,7 @@ class SstBuilder:
         return _Place(asked, evaluation, merge)
 
     async def _next_table(self, merge: Merge) -> tuple[bytes, bool]:
-        """Empty where no key was reached; and whether nothing is left behind it."""
+        """Return the next file (empty if no key was reached) and whether it is the last."""
         began, is_last = merge.taken_bytes, False
         with self._engine.table() as draft:
             for _ in range(TURNS_MAX):
@@ -128,6 +131,6 @@ class SstBuilder:
 
 
 def _require_same(leading: Evaluation, began: Evaluation) -> None:
-    """A leader that was deposed when it began to read may have lacked pages."""
+    """A leader that was already deposed when it started reading may have missed segments."""
     if leading is not began:
         raise NoLeader("the leader changed while a table file was written; ask again")

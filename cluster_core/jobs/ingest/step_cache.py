@@ -1,4 +1,4 @@
-"""What a leader keeps of a partition from one step to the next, only to spare itself work."""
+"""Step cache: per-partition state that a leader keeps between ingest steps, only to save work."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _T = TypeVar("_T")
 
 
 class StepCache(Generic[_T]):
-    """For a while: it holds memory, and the next step may never come."""
+    """A cache whose entries expire, since they hold memory and the next step may never come."""
 
     def __init__(self) -> None:
         self._kept: dict[GroupId, tuple[_T, asyncio.TimerHandle]] = {}

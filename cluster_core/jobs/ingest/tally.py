@@ -1,7 +1,9 @@
-"""What the check (``verifier.py``) makes of the keys that it reads: tallies, and more keys.
+"""Vectorized counting for ingest verification (``verifier.py``): checksums and index entries.
 
-First versions without an index are counted many at a time, as ``batch_encoder.py`` has made them. All
-others go the long way.
+First versions without an index are processed in batches, all others row by row. The batch path
+mirrors, in numpy, the ENTITY, LABEL, OUT and IN keys of ``storage/keys.py``, the first-version
+records of ``graph/records.py`` and ``hash_of`` in ``archive/rows.py``. Sizes and constants come
+from the first two. ``test_keys_of_rows.py`` checks that both paths agree.
 """
 
 from __future__ import annotations
@@ -57,18 +59,18 @@ __all__ = ["CountContext", "Counted", "RecordCounter", "count_entries"]
 
 _RECORD_KEY: Final = (keys.TABLE_PREFIX_BYTES, ID_BYTES, keys.TIMESTAMP_BYTES)
 _ODD: Final = 0x9E3779B97F4A7C15
-"""2^64 over the golden ratio: to multiply by it loses no bit, and moves each far."""
+"""2^64 divided by the golden ratio. Multiplying by it is invertible and mixes the bits well."""
 
 
 class Counted(NamedTuple):
-    """``vertices``: the ids of those that live, or at which entries do, as numbers."""
+    """A tally, with the ids of the live vertices or of the vertices that have live entries."""
 
     tally: Tally
     vertices: Column
 
 
 def count_entries(names: list[bytes], values: list[bytes]) -> Counted:
-    """Of all versions of some keys of OUT or IN, in order."""
+    """Count OUT or IN entries, given all versions of some keys in order."""
     sizes, do_live = sizes_of(names), sizes_of(values) > 0
     balance, ends = 0, [np.empty(0, np.uint64)]
     for size, at in places_by(sizes):
@@ -80,7 +82,7 @@ def count_entries(names: list[bytes], values: list[bytes]) -> Counted:
 
 
 def _are_newest(user_keys: Matrix) -> Column:
-    """Of versions in order: whether each is the first of its key."""
+    """Return a mask of the first (newest) version of each key, given versions in order."""
     whole = user_keys.view(f"S{user_keys.shape[1]}")[:, 0]
     are_newest = np.ones(len(whole), bool)
     are_newest[1:] = whole[1:] != whole[:-1]
@@ -88,7 +90,7 @@ def _are_newest(user_keys: Matrix) -> Column:
 
 
 def _checksum(entries: Matrix) -> int:
-    """Of keys without group and time: each is stirred, 8 bytes at a time, and all are added."""
+    """Hash keys without group and timestamp, 8 bytes at a time, and add the hashes."""
     words = side_by_side(entries, bytes(-entries.shape[1] % 8)).view("<u8")
     stirred = np.zeros(len(words), np.uint64)
     for word in words.T:
@@ -98,8 +100,10 @@ def _checksum(entries: Matrix) -> int:
 
 
 class CountContext(NamedTuple):
-    """What is the same for all records of a partition. All unique keys get one time, ``as_of``, so
-    that two vertices with the same meet."""
+    """The parameters shared by all records of a partition.
+
+    All unique keys get the timestamp ``as_of``, so that duplicates collide.
+    """
 
     group: GroupId
     partition_count: int
@@ -110,7 +114,7 @@ class CountContext(NamedTuple):
 
 
 class RecordCounter:
-    """Counts those of a partition, and adds the entries by which they are found to ``pairs``."""
+    """Counts a partition's records and collects their label and index entries in ``pairs``."""
 
     def __init__(self, asked: CountContext) -> None:
         self.pairs: list[PairBatch] = []
@@ -118,10 +122,10 @@ class RecordCounter:
         self._indexed = {*asked.indexes, *asked.unique}
 
     def count(self, names: list[bytes], records: list[bytes]) -> Counted:
-        """Of all versions of some keys of ENTITY, in order."""
+        """Count ENTITY records, given all versions of some keys in order."""
         _, ids, times = cut(matrix_of(names, sum(_RECORD_KEY)), *_RECORD_KEY)
         heads = matrix_of(records, sum(EDGE_RECORD_HEAD))
-        forms = heads[:, 0] * _are_newest(ids)  # 0 of what does not live
+        forms = heads[:, 0] * _are_newest(ids)  # 0 unless live
         tally, are_counted = Tally(), forms == 0
         for form, fields, short_way in (
             (EDGE, EDGE_RECORD_HEAD, self._count_edges),
@@ -139,7 +143,7 @@ class RecordCounter:
     def _count_edges(
         self, records: list[bytes], size: int, ids: Matrix, times: Matrix
     ) -> tuple[Tally, Column]:
-        """And of each whether it was counted, here and below. ``size``: of their labels."""
+        """Count edges with labels of ``size`` bytes. Also returns a mask of those counted."""
         heads = matrix_of(records, width := sum(EDGE_RECORD_HEAD) + size)
         _, nonce, source, target, _, label = cut(heads, *EDGE_RECORD_HEAD, size)
         are_usual = rows_passing(label, self._is_plain)
@@ -148,7 +152,7 @@ class RecordCounter:
         blocks = map(add, strings_in(edges.block_heads()), properties)
         names = matrix_of([sha256(block).digest() for block in blocks], DIGEST_BYTES)
         ids, times = ids[at], times[at]
-        if (names[:, :ID_BYTES] != ids).any():  # the long way says that it is damaged
+        if (names[:, :ID_BYTES] != ids).any():  # the row-by-row path reports the damage
             return Tally(), np.zeros(len(records), bool)
         prefix, present = keys.labels_prefix(self._asked.group, EDGE), [PRESENT] * len(at)
         self.pairs.append(
@@ -159,7 +163,7 @@ class RecordCounter:
         return Tally(total=self._sum(names, times), edges=len(at), balance=balance), are_usual
 
     def _is_plain(self, encoded: bytes) -> bool:
-        """Whether this is the label of edges without an index."""
+        """Return True for a valid edge label that has no index."""
         label = label_in(encoded)
         return label is not None and label not in self._indexed
 
@@ -182,14 +186,14 @@ class RecordCounter:
         return Tally(total=self._sum(names, times[at]), vertices=len(at)), are_usual
 
     def _sum(self, names: Matrix, times: Matrix) -> bytes:
-        """Of first versions, whose keys end with ``times``."""
+        """Return the checksum of first versions whose keys end in the inverted ``times``."""
         if self._asked.checksum is ChecksumKind.ENTITY_DIGESTS:
             return sum_bytes(sum_of_digests(strings_in(names)))
         rows = strings_in(side_by_side(names, names, ~times, ~times))
         return sum_bytes(sum_of_digests([sha256(row).digest() for row in rows]))
 
     def _count_each(self, records: list[Pair]) -> Tally:
-        """The long way."""
+        """Count row by row."""
         group, count, indexes, unique, as_of, checksum = self._asked
         pairs, terms = [], []
         entries: list[Pair] = []
@@ -215,7 +219,7 @@ class RecordCounter:
 
 
 def _row(name: bytes, written: Timestamp, record: bytes) -> Row:
-    """As far as it counts for a sum."""
+    """Build a row with only the fields that a checksum uses."""
     entity = record_entity(name, record)
     version = entity if is_first_version(record) else record_version(name, record)
     return Row(entity, version, written, record_created_at(record, written))

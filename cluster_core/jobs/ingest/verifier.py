@@ -1,11 +1,11 @@
-"""When all pages are in, each partition gets its tables, and its leader walks once over them.
+"""Ingest verification: after loading, each leader builds its SST files and scans them once.
 
-Of each record that lives it writes the labels, values and unique keys, and adds it to the sum. Sums
-know only records, so edges are counted as well: the entries that their records call for must be
-those that there are, over all partitions, and at each entry the vertex must be there.
+For each live record it writes the label, property and unique entries, and adds the record to the
+checksum. The checksum covers only records, so adjacency is checked too: across all partitions the
+entries must match those that edge records imply, and each entry's vertex must exist.
 
-The walk goes in steps, and any other leader can do the next: it only lacks the ids of the vertices
-that were passed, and looks each up.
+The scan proceeds in steps, and a new leader can run the next one. It only lacks the cached ids of
+the vertices scanned so far, and looks each up instead.
 """
 
 from __future__ import annotations
@@ -36,18 +36,19 @@ from cluster_core.storage import keys, mvcc
 __all__ = ["IngestVerifier"]
 
 TURN_BYTES: Final = 256 << 10
-"""Keys and values that are looked at in one turn of the loop: 2,000 usual records. Of records that
-have indexes a quarter, for they go the long way."""
+"""Bytes scanned per time slice: 2,000 usual records. A quarter of that is used if there are
+indexes, which need the row-by-row path.
+"""
 TURN_PAIRS: Final = 4_000
-"""That are made in one, about: a vertex may have a hundred labels, and as many indexes."""
+"""Roughly the pairs produced per time slice. A vertex may have 100 labels and as many indexes."""
 STEP_TURNS: Final = 12
-"""A step costs a request, a round and an entry of the log."""
+"""Time slices per step. Each step costs a request, a Raft round and a log entry."""
 
 _TABLES: Final = (keys.ENTITY, keys.IN, keys.OUT)
 
 
 class _VerifyRequest(msgspec.Struct, array_like=True, frozen=True):
-    """From the key ``begin`` on, which is without its group, to the end of its table at most."""
+    """One scan step, from ``begin`` (a key without its group) to at most the end of its table."""
 
     group: DataGroup
     turn: int
@@ -57,26 +58,28 @@ class _VerifyRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _VerifyResult(msgspec.Struct, array_like=True, frozen=True):
-    """``rest`` is where the next step begins; empty at the end of the table."""
+    """The result of a step. ``rest`` is where the next one starts, or empty at the table's end."""
 
     tally: Tally
     rest: bytes
 
 
 class _Vertices:
-    """The ids of those that a leadership has passed in one turn of its mode, in 8 bytes each. They
-    spare the walk over entries a look-up for each vertex."""
+    """The vertex ids scanned in one leadership and mode turn, at 8 bytes each.
+
+    They save the adjacency scan a lookup per vertex.
+    """
 
     def __init__(self, evaluation: Evaluation, turn: int) -> None:
         self.seen_in = (evaluation, turn)
         self._ids = array("Q")
 
     def add(self, ids: Column) -> None:
-        """Ascending. Those of a step that comes again, or too late, are left out."""
+        """Add ascending ids, ignoring those of a repeated or late step."""
         self._ids.frombytes((ids[ids > self._ids[-1]] if self._ids else ids).tobytes())
 
     def lacks(self, ids: Column) -> Column:
-        """Those of ``ids`` that were not passed."""
+        """Return the ``ids`` that have not been scanned."""
         passed = np.frombuffer(self._ids, np.uint64)
         if not len(passed):
             return ids
@@ -90,7 +93,7 @@ _decode_found: Final = msgspec.msgpack.Decoder(_VerifyResult).decode
 
 
 class IngestVerifier:
-    """See the module."""
+    """Requests and serves the verification scans of partitions."""
 
     def __init__(self, partitions: IngestPartitions, engine: Engine) -> None:
         self._partitions = partitions
@@ -100,8 +103,11 @@ class IngestVerifier:
         partitions.serve("restore.check", self._serve_step)
 
     async def walk(self, job: Job, group: GroupId) -> Tally:
-        """Over all of a partition, each stretch as soon as its tables are written. Records come
-        first: labels and values follow from them, and are of the next."""
+        """Verify a partition, scanning each table range once its SST files are written.
+
+        Records come first: label and property entries derive from them and belong to the next
+        range.
+        """
         tally = Tally()
         for stretch in STRETCHES:
             await self._tables.write(group, job.turn, stretch)
@@ -129,7 +135,7 @@ class IngestVerifier:
         if passed is None or passed.seen_in != (evaluation, step.turn):
             passed = _Vertices(evaluation, step.turn)
         tally, pieces, rest = await self._count(evaluation, step, passed)
-        await confirmed  # a leader that is deposed may lack pages
+        await confirmed  # a deposed leader may have missed segments
         if rest or table != _TABLES[-1]:
             self._passed.keep(step.group, passed)
         twins = await self._partitions.put(pieces)
@@ -164,7 +170,7 @@ class IngestVerifier:
         names: list[bytes],
         values: list[bytes],
     ) -> tuple[Tally, list[PairBatch]]:
-        """And the entries by which records are found."""
+        """Count one batch, and return the label and index entries of its records."""
         if not keys.is_entity(names[0]):
             tally, ends = count_entries(names, values)
             return tally + Tally(dangling=self._dangling(step.group, passed.lacks(ends))), []
@@ -179,7 +185,7 @@ class IngestVerifier:
         return tally, records.pairs
 
     def _dangling(self, group: GroupId, ends: Column) -> int:
-        """Of entries at these vertices. One that lies in another partition than its vertex does."""
+        """Count entries whose vertex is missing, which includes entries in the wrong partition."""
         vertices, counts = np.unique(ends, return_counts=True)
         return sum(
             count

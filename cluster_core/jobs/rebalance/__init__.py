@@ -1,0 +1,1 @@
+"""Rebalancing: moves replicas and leaders to where ``topology/placement/`` wants them."""

@@ -1,11 +1,12 @@
-"""Which node should lead a group, and the ways in which leaderships move there without an election.
+"""Leader balancing: decides when to transfer Raft leadership, and to which server.
 
-- *home*: to the first choice of the partition table, once it has been back for a while and has
-  everything;
-- *away*: from a node that should lead nothing, for its disk is full or its clock far ahead;
-- *on*: from a node that cannot reach the target of a move, though others can;
-- *over*: from a node that stops, all of them;
-- *on request*: to the node that somebody named, which is its home from then on.
+There are five kinds of leader transfer:
+
+- *home*: to the partition table's preferred leader, once it is stable and has caught up;
+- *away*: from a server with a full disk or a clock that is far ahead;
+- *on*: from a server that cannot reach the target of a replica move, though others can;
+- *over*: from a server that is stopping, for all its groups;
+- *on request*: to a server that an operator named, which becomes the preferred leader.
 """
 
 from __future__ import annotations
@@ -27,21 +28,21 @@ from cluster_core.replication.router import Router
 __all__ = ["LeaderBalancer"]
 
 TRANSFERS_MAX: Final = 8
-"""Leaderships sent home in one look: a node that comes back is not flooded."""
+"""Transfers to preferred leaders per round, so that a returning server is not flooded."""
 
 PREFER_AFTER_S: Final = 2.0
-"""How long a peer must have been there before leaderships go home to it."""
+"""The time that a peer must be connected before leadership returns to it."""
 
 SEND_ON_AFTER_S: Final = 3.0
-"""How long a leader tries to reach the target of a move: by then a dead one is suspected."""
+"""The time that a leader tries to reach a move's target. A dead target is suspected by then."""
 
 HAND_OVER_LOOK_S: Final = 0.02
 
 LEAVE_TIMEOUT_S: Final = 0.5
-"""For the answer of a peer that is told that this node stops."""
+"""The timeout for telling a peer that this server is stopping."""
 
 TRANSFER_LOOK_S: Final = 0.05
-"""Between two looks whether a requested leader leads, and two requests to hand over to it."""
+"""The interval for repeating a requested transfer and checking its result."""
 
 
 class _Transfer(msgspec.Struct, array_like=True, frozen=True):
@@ -54,8 +55,7 @@ _decode: Final = msgspec.msgpack.Decoder(_Transfer).decode
 
 
 class LeaderBalancer:
-    """See the module. ``peers_up`` says since when the stream to each peer stands, and is kept up
-    to date by its owner."""
+    """Starts leader transfers. The caller keeps ``peers_up``, each peer's connect time, current."""
 
     def __init__(self, router: Router, peers_up: dict[NodeId, float]) -> None:
         self._router = router
@@ -63,14 +63,14 @@ class LeaderBalancer:
         self._tables = router.tables
         self._peers_up = peers_up
         self._leaving: set[NodeId] = set()
-        """Peers that are up and about to stop: nothing is handed to them."""
+        """Connected peers that are about to stop. No leadership is transferred to them."""
         self._hindered: dict[GroupId, float] = {}
-        """Since when groups that are led here wait for a node that only others reach."""
+        """For groups led here, when they began waiting for a server that only others can reach."""
         router.rpc.handle("leader.transfer", self._serve_transfer)
         router.rpc.handle("leader.leaving", self._serve_leaving)
 
     def on_peer_up(self, peer: NodeId) -> None:
-        """If it was leaving, it has come back, or what it says comes after this."""
+        """Clear the peer's leaving mark: it has restarted, or will announce that it is leaving."""
         self._leaving.discard(peer)
 
     def preferred(self, group: GroupId) -> NodeId:
@@ -78,7 +78,7 @@ class LeaderBalancer:
         return table.members[table.voters[0]]
 
     def send_home(self, now: float, unfit: Collection[NodeId]) -> None:
-        """``unfit``: nodes that should lead nothing."""
+        """Transfer groups to their preferred leaders, except to ``unfit`` servers."""
         sent = 0
         for group, replica in self._host.replicas.items():
             if replica.evaluation is None:
@@ -90,15 +90,18 @@ class LeaderBalancer:
             if home in unfit or home in self._leaving or home in replica.shunned:
                 continue
             if any(node in self._peers_up for node in self._targets(replica)):
-                continue  # its home would begin the copy anew, if it reaches the target at all
+                continue  # the new leader would restart the copy, if it can reach the target
             if _is_level(replica, home):
                 sent += self._host.transfer(replica, home)
 
     def send_on(
         self, now: float, unfit: Collection[NodeId], is_alive: Callable[[NodeId], bool]
     ) -> None:
-        """Only a leader fills a new replica. Who reaches it is not known here, so the voters try in
-        turn; ``is_alive`` is the members' opinion."""
+        """Transfer groups whose move target is alive, by gossip, but unreachable from here.
+
+        Only a leader can fill a new replica. It is unknown which voter reaches the target, so they
+        try in turn.
+        """
         self._hindered = {
             group: self._hindered.get(group, now)
             for group, replica in self._host.replicas.items()
@@ -108,24 +111,26 @@ class LeaderBalancer:
         }
         for group, since in self._hindered.items():
             replica = self._host.replicas[group]
-            staying = set(self._tables[group].voter_nodes)  # who is to go would hand it back
+            staying = set(self._tables[group].voter_nodes)  # a leaving voter would hand it back
             fit = sorted(staying.intersection(self._heirs(replica)).difference(unfit))
             if fit and now - since >= SEND_ON_AFTER_S:
                 later = [node for node in fit if node > self._router.node_id]
                 self._host.transfer(replica, (later or fit)[0])
-                self._hindered[group] = now  # writes wait during a hand-over, which may fail
+                self._hindered[group] = now  # a transfer stalls writes and may fail
 
     def _is_hindered(self, replica: Replica, is_alive: Callable[[NodeId], bool]) -> bool:
         return any(node not in self._peers_up and is_alive(node) for node in self._targets(replica))
 
     def _targets(self, replica: Replica) -> list[NodeId]:
-        """Where replicas of the group are that shall vote, and do not yet."""
+        """Return the servers with learners that are to become voters."""
         table = self._tables[replica.group]
         return [table.members[one] for one in replica.raft.learners if one in table.voters]
 
     def send_away(self, unfit: Collection[NodeId], *, all_of_them: bool) -> None:
-        """From this node to voters that are not ``unfit``: what its disk has no room for, where
-        others have, or ``all_of_them``."""
+        """Transfer leadership to voters that are not ``unfit``.
+
+        Affects groups that have disk space only elsewhere, or all groups with ``all_of_them``.
+        """
         for replica in self._host.replicas.values():
             if all_of_them or (replica.room == "elsewhere" and replica.evaluation is not None):
                 fit = [node for node in self._heirs(replica) if node not in unfit]
@@ -133,7 +138,7 @@ class LeaderBalancer:
                     self._transfer(replica, fit)
 
     async def lead_at(self, group: GroupId, node: NodeId, deadline: float) -> None:
-        """Return when ``node``, which has a vote, leads ``group``. Raises OutcomeUnknown."""
+        """Wait until the voter ``node`` leads ``group``. Raises OutcomeUnknown."""
         body = _encode(_Transfer(group, node))
         loop = asyncio.get_running_loop()
         while (leader := self._router.ready_leader(group)) != node:
@@ -154,11 +159,11 @@ class LeaderBalancer:
         return b""
 
     async def hand_over(self, grace_s: float) -> None:
-        """Give every leadership to somebody, and take none any more; returns when that is done and
-        nothing that was proposed here is undecided, or after ``grace_s``.
+        """Transfer all leaderships and accept no new ones, for a graceful shutdown.
 
-        Peers are told first: one that takes this node for the home of a group would give it back,
-        and the group be without a leader for an election time-out.
+        Returns when that is done and no local proposal is undecided, or after ``grace_s``. Peers
+        are told first: otherwise one could transfer a group back to its preferred leader here,
+        leaving it leaderless for an election timeout.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + grace_s
@@ -190,14 +195,16 @@ class LeaderBalancer:
         return b""
 
     def _heirs(self, replica: Replica) -> list[NodeId]:
-        """The other voters of the group that are there."""
+        """Return the group's other voters that are connected and can take over."""
         nodes = [replica.members.get(voter) for voter in replica.raft.voters]
         unwilling = self._leaving | replica.shunned
         return [node for node in nodes if node in self._peers_up and node not in unwilling]
 
     def _transfer(self, replica: Replica, heirs: list[NodeId]) -> bool:
-        """To one of ``heirs``, another one for each group, and one that has everything if there is
-        one: the others have to catch up first. False when there is none."""
+        """Transfer to one of ``heirs``, spread by group and preferring one that has caught up.
+
+        Returns False if there is none.
+        """
         if heirs:
             fit = [node for node in heirs if _is_level(replica, node)] or heirs
             self._host.transfer(replica, fit[replica.group % len(fit)])

@@ -1,17 +1,15 @@
-"""Which replicas live on this node: it follows the partition table, and its own durable record.
+"""Local replica manager: creates and removes this server's replicas to match the partition table.
 
-A replica is created when the table wants one here: empty, a learner that waits for its leader. It
-is removed when the table has dropped it, which the table does only after the group's committed
-configuration let it go: data and log in one range delete, together with the note that its id was
-here and is gone. So a replica that left can never be taken for one that remembers its votes, and a
-crash in between leaves all of it or nothing.
+A replica is created empty, as a learner that waits for its leader. It is removed when the table
+drops it, which happens only after it has left the group's committed configuration. Its data and log
+are deleted atomically with a record that its id is retired. A removed replica therefore cannot be
+mistaken for one that remembers its votes, even after a crash.
 
-A node that founds its cluster records its first replicas with the founding. So a store without a
-record has no replica, whatever the name of its node: nobody can begin to vote as somebody who was
-there before.
+A bootstrapping server records its first replicas together with the initial cluster. A store without
+a record thus has no replica, whatever the server's name, and cannot vote as a predecessor.
 
-At the start the record says what there is; what changed meanwhile follows as at any other time, but
-not before the table is here: by the founding's, replicas that moved here would be removed.
+At startup the records say which replicas exist. Changes are applied only once the current table is
+known, because the initial table would remove replicas that have since moved here.
 """
 
 from __future__ import annotations
@@ -49,13 +47,13 @@ __all__ = [
 log = logging.getLogger("kotoba.residence")
 
 LOOK_EVERY_S: Final = 0.1
-"""Between two looks at the table; nothing is done when it has not changed."""
+"""The interval for polling the table. An unchanged table causes no work."""
 
 NOBODY: Final[ReplicaId] = 0
 
 
 class LocalReplicaRecord(msgspec.Struct, array_like=True, frozen=True):
-    """Of one group: the replica that is here, and the last one that was removed."""
+    """The ids of a group's local replica and of the last one removed from this server."""
 
     here: ReplicaId = NOBODY
     removed: ReplicaId = NOBODY
@@ -68,13 +66,12 @@ _decode: Final = msgspec.msgpack.Decoder(LocalReplicaRecord).decode
 def encode_replica_record(
     group: GroupId, replica_record: LocalReplicaRecord
 ) -> tuple[bytes, bytes]:
-    """Key and value of RAFT."""
+    """Return the record's key and value in the RAFT family."""
     return keys.replica_record(group), _encode(replica_record)
 
 
 def first_records(initial_cluster: InitialCluster, node: NodeId) -> Iterator[tuple[bytes, bytes]]:
-    """The records, keys and values of RAFT, with which ``node`` begins as a founder: which replicas
-    it has, and the beginning of the meta group's log."""
+    """Yield a bootstrapping server's RAFT pairs: the first meta log entry and replica records."""
     yield from initial_entry(initial_cluster)
     for group, table in partition_table(initial_cluster).items():
         here = table.replica_at(node)
@@ -83,18 +80,17 @@ def first_records(initial_cluster: InitialCluster, node: NodeId) -> Iterator[tup
 
 
 def newcomer_records(number: ReplicaId) -> Iterator[tuple[bytes, bytes]]:
-    """The same for a node that joins: it has a replica of the meta group, which is empty."""
+    """Yield a joining server's RAFT pairs. It has only an empty replica of the meta group."""
     yield encode_replica_record(META_GROUP, LocalReplicaRecord(number))
 
 
 def read_replica_record(engine: Engine, group: GroupId) -> LocalReplicaRecord:
-    """What is recorded."""
     value = engine.get(RAFT, keys.replica_record(group))
     return LocalReplicaRecord() if value is None else _decode(value)
 
 
 class LocalReplicas:
-    """See the module. ``founding`` is the table with which the cluster began."""
+    """Keeps local replicas in line with the table. ``initial_cluster`` has the initial tables."""
 
     def __init__(
         self,
@@ -111,18 +107,18 @@ class LocalReplicas:
         self._incoming = incoming
         self._tables = placements.tables
         self._done: dict[GroupId, GroupTable] = {}
-        """The tables with which this node has done what they want of it."""
+        """The tables that this server has already acted on."""
 
     def load(self) -> None:
-        """Bring to life what is here."""
+        """Open the recorded replicas."""
         for group in self._tables:
             here = read_replica_record(self._engine, group).here
             if here != NOBODY and not self._incoming.load(group):
                 self._open(group, here)
-            self._placements.refresh()  # the meta group, which knows of the others, is the first
+            self._placements.refresh()  # the meta group opens first and has the other tables
 
     def open(self, group: GroupId) -> None:
-        """What a crash had interrupted is done: ``group`` has a whole replica here."""
+        """Open a replica once its interrupted snapshot installation has been completed."""
         replica = self._open(group, read_replica_record(self._engine, group).here)
         self._host.mark(replica)
 
@@ -133,7 +129,7 @@ class LocalReplicas:
         return opened
 
     def _began(self, group: GroupId, replica: ReplicaId) -> Configuration:
-        """With which configuration a replica began: one that was added learns it from its log."""
+        """Return a replica's initial configuration. One added later learns it from its log."""
         table = self._initial_cluster[group]
         return (
             Configuration.of(table.voters, table.learners) if replica in table.members else UNKNOWN
@@ -160,15 +156,15 @@ class LocalReplicas:
                 self._done[group] = table
 
     def _follow(self, group: GroupId, table: GroupTable) -> bool:
-        """Do what ``table`` wants of this node; False when it is not possible yet."""
+        """Create or remove the local replica as ``table`` says. Returns False if it must wait."""
         if group == META_GROUP:
-            return True  # every member has a replica of it, and who was removed keeps its folder
+            return True  # every member has a meta replica, and a removed one keeps its data
         if self._incoming.replaces(group):
             return False
         replica = self._host.find(group)
         if replica is not None and replica.id not in table.members:
             if replica.is_leader:
-                return False  # it hands over
+                return False  # it transfers leadership first
             self._remove(replica)
             replica = None
         wanted = table.replica_at(self._host.node_id)

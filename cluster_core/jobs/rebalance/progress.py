@@ -1,12 +1,11 @@
-"""How far the moving of replicas is, for people who wait for it.
+"""Rebalancing progress and estimated time remaining.
 
-Nobody knows all of it. The partition table says which partitions move; the leader of each, how much
-its new replica has by now; the leader of the meta group, which plans (``rebalancer.py``), how much
-there is still to do. So any node asks the last one, and that one asks the others.
+The partition table says which partitions are moving, each one's leader knows how far its new
+replica is, and the meta leader (``rebalancer.py``) knows how much is left. Any server asks the meta
+leader, which asks the others.
 
-**Time left** is what the last copies took, times how many are left: no more than that. Partitions
-have about the same size, since hashes share the graph out among them, and a few are always copied
-at a time.
+The estimate is the average time of recent copies multiplied by the number left. That suffices
+because hashing makes partitions similar in size, and a few are always copied concurrently.
 """
 
 from __future__ import annotations
@@ -34,23 +33,23 @@ from cluster_core.topology.placement.table import GroupTable
 __all__ = ["MoveRate", "Progress"]
 
 LOOK_TIMEOUT_S: Final = 1.0
-"""For the leaders of what moves: what one of them does not say in time is left out."""
+"""The timeout for partition leaders. Late responses are left out."""
 
 COPIES_MIN: Final = 4
-"""Fewer say nothing of those to come: the first ones were begun together, and end together."""
+"""Fewer copies give no estimate, because the first ones start and end together."""
 COPIES_MAX: Final = 32
-"""Those before them are forgotten: writes come and go."""
+"""Older copies are forgotten, because the write load varies."""
 REST_S: Final = 10.0
-"""When nothing was begun or ended for so long, the next copy begins anew."""
+"""After this much idle time, the next copy starts a new measurement."""
 
 Step = Literal["waiting", "copying", "catching_up", "finishing"]
 
 _STEPS: Final[tuple[Step, ...]] = ("waiting", "copying", "catching_up", "finishing")
-"""In their order."""
+"""The steps of a move, in order."""
 
 
 class _Copies(msgspec.Struct, array_like=True, frozen=True):
-    """What the leader of a group says of its new replicas."""
+    """A leader's report on the new replicas of its group."""
 
     group: GroupId
     targets: list[NodeId]
@@ -65,27 +64,27 @@ _decode_status: Final = msgspec.msgpack.Decoder(RebalancingStatus).decode
 
 
 class MoveRate:
-    """How fast replicas are copied. Pure; times are seconds of one monotonic clock."""
+    """Measures the rate of replica copies. Pure; times are seconds on one monotonic clock."""
 
     def __init__(self) -> None:
         self._ends: deque[float] = deque([0.0], COPIES_MAX + 1)
-        """When the last copies ended; the first is when those behind it began."""
+        """The start of the measurement, followed by the end times of recent copies."""
         self._latest = 0.0
 
     def begin(self, now: float) -> None:
-        """A partition begins to move."""
+        """Record that a partition started to move."""
         if now - self._latest > REST_S:
             self._ends.clear()
             self._ends.append(now)
         self._latest = now
 
     def end(self, now: float) -> None:
-        """One has moved."""
+        """Record that a partition finished moving."""
         self._ends.append(now)
         self._latest = now
 
     def seconds_for(self, copies: int, now: float) -> int | None:
-        """How long ``copies`` more will take; None where that cannot be said."""
+        """Estimate the time for ``copies`` more, or return None without enough data."""
         if copies == 0:
             return 0
         done = len(self._ends) - 1
@@ -93,7 +92,7 @@ class MoveRate:
 
 
 class Progress:
-    """See the module."""
+    """Collects and serves the rebalancing status."""
 
     def __init__(
         self,
@@ -115,8 +114,7 @@ class Progress:
         router.rpc.handle("rebalancing.copies", self._serve_copies)
 
     def note(self, before: GroupTable, after: GroupTable) -> None:
-        """The table of a partition has changed. Every node keeps the time: each may be the next
-        that is asked."""
+        """Record a table change. Every server measures, since any may become the meta leader."""
         now = asyncio.get_running_loop().time()
         if before.settled and not after.settled:
             self._pace.begin(now)
@@ -124,7 +122,7 @@ class Progress:
             self._pace.end(now)
 
     async def status(self, deadline: float) -> RebalancingStatus:
-        """As the leader of the meta group sees it. Raises NoLeader, OutcomeUnknown."""
+        """Fetch the status from the meta leader. Raises NoLeader and OutcomeUnknown."""
         return _decode_status(await self._meta.ask("rebalancing.status", b"", deadline))
 
     # At the meta leader.
@@ -217,7 +215,7 @@ class Progress:
 
 
 def _stranded(holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable]) -> int:
-    """Partitions with a replica at a node that is to have none."""
+    """Count the partitions with a replica on a server that should have none."""
     staying = {one.node for one in holders if one.standing in ("place", "keeps", "full")}
     return sum(
         not staying.issuperset(table.nodes)
@@ -227,7 +225,7 @@ def _stranded(holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable]) -
 
 
 def _move(group: GroupId, table: GroupTable, copies: _Copies | None) -> MoveStatus:
-    """``copies`` is None where its leader does not say."""
+    """Build a move's status. ``copies`` is None if its leader did not respond."""
     leaving = [node for one, node in table.members.items() if one not in table.wanted]
     return MoveStatus(
         partition=group - 1,

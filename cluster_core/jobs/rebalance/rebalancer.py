@@ -1,19 +1,18 @@
-"""The rebalancer: the leader of the meta group looks after members and replicas, so that nobody has
-to.
+"""Rebalancer: the meta leader's control loop for membership and replica placement.
 
-Again and again it compares what is wanted with who is there, and takes the next step of each kind;
-it remembers nothing, so the next leader goes on where it was:
+Each round compares the desired state with the actual one and takes the next step of each kind. The
+loop keeps no state of its own, so a new leader simply continues.
 
-1. *The meta group's voters* follow the members (``placement/meta_voters.py``).
-2. *Who has left is let go*: a member that drains, or was said to be lost, is removed once no
-   partition's configuration has it, nor the meta group's quorums.
-3. *Replicas* are wanted where they belong (``placement/balance.py``): a few partitions at a time.
-   What comes of it is the business of ``local_replicas.py`` and ``replica_mover.py``.
+1. The *meta group's voters* follow the members (``placement/meta_voters.py``).
+2. A *draining or lost member* is removed once it is in no partition's configuration and in no
+   quorum of the meta group.
+3. *Replicas* are assigned to servers (``placement/balance.py``), a few partitions at a time.
+   ``local_replicas.py`` and ``replica_mover.py`` carry out the moves.
 
-A node that is not heard keeps what it has, for it may only restart. After ``node_failure_timeout``
-others replace it, if neither this node nor a majority of the members has heard it; or at once, when
-an operator has given it up. So they do when it goes on without its disk. Only an operator removes
-members.
+An unreachable server keeps its replicas, since it may only be restarting. They are re-replicated
+after ``node_failure_timeout`` if neither this server nor a majority has heard from it, or at once
+if an operator has given it up. The same applies if it keeps running without its disk. Only an
+operator removes members.
 """
 
 from __future__ import annotations
@@ -52,20 +51,20 @@ log = logging.getLogger("kotoba.rebalancer")
 LOOK_EVERY_S: Final = 0.5
 
 _REBALANCING: Final = b"rebalancing"
-"""Name of the meta group's state that holds what operators want of it."""
+"""The name of the meta group's state key for the operator's settings."""
 
 
 class Rebalancing(msgspec.Struct, array_like=True, frozen=True):
-    """What operators want of the rebalancer."""
+    """The operator's settings for the rebalancer."""
 
     paused: bool = False
-    """Nothing begins to move by itself; what moves already arrives."""
+    """If true, no move starts automatically. Moves in progress finish."""
     leader_zones: tuple[str, ...] = ()
-    """Zones or regions in which leaders stand where there is a voter, the first one first."""
+    """The preferred zones or regions for leaders, best first. Only those with a voter count."""
 
 
 class _RebalanceCommand(msgspec.Struct, array_like=True, frozen=True):
-    """None leaves as it is."""
+    """A change of settings. None leaves a setting unchanged."""
 
     paused: bool | None
     leader_zones: tuple[str, ...] | None
@@ -77,8 +76,11 @@ _decode_asked: Final = msgspec.msgpack.Decoder(_RebalanceCommand).decode
 
 
 class Rebalancer:
-    """See the module. ``heard`` are the nodes in reach, ``full()`` those without room, and
-    ``silent_s(node)`` says for how long nobody has heard the replicas of a node."""
+    """Runs the control loop.
+
+    ``heard`` holds the reachable servers, ``full()`` returns those with full disks, and
+    ``silent_s(node)`` the time for which a server's replicas have been silent.
+    """
 
     def __init__(
         self,
@@ -104,18 +106,18 @@ class Rebalancer:
         self._full = full
         self._silent_s = silent_s
         self._at_rest: object = None
-        """The members and tables with which there was nothing to want."""
+        """The last inputs for which there was nothing to do."""
         self._unfinished: tuple[object, Mapping[GroupId, int]] = (None, {})
         """The last result of :meth:`unfinished`, after the inputs that it was computed from."""
         self._moves = False
-        """Whether the log says so."""
+        """True if the last log message said that replicas are moving."""
         meta.serve("rebalancing.change", self._serve_change)
 
-    # What operators want.
+    # Operator settings.
 
     @property
     def wanted(self) -> Rebalancing:
-        """As this node has applied it."""
+        """The locally applied settings."""
         replica = self._meta.replica
         value = None if replica is None else replica.state(_REBALANCING)
         return Rebalancing() if value is None else _decode(value)
@@ -123,8 +125,10 @@ class Rebalancer:
     async def change(
         self, *, paused: bool | None, leader_zones: Collection[str] | None, deadline: float
     ) -> Rebalancing:
-        """Pause it or let it go on; say where leaders are to stand. None leaves as it is.
-        Returns when all that may move now has begun to."""
+        """Pause, resume or set the leader zones. None leaves a setting unchanged.
+
+        Returns once every move that may start now has started.
+        """
         zones = None if leader_zones is None else tuple(leader_zones)
         body = _encode(_RebalanceCommand(paused, zones))
         return _decode(await self._meta.ask("rebalancing.change", body, deadline))
@@ -143,7 +147,7 @@ class Rebalancer:
             draft = self._meta.draft(replica)
             draft.put(keys.state(META_GROUP, _REBALANCING), _encode(after))
             await self._meta.propose(replica, draft)
-        for _ in range(2):  # one look changes members or replicas
+        for _ in range(2):  # a round changes either members or replicas
             await self._look()
         return _encode(after)
 
@@ -151,10 +155,10 @@ class Rebalancer:
         value = evaluation.plain(keys.state(META_GROUP, _REBALANCING))
         return Rebalancing() if value is None else _decode(value)
 
-    # The next steps.
+    # The control loop.
 
     async def run(self) -> None:
-        """Take them while this node leads the meta group, until cancelled."""
+        """Run rounds whenever this server is the meta leader, until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
@@ -170,7 +174,7 @@ class Rebalancer:
         self._placements.refresh()
         members = self._members.newest(evaluation)
         if members.version != self._members.applied.version:
-            return  # one step after the other
+            return  # wait until the previous change is applied
         after = (
             members.prefer(self._meta_voters(members))
             .remove(self._gone(members, replica))
@@ -187,7 +191,7 @@ class Rebalancer:
         tables = self._placements.tables
         known = (holders, dict(tables), leader_zones)
         if known == self._at_rest:
-            return  # with a thousand partitions it takes some milliseconds to find that out again
+            return  # recomputing takes milliseconds with a thousand partitions
         wanted = next_wanted(
             holders,
             tables,
@@ -202,7 +206,7 @@ class Rebalancer:
             self._at_rest = known
 
     def _tell(self, holders: list[Holder], *, is_done: bool) -> None:
-        """Log that replicas begin to move, and that all have arrived."""
+        """Log the start and the end of a rebalancing."""
         if is_done and self._moves:
             log.info("every replica is where it belongs")
         elif not is_done and not self._moves:
@@ -222,8 +226,10 @@ class Rebalancer:
         return tuple(numbers[node] for node in wanted)
 
     def _gone(self, members: MemberList, replica: Replica) -> list[NodeId]:
-        """Those who leave, and are in no partition any more, nor in the meta group's quorums. One
-        that is yet wanted there stays until there is another for it: else two would be left."""
+        """Return the leaving members that are in no partition and no meta quorum.
+
+        A wanted meta voter stays until it has a replacement; otherwise only two would be left.
+        """
         leaving = {one.node_id: one.number for one in members if one.state in ("draining", "lost")}
         if not leaving:
             return []
@@ -242,8 +248,7 @@ class Rebalancer:
         ]
 
     def require_places(self, members: MemberList) -> None:
-        """Raise InvalidRequest where those of ``members`` who are to leave cannot, all together, or
-        witnesses cannot give up their votes."""
+        """Raise InvalidRequest unless all leaving members and witnesses can give up their votes."""
         leaving = [
             member.node_id
             for member in members
@@ -270,7 +275,7 @@ class Rebalancer:
         return is_final and not configuration.is_joint
 
     def holders(self, members: MemberList) -> list[Holder]:
-        """The members as those who hold replicas."""
+        """Convert the members to the balancer's input."""
         return [
             Holder(
                 node=member.node_id,
@@ -287,7 +292,7 @@ class Rebalancer:
         node = member.node_id
         is_heard = (node == self._own or node in self._heard) and member.damage is None
         is_silent = self._silent_s(node) >= self._replace_after_s
-        if member.state in ("draining", "lost"):  # who is back votes for its successor
+        if member.state in ("draining", "lost"):  # if back, it votes for its successor
             return "draining" if is_heard and not is_silent else "lost"
         if is_silent or (member.given_up and not is_heard):
             return "silent"

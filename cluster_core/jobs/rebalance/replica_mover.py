@@ -1,16 +1,15 @@
-"""Moves replicas: leads the groups of this node from what they have to what the table wants.
+"""Replica mover: Raft membership changes that bring each group led here in line with its table.
 
-The meta group is one of them. Its table is the member list's (``membership/members.py``): each
-member has a replica, whose id is the member's number.
+This includes the meta group, whose table derives from the member list (``membership/members.py``):
+each member has a replica whose id is the member's number.
 
-The leader of each group looks at both and takes the next step, which ``placement/table.py`` finds
-from the two alone. So a move survives the death of anybody: the next leader finds it where it is.
+``placement/table.py`` computes the next step from the table and the Raft configuration alone, so a
+move survives any crash: the next leader continues it.
 
-**Why an old table does no harm.** A leader takes steps only by a table that it has asked for in its
-own term, and reports only what it saw, with its leadership confirmed, while it had that version of
-the table; the meta group takes a report only of the version that it has. So when a replica that is
-not in the configuration is dropped from the table, every later leader of the group has seen that it
-is not wanted, and never adds it.
+**A stale table is harmless.** A leader acts only on a table fetched in its own term. It reports
+only what it observed, with confirmed leadership, under that table version, and the meta group
+accepts reports only for its current version. So once a replica outside the configuration is dropped
+from the table, every later leader has seen that it is unwanted, and never adds it.
 """
 
 from __future__ import annotations
@@ -35,19 +34,19 @@ __all__ = ["ReplicaMover"]
 log = logging.getLogger("kotoba.mover")
 
 LOOK_EVERY_S: Final = 0.1
-"""Between two looks at the groups led here; nothing is asked when nothing moves."""
+"""The interval for checking the groups led here. Nothing is sent unless one is moving."""
 
 STEP_TIMEOUT_S: Final = 1.0
 
 FAREWELL_S: Final = 10.0
-"""How long the meta group keeps a removed member that is there, for it to hear of that."""
+"""The time that a connected, removed member stays in the meta group to learn of its removal."""
 
 MOVES_MAX: Final = 4
-"""Groups led by one node that wait for a new replica to catch up: clients come first."""
+"""The most groups per leader that wait for a new replica to catch up. Clients take priority."""
 
 
 class ReplicaMover:
-    """See the module. ``peers_up`` are the nodes in reach."""
+    """Proposes configuration changes. ``peers_up`` holds the reachable servers."""
 
     def __init__(
         self, host: ReplicationHost, placements: Placements, peers_up: Collection[NodeId]
@@ -56,7 +55,7 @@ class ReplicaMover:
         self._placements = placements
         self._peers_up = peers_up
         self._farewells: dict[ReplicaId, float] = {}
-        """Until when removed members are waited for."""
+        """The deadline for each removed member to learn of its removal."""
 
     async def run(self) -> None:
         """Take the steps that are due, until cancelled."""
@@ -90,11 +89,11 @@ class ReplicaMover:
             return self._table(replica).settled
         configuration = replica.raft.configuration
         if configuration.is_joint:
-            return True  # nobody's business yet
+            return True  # nothing to do until the joint configuration ends
         return next_change(self._table(replica), configuration, replica.highest_id) is None
 
     async def _step(self, replica: Replica, term: Evaluation, deadline: float) -> None:
-        """One step of a group that is led here and whose configuration is committed."""
+        """Take one step for a group that is led here and whose configuration is committed."""
         table, configuration = self._table(replica), replica.raft.configuration
         is_data = replica.group != META_GROUP
         if is_data and observed(table, configuration, replica.highest_id) != table:
@@ -111,15 +110,17 @@ class ReplicaMover:
         if is_data and change.add_learners and not self._may_begin(replica):
             return
         if self._hand_over(replica, change):
-            return  # before it waits: the next leader would wait as long once more
+            return  # transfer before waiting, or the next leader would wait again
         if not is_data and not self._have_heard(replica, change.remove):
             return
         log.debug("group %d: %s", replica.group, change)
         replica.propose_configuration(change)
 
     def _have_heard(self, meta: Replica, removed: Collection[ReplicaId]) -> bool:
-        """Whether those who are no members any more know it: then they end their streams. Who is
-        not there now hears of it when it comes."""
+        """Return True once removed members have learned of it, which they show by disconnecting.
+
+        A member that is offline now learns of it when it reconnects.
+        """
         now = asyncio.get_running_loop().time()
         self._farewells = {
             number: self._farewells.get(number, now + FAREWELL_S) for number in removed
@@ -130,7 +131,7 @@ class ReplicaMover:
         )
 
     def _hand_over(self, replica: Replica, change: Change) -> bool:
-        """A leader that is to go leaves the change that removes it to one that stays."""
+        """If ``change`` removes or demotes this leader, transfer to a voter that stays."""
         if replica.id not in (*change.remove, *change.demote):
             return False
         raft = replica.raft
@@ -142,20 +143,24 @@ class ReplicaMover:
         return False
 
     def _may_begin(self, replica: Replica) -> bool:
-        """Whether there is room for another move; what is under way goes on. Else groups that all
-        have one of two new voters would wait for each other."""
+        """Return True if another move may start, or if this group is already moving.
+
+        Otherwise groups that each have one of two new voters could deadlock.
+        """
         led = [one for one in self._host.replicas.values() if one.is_leader]
         moving = sum(self._is_moving(one) for one in led if one.group != META_GROUP)
         return moving < MOVES_MAX or self._is_moving(replica)
 
     def _is_moving(self, replica: Replica) -> bool:
-        """Whether it has a replica that shall vote and does not yet."""
+        """Return True if the group has a learner that is to become a voter."""
         return not set(replica.raft.learners).isdisjoint(self._table(replica).voters)
 
 
 def _is_steady(replica: Replica, term: Evaluation) -> bool:
-    """Whether the leadership has lasted, nothing is changing, and the leader is there to stay: one
-    that was let go only hands over."""
+    """Return True if the leadership has lasted, no change is pending, and the leader is a voter.
+
+    A removed leader only transfers its leadership.
+    """
     raft = replica.raft
     return (
         replica.evaluation is term

@@ -1,10 +1,12 @@
-"""One cluster follows another: it copies it, then takes its changes window by window.
+"""Standby clusters: asynchronous replication from a primary, with switchover and failover.
 
-- ``state.py``: what the meta group of either remembers of the other, and its states.
-- ``protocol.py``: what the follower asks, and how it finds its source.
-- ``primary.py``, ``changes.py``: what the source answers.
-- ``restart_fence.py``: a source that was down takes no writes before it has heard its followers.
-- ``windows.py``, ``partitions.py``: from pages to keys, and through the logs of the partitions.
-- ``initial_copy.py``, ``puller.py``, ``driver.py``: the steps that the leader of the meta group takes.
-- ``standby.py``: all of it composed, and what operators ask.
+A standby copies the primary once, then pulls its changes in time *windows*.
+
+- ``state.py``: the replication state in each cluster's meta group.
+- ``protocol.py``: requests and responses, and how the standby finds the primary.
+- ``primary.py``, ``changes.py``: the primary's side.
+- ``restart_fence.py``: a restarted primary holds writes until it has heard from its standbys.
+- ``windows.py``, ``partitions.py``: convert segments to keys and write them to partitions.
+- ``initial_copy.py``, ``puller.py``, ``driver.py``: the steps that the meta leader runs.
+- ``standby.py``: composition and operator requests.
 """

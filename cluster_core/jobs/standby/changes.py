@@ -1,7 +1,7 @@
-"""The pages of a window, as a node of the source reads them.
+"""Change reader on the primary: builds the segments of one replication window.
 
-Most partitions have a few changes in it, or none. Those with a replica here share pages, and are
-read with few pauses: on a busy node each is a whole turn of the loop, and adds to the lag.
+Most partitions have few changes in a window, or none. Local replicas share segments and are read
+with few yields: on a busy server each yield costs a whole loop iteration and adds to the lag.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from cluster_core.replication.replica import Replica
 __all__ = ["Changes"]
 
 ANSWER_BYTES: Final = 256 << 10
-"""Pages of other nodes are added to an answer until it has so many."""
+"""Segments from other servers are added to a response until it reaches this size."""
 
 LOOKED_PER_TURN: Final = 200
-"""Some three milliseconds."""
+"""About 3 ms of work."""
 
 
 class Changes:
-    """See the module. A page of this node has ``page_rows`` at most, and ends an answer."""
+    """Reads windows. A full local segment, of ``page_rows`` rows, ends a response."""
 
     def __init__(
         self,
@@ -55,8 +55,10 @@ class Changes:
     async def pages(
         self, span: Span, place: Place, deadline: float
     ) -> tuple[list[bytes], Place | None]:
-        """From ``place`` on, and the place of what remains. Raises Unavailable where the end of
-        ``span`` is not closed, and HistoryCollected."""
+        """Return the segments from ``place`` on, and the place to continue from.
+
+        Raises Unavailable if the end of ``span`` is not closed, and HistoryCollected.
+        """
         pages: list[bytes] = []
         draft, (partition, cursor), size = SegmentBuilder(self._page_rows), place, 0
         while partition < self._count and not draft.is_full and size < ANSWER_BYTES:
@@ -77,7 +79,7 @@ class Changes:
     async def _read_here(
         self, replica: Replica, span: Span, cursor: bytes, draft: SegmentBuilder
     ) -> bytes | None:
-        """Add to ``draft``; where to go on in this partition, None at its end."""
+        """Read a local replica into ``draft``. Returns the next cursor, or None at the end."""
         _require_kept(replica, span)
         if replica.applied_timestamp <= (span.after or 0):
             return None  # timestamps ascend along a log
@@ -97,7 +99,7 @@ class Changes:
 
 
 def _require_kept(replica: Replica, span: Span) -> None:
-    """Before each turn of reading: a replica may be replaced meanwhile, or collect."""
+    """Check before each time slice that the replica was not replaced or garbage-collected."""
     if replica.failed is not None:
         raise Unavailable(f"the copy of partition {replica.group - 1} went while it was read")
     if replica.kept_since > (span.after or 0):

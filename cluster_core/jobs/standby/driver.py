@@ -1,8 +1,8 @@
-"""The leader of the meta group takes a tie from state to state (``state.py``); every node learns from
-it what is closed.
+"""Standby driver: the meta leader advances the replication state machine (``state.py``).
 
-A leader acts on what is applied, and notes each step on condition that the tie is still as it saw
-it. What it was at is dropped as soon as the state changes: a promotion waits for no source.
+Every server also learns its closed timestamps from that state. The leader acts only on applied
+state and records each step by compare-and-set. Work is cancelled as soon as the state changes, so
+a promotion never waits for the primary.
 """
 
 from __future__ import annotations
@@ -40,17 +40,17 @@ log = logging.getLogger("kotoba.follow")
 
 LOOK_EVERY_S: Final = 0.05
 REST_S: Final = 0.5
-"""Between two looks at a tie about which nothing is to be done."""
+"""The polling interval in states that need no work."""
 
 RETRY_S: Final = 0.2
 PASSING_S: Final = 2.0
-"""Trouble is told when it has lasted so long, and then looked into less often."""
+"""An error is reported once it has lasted this long, and is then retried less often."""
 
 _AT_REST: Final = ("open", "fenced", "stopped")
 
 
 class StandbyDriver:
-    """See the module."""
+    """Runs the work of the current standby state while this server is the meta leader."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class StandbyDriver:
         self._on_change = on_change
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         looks, rests = Ticker(LOOK_EVERY_S), Ticker(REST_S)
         state, learned = self._standby_states.applied().state, StandbyState()
         at: tuple[Evaluation | None, FollowState] | None = None
@@ -156,8 +156,11 @@ class StandbyDriver:
                 await self._standby_states.go_on(standby_state, _entered)
 
     async def _switch(self, standby_state: StandbyState, pulling: WindowPuller) -> None:
-        """The source hands over only when this cluster has all, and keeps what the source will
-        need to follow; this one opens only when the source has handed over."""
+        """Run one step of a planned switchover.
+
+        The primary hands over only once this cluster has everything and has pinned the history that
+        the primary will need as a standby. This cluster opens only after the handover.
+        """
         theirs = (
             await self._link.ask(standby_state, "fence", switch=standby_state.switch)
         ).standby_state
@@ -166,7 +169,7 @@ class StandbyDriver:
             has_all = theirs.state == "fenced" and standby_state.applied >= theirs.fenced_at
             if (
                 await pulling.step(standby_state) and has_all
-            ):  # one more, for the last indexes and keys
+            ):  # one more window, for the last indexes and API keys
                 applied = self._standby_states.applied().applied
                 await self._pins.keep(pin_of(standby_state.other), applied, within(ASK_TIMEOUT_S))
                 await self._link.ask(standby_state, "hand_over", switch=standby_state.switch)
@@ -194,8 +197,10 @@ class StandbyDriver:
 
 
 def _entered(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
-    """All partitions have the mode. The time of this entry is above all that they wrote or closed
-    before, for each has answered since."""
+    """Advance the state once all partitions are in the new mode.
+
+    Each has responded since, so this entry's timestamp is above all that they wrote or closed.
+    """
     standby_state = replace(standby_state, window=0, problem="")
     match standby_state.state:
         case "fencing":
@@ -211,7 +216,7 @@ def _entered(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) 
 def _taken_over(
     goes_on: Timestamp, standby_state: StandbyState, evaluation: Evaluation, draft: Draft
 ) -> StandbyState:
-    """The old source ``goes_on`` from a time of its own clock: nothing may be written up to it."""
+    """Open for writes above ``goes_on``, the time from which the old primary will replicate."""
     if draft.timestamp <= goes_on:
         raise Unavailable("the clocks of the source are ahead of those here, which is waited for")
     draft.enter(evaluation.mode.next("open"))

@@ -1,8 +1,8 @@
-"""The first copy: a first load (``jobs/ingest/``) whose pages come from the source.
+"""Initial copy of a standby: an ingest job (``jobs/ingest/``) fed with the primary's segments.
 
-It is checked like any, by its sum and its edges, and ends in the mode ``following``. Its time is
-chosen when no partition closes anything any more, above all that they have: so what is closed in
-this cluster only ever moves forward.
+It is verified like any ingest, by checksum and adjacency, and ends in the mode ``following``. Its
+timestamp is chosen after all partitions have stopped closing timestamps, and above all of those, so
+this cluster's closed timestamp never moves back.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 __all__ = ["InitialCopy"]
 
 AT_ONCE: Final = 4
-"""Pages between two entries that say how far it is."""
+"""Segments copied between two progress checkpoints."""
 
 WAIT_S: Final = 0.1
 
 
 class InitialCopy:
-    """See the module."""
+    """Copies a snapshot of the primary into this empty cluster."""
 
     def __init__(
         self,
@@ -51,10 +51,10 @@ class InitialCopy:
         self._clock = clock
         self._count = count
         self._tried = Copy()
-        """From where it has asked last: only progress renews the pin at the source."""
+        """The progress at the last attempt. Only progress renews the pin on the primary."""
 
     async def step(self, standby_state: StandbyState) -> None:
-        """One more, at the leader of the meta group."""
+        """Run one step on the meta leader."""
         value = self._meta.leading()[0].state(JOB)
         assert value is not None
         job: Job = decode_job(value)

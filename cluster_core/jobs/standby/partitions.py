@@ -1,16 +1,15 @@
-"""What a follower asks of the leaders of its partitions: to take a window, to build an index, to
-enter a mode.
+"""Standby RPCs to partition leaders: apply a window, build an index, or change the mode.
 
-A window is written where it belongs, under the times of the source. These are above all that is
-closed, so no read sees it until the meta group says that all partitions have it. With each entry
-goes an *undo*, which names what it has written. Three rules:
+A window is written in place, with the primary's timestamps. These are above the closed timestamp,
+so no read sees them until the meta group confirms that all partitions have the window. Each entry
+includes an *undo record* of the keys it wrote. Three rules apply:
 
-1. A partition that stops following first undoes the window that the meta group never confirmed.
-   Else half a transaction would outlive its source.
-2. A window is noted in the meta group before any partition gets some of it, and only a confirmed
-   one is followed by another. So whoever goes on writes the same again, and a partition that sees a
-   later window may forget its undos.
-3. Nothing is taken of an earlier window or another turn, however late it comes.
+1. A partition that stops following first undoes any unconfirmed window. Otherwise half of a
+   transaction could survive a failover.
+2. A window is recorded in the meta group before any partition receives it, and the next starts only
+   after it is confirmed. A new leader therefore rewrites the same data, and a partition that sees a
+   later window may drop its undo records.
+3. Requests from an earlier window or another mode turn are rejected, however late they arrive.
 """
 
 from __future__ import annotations
@@ -42,22 +41,22 @@ from cluster_core.storage import keys, mvcc
 __all__ = ["StandbyPartitions"]
 
 BUILD_ENTITIES: Final = 500
-"""In one entry of an index that is built: five milliseconds."""
+"""Entities per log entry of an index backfill: 5 ms."""
 
 _HEAD: Final = b"window"
 _UNDO: Final = b"undo"
 
 _REPLACED: Final = keys.VERSION + keys.DEDUPE + keys.ANSWER + keys.UNIQUE
-"""Tables in which a window may find a key that it writes."""
+"""Tables in which a window may overwrite an existing key."""
 _SENT: Final = _REPLACED + keys.IN + keys.OUT + keys.ASKED
 _EMPTIED: Final = (*VERSIONED, keys.VERSION, keys.CHANGE, keys.DEDUPE, keys.ANSWER, keys.ASKED)
 
 _Undo = dict[bytes, bytes | None]
-"""What each key had before."""
+"""The previous value of each key."""
 
 
 class _Head(msgspec.Struct, array_like=True, frozen=True):
-    """The end of the latest window that a partition has seen, and how many undos it has of it."""
+    """The end of the latest window that a partition has seen, and its number of undo records."""
 
     upto: Timestamp = 0
     undos: int = 0
@@ -68,11 +67,11 @@ class _Take(msgspec.Struct, array_like=True, frozen=True):
     window: Window
     load: Load
     stays: bool
-    """It is of an index that is built, at a time that is confirmed."""
+    """True for index backfill at a confirmed time, which needs no undo record."""
 
 
 class _Build(msgspec.Struct, array_like=True, frozen=True):
-    """The entities from ``position`` on, a key of the label index; None: that was all."""
+    """A backfill step from ``position``, a label index key. None marks the index as ready."""
 
     group: DataGroup
     window: Window
@@ -88,7 +87,7 @@ class _Enter(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Done(msgspec.Struct, array_like=True, frozen=True):
-    """``index`` is applied. ``owners`` are unique keys, which have partitions of their own."""
+    """A response: the applied log ``index``, and unique keys to route to their own partitions."""
 
     index: int
     owners: list[Pair] = []
@@ -105,7 +104,7 @@ _decode_done: Final = msgspec.msgpack.Decoder(_Done).decode
 
 
 class StandbyPartitions:
-    """See the module. Whatever fails may be asked for again."""
+    """Sends and serves the standby RPCs of partitions. Any failed request may be retried."""
 
     def __init__(
         self, partitions: IngestPartitions, router: Router, engine: Engine, clock: HybridClock
@@ -129,7 +128,7 @@ class StandbyPartitions:
     async def take(
         self, window: Window, loads: Loads, *, stays: bool = False
     ) -> dict[GroupId, int]:
-        """Return when all of ``loads`` is applied, with the index of that in each group."""
+        """Apply ``loads`` and return the resulting log index of each group."""
         indexes: dict[GroupId, int] = {}
         owners = Loads(window, self.count)
 
@@ -144,7 +143,7 @@ class StandbyPartitions:
         return indexes | await self.take(window, owners) if owners.of else indexes
 
     async def indexes(self, window: Window) -> dict[GroupId, int]:
-        """How far the log of each is applied now."""
+        """Return the current applied index of each group."""
         nothing = Loads(window, self.count)
         nothing.of = {group: [Load()] for group in self._groups}
         return await self.take(window, nothing)
@@ -171,7 +170,7 @@ class StandbyPartitions:
         return _encode(_Done(draft.index, owners))
 
     def _derived(self, evaluation: Evaluation, versions: list[Version]) -> list[Pair]:
-        """What came before these is applied: each load is waited for."""
+        """Derive the pairs of ``versions``. Earlier loads are applied, as each one is awaited."""
         pairs: list[Pair] = []
         latest: dict[Digest, tuple[Timestamp, bytes]] = {}
         for one in versions:
@@ -196,8 +195,10 @@ class StandbyPartitions:
     # Indexes.
 
     async def build(self, turn: int, at: Timestamp, index: IndexDefinition) -> None:
-        """Enter what lives ``at`` the end of the last window, at that time: an entry of a later one
-        would hide what the next windows write."""
+        """Backfill an index as of ``at``, the end of the last window.
+
+        Entries get that timestamp, since a later one would hide what the next windows write.
+        """
         window = Window(turn, at, at + 1)
         for group in self._groups:
             for kind in (VERTEX,) if index.unique else (VERTEX, EDGE):
@@ -231,7 +232,7 @@ class StandbyPartitions:
         return _encode(_Done(draft.index, owners, position))
 
     def _entries(self, asked: _Build) -> tuple[list[Pair], bytes | None]:
-        """Of the next entities with the label, and where those behind them begin."""
+        """Return the index entries of the next entities with the label, and the next position."""
         if asked.position is None:
             return [], None
         group, at, position = asked.group, asked.window.after, asked.position
@@ -250,8 +251,10 @@ class StandbyPartitions:
     # Modes.
 
     async def enter(self, mode: Mode, applied: Timestamp, *, empties: bool = False) -> None:
-        """Return when the logs of all have ``mode``, or a later one; and none that followed has
-        anything above ``applied``. This node's clock is then above all that they closed before."""
+        """Wait until every log has ``mode`` or a later one, with windows after ``applied`` undone.
+
+        This server's clock is then above every timestamp that the partitions closed before.
+        """
         await all_of(
             self._partitions.ask(group, "follow.enter", _Enter(group, mode, applied, empties))
             for group in self._groups
@@ -279,7 +282,7 @@ class StandbyPartitions:
 
 
 def _parted(pairs: list[Pair]) -> tuple[list[Pair], list[Pair]]:
-    """Those of the partition itself, and unique keys."""
+    """Split pairs into the partition's own and unique keys."""
     owners = [pair for pair in pairs if pair[0][2:3] == keys.UNIQUE]
     return [pair for pair in pairs if pair[0][2:3] != keys.UNIQUE] if owners else pairs, owners
 
@@ -301,7 +304,7 @@ def _write(draft: Draft, evaluation: Evaluation, pairs: list[Pair]) -> _Undo:
 
 
 def _is_owed(evaluation: Evaluation, key: bytes, owner: bytes, there: bytes | None) -> bool:
-    """One transaction may hand a unique key on: who takes it counts, whichever comes first."""
+    """A transaction may move a unique key between vertices. The new owner wins in either order."""
     index = evaluation.definition(index_of(key[3:]))
     return (index is None or index.state < IndexState.DROPPING) and bool(owner or not there)
 
@@ -312,7 +315,7 @@ def _head(evaluation: Evaluation) -> _Head:
 
 
 def _admitted(evaluation: Evaluation, window: Window) -> _Head:
-    """The head with which a partition goes on in ``window``. Raises Conflict."""
+    """Return the partition's head for ``window``. Raises Conflict if the window is stale."""
     head = _head(evaluation)
     if head.upto > window.upto or evaluation.horizon > window.after:
         raise Conflict("this window is over")

@@ -1,8 +1,8 @@
-"""What a cluster answers to one that follows it.
+"""Primary side of standby replication: serves segments, and handles switchover and fencing.
 
-Any node serves pages. A source remembers nothing of a follower but a pin, until that asks it to
-stop writing. Of a planned switch it then decides each step in its meta group, under the switch's
-number: it is fenced once, and either taken back or handed over, never both.
+Any server serves segments. The primary keeps only a pin per standby, until one asks it to stop
+writing. It then commits each step of a planned switchover in its meta group, under the switchover's
+number: it is fenced once, and then either cancels or hands over, never both.
 """
 
 from __future__ import annotations
@@ -43,12 +43,14 @@ _decode_standby_state: Final = msgspec.msgpack.Decoder(StandbyState).decode
 
 
 def pin_of(follower: str) -> str:
-    """The name of the pin that keeps history for that cluster."""
+    """Return the name of the pin that keeps history for a standby cluster."""
     return (OF_FOLLOWERS + follower)[:64]
 
 
 class Primary:
-    """See the module. ``address`` is where this cluster would find one that it hands over to."""
+    """Serves standby requests. ``address`` is where this cluster finds its new primary after a
+    handover.
+    """
 
     def __init__(
         self,
@@ -81,7 +83,9 @@ class Primary:
         meta.serve("follow.asked", self._serve_change)
 
     async def answer(self, body: bytes) -> bytes:
-        """Raises NotFound for what is meant for another cluster, and what says why not."""
+        """Serve one request. Raises NotFound if it is for another cluster, or a specific
+        refusal.
+        """
         asked, deadline = decode_asked(body), within(ASK_TIMEOUT_S * 0.8)
         self._require_meant(asked)
         if asked.what != "give_way":
@@ -135,12 +139,12 @@ class Primary:
         if is_tied and standby_state.state in ("promoting", "promoted"):
             raise InvalidRequest("this cluster was promoted, and has yet to fence who asks")
 
-    # Pages.
+    # Segments.
 
     async def _begin(
         self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
     ) -> PrimaryResponse:
-        """From the time of the answer on, all partitions keep what the follower needs."""
+        """Pin history, so that all partitions keep it from the response's timestamp on."""
         self._require_followable(asked)
         await self._backups.pins.keep(pin_of(asked.follower), None, deadline)
         return replace(answer, api_keys=list(await self._api_keys.list(deadline)))
@@ -159,8 +163,10 @@ class Primary:
     async def _window(
         self, asked: StandbyRequest, answer: PrimaryResponse, deadline: float
     ) -> PrimaryResponse:
-        """Indexes are looked up when its end is closed: of a unique one that is listed, no twins
-        can be in it."""
+        """Serve a window.
+
+        Indexes are looked up after its end is closed, so it cannot violate a listed unique index.
+        """
         self._require_followable(asked)
         closed = self._closed.among(range(1, self._count + 1))
         upto = asked.upto or max(asked.after, min(closed, asked.after + asked.span))
@@ -217,7 +223,7 @@ class Primary:
 def _fenced(
     asked: StandbyRequest, standby_state: StandbyState, evaluation: Evaluation, draft: Draft
 ) -> StandbyState:
-    """For a planned switch. One that is refused is noted too, so that it never begins later."""
+    """Fence for a planned switchover. A refusal is recorded too, so that it cannot start later."""
     if standby_state.other == asked.follower and asked.switch <= standby_state.switch:
         return standby_state
     if evaluation.mode.name != "open":
@@ -234,7 +240,7 @@ def _fenced(
 def _given_way(
     asked: StandbyRequest, standby_state: StandbyState, evaluation: Evaluation, draft: Draft
 ) -> StandbyState:
-    """To a follower that was promoted without it."""
+    """Fence this cluster after an unplanned promotion of its standby."""
     if standby_state.state in ("handing_over", "emptying"):
         raise Unavailable(f"the old cluster is still {standby_state.state}")
     match evaluation.mode.name:
@@ -253,7 +259,7 @@ def _given_way(
             asked.follower,
             asked.switch or None,
         ):
-            # It has handed over, unheard: the other may have written below where it would go on.
+            # The standby missed the handover, and may have written below our resume point.
             why = (
                 "the other cluster was promoted during the switch: empty this one, and follow anew"
             )

@@ -1,7 +1,7 @@
-"""What a follower asks of its source, what it is answered, and where it asks.
+"""Standby replication protocol: requests, responses, and the link to the primary.
 
-Every question names the cluster that it is meant for, and only that one answers: an address may
-lead to another by now, or home. Each may be repeated, and may come late.
+Every request names the cluster it is meant for, and only that cluster serves it, because an address
+may now lead to another cluster or back to the sender. Requests may be repeated or arrive late.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ ASK_TIMEOUT_S: Final = 10.0
 RENEW_EVERY_S: Final = 30.0
 
 _TEXT_MAX: Final = 1 << 10
-"""Of a sentence, or a name."""
+"""The length limit of a message or name."""
 
 _Time = Annotated[int, Meta(ge=0, lt=1 << 62)]
 _What = Literal["begin", "copy", "window", "fence", "hand_over", "give_way", "end"]
@@ -49,27 +49,33 @@ Place = tuple[Annotated[int, Meta(ge=0, lt=1 << 16)], bytes]
 
 
 class StandbyRequest(msgspec.Struct, array_like=True, frozen=True):
-    """``begin``: keep history for me; ``copy``: a page of all that there was at ``upto``;
-    ``window``: pages of the changes ``after`` a time, ``upto`` another or for ``span`` at most;
-    ``fence``: take no writes until the ``switch`` is over; ``hand_over``: follow me; ``give_way``:
-    I was promoted without you; ``end``: keep nothing for me."""
+    """A request from a standby to its primary.
+
+    - ``begin``: pin history for the standby.
+    - ``copy``: return a segment of the snapshot at ``upto``.
+    - ``window``: return the changes from ``after`` to ``upto``, or for at most ``span``.
+    - ``fence``: refuse writes until the switchover ``switch`` ends.
+    - ``hand_over``: become a standby of the sender.
+    - ``give_way``: the sender was promoted without the primary.
+    - ``end``: remove the pin.
+    """
 
     what: _What
     follower: Annotated[str, Meta(pattern=CLUSTER_PATTERN)]
     partition_count: int
     source: Annotated[str, Meta(max_length=64)]
-    """Empty in the first question."""
+    """The primary's cluster id; empty in the first request."""
     after: _Time = 0
     upto: _Time = 0
     span: _Time = 0
     place: Place = (0, b"")
     renews: bool = False
-    """The pin moves to ``after``, and its lease begins anew."""
+    """If true, the pin moves to ``after`` and its lease is renewed."""
     switch: _Time = 0
 
 
 class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
-    """Each question has the fields that concern it."""
+    """The primary's response. Each kind of request uses only some of the fields."""
 
     cluster: Annotated[str, Meta(pattern=CLUSTER_PATTERN)]
     now: _Time
@@ -78,12 +84,12 @@ class PrimaryResponse(msgspec.Struct, array_like=True, frozen=True):
     upto: _Time = 0
     pages: list[bytes] = []
     place: Place | None = None
-    """Of what remains."""
+    """The place to continue from, if more remains."""
     indexes: Annotated[list[IndexDefinition], Meta(max_length=INDEXES_MAX)] = []
     api_keys: Annotated[list[ApiKey], Meta(max_length=KEYS_MAX)] = []
 
     def is_sound(self) -> bool:
-        """What goes into the log of the meta group, and into every status, could be a cluster's."""
+        """Validate the fields that end up in the meta group's log and in every status."""
         standby_state, indexes = self.standby_state, self.indexes
         names = [one.name for one in indexes if one.name]
         return (
@@ -132,25 +138,25 @@ def decode_asked(body: bytes) -> StandbyRequest:
 
 
 class PrimaryLink:
-    """The follower's side."""
+    """The standby's client for the primary."""
 
     def __init__(self, other: OtherCluster, cluster_id: str, partition_count: int) -> None:
         self._other = other
         self._cluster_id = cluster_id
         self._partition_count = partition_count
         self._answered = ""
-        """The address that did last."""
+        """The address that responded last."""
         self._renew_at = 0.0
 
     def is_renewal_due(self) -> bool:
-        """True once in a while: to move a pin costs the source an entry in each log."""
+        """Return True only periodically: moving a pin costs the primary an entry in every log."""
         is_due = within(0) >= self._renew_at
         if is_due:
             self._renew_at = within(RENEW_EVERY_S)
         return is_due
 
     async def greet(self, address: str) -> PrimaryResponse:
-        """Begin to follow whoever is there. Raises InvalidRequest that says why not."""
+        """Send ``begin`` to the cluster at ``address``. Raises InvalidRequest on any failure."""
         if address not in self._other.addresses:
             raise InvalidRequest(
                 f"{address} is not among the --primary-addresses of this node: start all nodes with "
@@ -167,7 +173,7 @@ class PrimaryLink:
         what: _What,
         **more: Timestamp | Place | bool,
     ) -> PrimaryResponse:
-        """At one address after the other. Raises what the source has said, where it was reached."""
+        """Try each address in turn. If all fail, prefer an error other than NotFound."""
         asked = msgspec.structs.replace(self._asked(what, standby_state.other), **more)
         first = (self._answered, standby_state.address)
         errors: list[KotobaError] = []
@@ -188,7 +194,9 @@ class PrimaryLink:
         return StandbyRequest(what, self._cluster_id, self._partition_count, source)
 
     async def _ask_at(self, address: str, asked: StandbyRequest) -> PrimaryResponse:
-        """Raises NotFound where it is another cluster, else Unavailable."""
+        """Raises NotFound if another cluster is at the address, and Unavailable for other
+        errors.
+        """
         try:
             async with asyncio.timeout(ASK_TIMEOUT_S):
                 return _decode_answer(await self._other.ask(address, encode(asked)))

@@ -1,7 +1,7 @@
-"""One window after the other, from the source into the partitions (``partitions.py``).
+"""Window puller: fetches changes from the primary and applies them (``partitions.py``).
 
-The entry that confirms a window has its end, and the index of each partition's log up to which a
-replica must have applied. That is what every node takes for closed, and so what reads see.
+The entry that confirms a window records its end, and the log index that a replica of each partition
+must have applied. Every server treats that as the closed timestamp, so it is what reads see.
 """
 
 from __future__ import annotations
@@ -30,21 +30,20 @@ from cluster_core.replication.evaluation import Draft, Evaluation
 __all__ = ["WindowPuller"]
 
 EVERY_S: Final = 0.25
-"""From one window to the next, once it has caught up: each costs an entry in most logs."""
+"""The interval between windows once caught up. Each window costs an entry in most logs."""
 
 SPAN_MIN: Final = first_of_ms(1_000)
 SPAN_MAX: Final = first_of_ms(600_000)
-"""Of the source's time in one window. It is short while there is much, so that a promotion has
-little to undo."""
+"""The longest window. Windows stay short under load, so that a promotion has little to undo."""
 
 AHEAD_MS_MAX: Final = 5_000
-"""So long a window waits for the clock here: that of the source never moves it."""
+"""The longest wait for the local clock, which the primary's clock never advances."""
 
 HELD_BYTES_MAX: Final = 4 << 20
 
 
 class WindowPuller:
-    """For one leadership of the meta group, and one state."""
+    """Pulls windows during one meta leadership and one standby state."""
 
     def __init__(
         self,
@@ -65,10 +64,10 @@ class WindowPuller:
         self._limits = limits
         self._span = SPAN_MIN
         self._knows_indexes = False
-        """Whether the tie has those of all that was written: an index may have been built since."""
+        """True if the state's log indexes cover all writes. An index backfill resets this."""
 
     async def step(self, standby_state: StandbyState) -> bool:
-        """True when a window was confirmed; else the indexes had to be seen to first."""
+        """Pull and confirm one window. Returns False if index definitions had to change first."""
         began, turn = asyncio.get_running_loop().time(), self._meta.mode().turn
         renews = self._link.is_renewal_due()
         answer = await self._link.ask(
@@ -100,7 +99,7 @@ class WindowPuller:
         return True
 
     async def _await_clock(self, upto: Timestamp) -> None:
-        """What this cluster does from then on is later than all that it has."""
+        """Wait until the local clock passes ``upto``, so that later local writes are newer."""
         while (now := self._clock.now()) <= upto:
             ahead_ms = wall_of(upto) - wall_of(now)
             if ahead_ms > AHEAD_MS_MAX:
@@ -161,7 +160,7 @@ class WindowPuller:
     async def _match_indexes(
         self, standby_state: StandbyState, turn: int, wanted: list[IndexDefinition]
     ) -> bool:
-        """Whether this cluster has those of the source, ready; if not, it comes nearer to that."""
+        """Return True if the primary's indexes are all ready here; otherwise work towards that."""
         _, evaluation = self._meta.leading()
         own = _alive(evaluation)
         if set(map(_meaning, own)) != set(map(_meaning, wanted)):
@@ -174,7 +173,7 @@ class WindowPuller:
             self._knows_indexes = False
             await self._standby_states.note(
                 standby_state, standby_state
-            )  # so that they are decided
+            )  # make sure that the definitions are committed
             for index in building:
                 await self._partitions.build(turn, standby_state.applied, index)
             await asyncio.sleep(EVERY_S)
@@ -192,7 +191,7 @@ def _alive(evaluation: Evaluation) -> list[IndexDefinition]:
 
 
 def _meaning(index: IndexDefinition) -> tuple[str, str, tuple[str, ...], str]:
-    """Each cluster gives ids of its own."""
+    """Identify an index without its id, since each cluster assigns its own."""
     return index.label, index.property, index.unique, index.name
 
 

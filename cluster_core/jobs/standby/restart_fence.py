@@ -1,15 +1,16 @@
-"""A source that was down hears its followers first: one may have been promoted meanwhile.
+"""Restart fence: a restarted primary refuses writes until it knows that no standby was promoted.
 
-A follower asks all the time, for windows, or that its old source give way. So the source needs no
-address of it and no key: it only has to take no write before that question has come. A node that
-knows of a follower *holds* the writes of its leaders when it starts, and when the meta group has
-lost its leader: it may be all that is left. It lets them go when
+A standby polls constantly, for windows or to fence its old primary. The primary therefore needs no
+address or key for it, and only has to wait for that request. A server that knows of a standby
+*holds* the writes of its leaders when it starts, and when the meta group loses its leader, since
+it may be the last server left. It releases them when:
 
-1. most members hold none: the cluster has gone on; or, since the meta group has a leader again,
-2. each follower has asked some node for anything but to give way; or
-3. ``PATIENCE_S`` have passed: a dead follower does not keep its source down.
+1. a majority of members hold none, so the cluster has continued; or
+2. since the meta group regained a leader, every standby has sent some server a request other than
+   ``give_way``; or
+3. ``PATIENCE_S`` has passed since then, so that a dead standby cannot keep its primary down.
 
-But not while the cluster is being fenced; afterwards its logs refuse writes by themselves.
+Writes stay held while the cluster is being fenced. After that, its logs refuse them.
 """
 
 from __future__ import annotations
@@ -36,17 +37,17 @@ __all__ = ["PATIENCE_S", "RestartFence"]
 log = logging.getLogger("kotoba.follow")
 
 PATIENCE_S: Final = 10.0
-"""A follower asks more than once a second, and spends two on each address that is still dark."""
+"""A standby polls more than once a second, and spends 2 s on each unreachable address."""
 
 LEADERLESS_S: Final = 2.0
-"""Longer than an election, and shorter than anybody takes to promote."""
+"""Longer than an election, and shorter than any operator takes to promote a standby."""
 
 LOOK_EVERY_S: Final = 0.1
 ANSWERS_S: Final = 0.5
 
 
 class _Heard(msgspec.Struct, array_like=True, frozen=True):
-    """What a node tells the others: how many seconds ago each follower asked, by its pin."""
+    """A server's report to its peers: seconds since each standby's last request, by pin name."""
 
     is_holding: bool
     ages_s: dict[str, float]
@@ -56,7 +57,7 @@ _decode_heard: Final = msgspec.msgpack.Decoder(_Heard).decode
 
 
 class RestartFence:
-    """See the module. ``size`` says how many members there are."""
+    """Holds and releases this server's writes. ``size()`` returns the number of members."""
 
     def __init__(
         self,
@@ -72,21 +73,21 @@ class RestartFence:
         self._host = host
         self._size = size
         self._asked_at: dict[str, float] = {}
-        """The latest last."""
+        """The time of each standby's last request, oldest first."""
         self._led_at = 0.0
         self._led_since: float | None = None
         self._is_leaderless = asyncio.Event()
         meta.serve("follow.heard", self._serve_heard)
 
     def hear(self, pin: str) -> None:
-        """The follower with that pin has not been promoted."""
+        """Record that the standby with this pin has not been promoted."""
         self._asked_at.pop(pin, None)
         self._asked_at[pin] = within(0)
         if len(self._asked_at) > PINS_MAX:
             del self._asked_at[next(iter(self._asked_at))]
 
     def look(self) -> None:
-        """Whether the meta group has a leader. Some times a second."""
+        """Check whether the meta group has a leader. Call this several times a second."""
         replica, now = self._meta.replica, within(0)
         if replica is not None and replica.leader:
             self._led_at, self._led_since = now, self._led_since or now
@@ -95,7 +96,7 @@ class RestartFence:
             self._is_leaderless.set()
 
     async def run(self) -> None:
-        """From the start of the node, until cancelled."""
+        """Run from server start until cancelled."""
         self._host.hold_writes(are_held=bool(self._followers()))
         while True:
             if followers := self._followers():
@@ -107,7 +108,7 @@ class RestartFence:
         return {pin.name for pin in self._pins.known() if pin.name.startswith(OF_FOLLOWERS)}
 
     async def _hear(self, followers: set[str]) -> None:
-        """Also those whose pins end meanwhile: after a long time down, they do so at once."""
+        """Wait for the standbys, even if their pins expire, as they do after a long outage."""
         looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()

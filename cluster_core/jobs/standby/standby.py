@@ -1,5 +1,7 @@
-"""What operators ask of a cluster that follows, or was followed. Each may be asked again by who has
-not heard the answer."""
+"""Standby service: operator requests to follow, switch over, promote, stop and empty.
+
+Every request is safe to retry after a lost response.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +41,7 @@ from cluster_core.topology.membership.bootstrap import InitialCluster
 __all__ = ["Standby", "Wish"]
 
 FAREWELL_S: Final = 2.0
-"""To tell the source that it need keep nothing more; else its pin ends with the lease."""
+"""The timeout for asking the primary to drop its pin. Otherwise the pin's lease expires."""
 
 Wish = Literal["show", "switch", "promote", "stop", "empty"]
 
@@ -56,7 +58,7 @@ _decode_standby_state: Final = msgspec.msgpack.Decoder(StandbyState).decode
 
 
 class Standby:
-    """Both sides at one node, composed."""
+    """Composes the standby and primary roles on one server."""
 
     def __init__(
         self,
@@ -125,7 +127,7 @@ class Standby:
         meta.serve("follow.wish", self._serve_wish)
 
     async def follow(self, address: str, deadline: Callable[[], float]) -> FollowStatus:
-        """``deadline`` is asked anew when the source has answered, which may take its time."""
+        """Start following. ``deadline`` is called again after the primary responds."""
         standby_state = await self._ask("show", deadline())
         if standby_state.state in ("copying", "following") and standby_state.address == address:
             return self._status(standby_state)
@@ -151,7 +153,9 @@ class Standby:
             ) from None
 
     async def wish(self, wish: Wish, deadline: float) -> FollowStatus:
-        """Raises NotFound where there never was another cluster, InvalidRequest that says why."""
+        """Run an operator command. Raises InvalidRequest, or NotFound if there is no other
+        cluster.
+        """
         before, standby_state = self.standby_states.applied(), await self._ask(wish, deadline)
         if not (standby_state.other or standby_state.problem) and wish == "show":
             raise NotFound("this cluster follows no other, and has not handed over to any")
@@ -165,12 +169,12 @@ class Standby:
         return _decode_standby_state(await self._meta.ask("follow.wish", encode(wish), deadline))
 
     def known(self) -> FollowStatus | None:
-        """As this node's replica of the meta group has it."""
+        """Return the locally applied status, which may be stale."""
         standby_state = self.standby_states.applied()
         return self._status(standby_state) if standby_state.other else None
 
     def _status(self, standby_state: StandbyState) -> FollowStatus:
-        """Who is told ``following`` can read, switch and promote."""
+        """Report ``following`` only once reads, switchover and promotion are possible."""
         state = (
             "copying"
             if standby_state.state == "following" and not standby_state.is_whole
@@ -218,7 +222,7 @@ class Standby:
 
         def changed(before: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
             standby_state = wished(before, evaluation, draft)
-            if standby_state.state == "emptying":  # nothing is left to keep for who has followed
+            if standby_state.state == "emptying":  # no history is left to keep for a standby
                 self._pins.write(draft, evaluation, pin_of(standby_state.other), None)
             return standby_state
 
@@ -238,7 +242,7 @@ def _require_free(standby_state: StandbyState) -> None:
 
 
 def _require_copy(standby_state: StandbyState, *states: FollowState) -> None:
-    """Raise InvalidRequest unless it is in one of ``states``, with a graph that reads can see."""
+    """Raise InvalidRequest unless the state is in ``states`` and the graph is readable."""
     if standby_state.state == "copying" or (
         standby_state.state in states and not standby_state.is_whole
     ):
@@ -260,8 +264,10 @@ def _switched(standby_state: StandbyState, evaluation: Evaluation, draft: Draft)
 
 
 def _promoted(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
-    """One that was stopped leaves its source alone. What clients have seen of the source after the
-    last window is not here: that is a gap."""
+    """Promote this standby. A stopped one does not fence its primary.
+
+    The primary's writes after the last window are missing here, and are recorded as a gap.
+    """
     if standby_state.state in ("promoting", "promoted", "opening") or (
         standby_state.state == "open" and standby_state.applied
     ):

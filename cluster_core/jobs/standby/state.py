@@ -1,16 +1,16 @@
-"""The tie of a cluster to another one, as its meta group remembers it.
+"""Standby replication state machine, stored in each cluster's meta group.
 
 ::
 
-    a follower   copying ─▶ following ─┬─▶ switching ─▶ opening ─────────────▶ open
+    standby      copying ─▶ following ─┬─▶ switching ─▶ opening ─────────────▶ open
                                        ├─▶ promoting ─▶ promoted (it fences) ─▶ open
                                        └─▶ stopped ─promote─▶ opening
-    its source   fencing ─▶ fenced ─┬─▶ handing_over ─▶ following
-                                    └─taken back─▶ opening
+    primary      fencing ─▶ fenced ─┬─▶ handing_over ─▶ following
+                                    └─cancelled─▶ opening
     either       emptying ─▶ open
 
-The entry that changes the state also gives the meta group the mode that goes with it; the
-partitions are brought there afterwards, by whoever leads (``driver.py``).
+The entry that changes the state also sets the meta group's mode. The meta leader then moves the
+partitions to that mode (``driver.py``).
 """
 
 from __future__ import annotations
@@ -35,71 +35,75 @@ _STANDBY_STATE_KEY: Final = keys.state(META_GROUP, _STANDBY_STATE)
 
 
 class Copy(msgspec.Struct, array_like=True, frozen=True):
-    """How far the first copy is."""
+    """The progress of the initial copy."""
 
     cursors: tuple[bytes | None, ...] = ()
-    """Of the next page of each partition, None behind the last; empty until its time is chosen."""
+    """Each partition's next cursor, or None when done. Empty until the timestamp is chosen."""
     rows: int = 0
     total: Digest = bytes(32)
 
 
 class StandbyState(msgspec.Struct, array_like=True, frozen=True):
-    """See the module. A cluster that never had to do with another one has the default."""
+    """A cluster's relation to its primary or standby. The default means that it never had one."""
 
     state: FollowState = "open"
     other: str = ""
     """The id of the other cluster."""
     address: str = ""
     applied: Timestamp = 0
-    """The end of the last window that all partitions have: what reads see."""
+    """The end of the last window that all partitions have. Reads see this timestamp."""
     indexes: tuple[int, ...] = ()
-    """For each partition, up to where a replica must have applied its log to have that."""
+    """For each partition, the log index that a replica must have applied to have that window."""
     window: Timestamp = 0
-    """The end of the one that is being written; 0: none is."""
+    """The end of the window being written, or 0."""
     seen: Timestamp = 0
-    """The clock of the source when it was last heard."""
+    """The primary's clock at the last contact."""
     switch: int = 0
-    """Names the last planned switch between the two; later ones have higher numbers."""
+    """The number of the last planned switchover. Later ones have higher numbers."""
     fenced_at: Timestamp = 0
-    """Nothing was written to the cluster that was fenced after this time."""
+    """The fenced cluster has no writes after this time."""
     is_final: bool = False
-    """The follower was promoted without its source: what that has beyond ``applied`` is lost."""
+    """True after an unplanned promotion: the primary's writes after ``applied`` are lost."""
     copy: Copy = Copy()
     refusal: str = ""
-    """Why the last switch came to nothing."""
+    """The reason why the last switchover failed."""
     problem: str = ""
 
     @property
     def is_whole(self) -> bool:
-        """Of a follower: after the first copy it builds the indexes, and has them with its first
-        window. An old source has all from before."""
+        """True if the standby is readable.
+
+        After the initial copy, that takes the indexes and a first window. A former primary already
+        has everything.
+        """
         return bool(self.indexes or self.fenced_at)
 
 
 Change = Callable[[StandbyState, Evaluation, Draft], StandbyState]
-"""Says what becomes of a tie, and writes what goes into one entry with that; nothing where it stays
-as it is, or where it raises."""
+"""Returns the next state, and adds any writes that must share its log entry. It must write nothing
+if it changes nothing or raises.
+"""
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(StandbyState).decode
 
 
 class StandbyStateTable:
-    """The tie in the meta group's log."""
+    """Reads and updates the standby state in the meta group."""
 
     def __init__(self, meta: MetaGroup) -> None:
         self._meta = meta
         self._seen = (-1, StandbyState())
 
     def applied(self) -> StandbyState:
-        """As this node's replica has it: decided, but there may be a newer one."""
+        """Return the locally applied state, which is committed but may be stale."""
         replica = self._meta.replica
         if replica is not None and replica.applied != self._seen[0]:
             self._seen = replica.applied, _standby_state_in(replica.state(_STANDBY_STATE))
         return self._seen[1]
 
     async def change(self, change: Change) -> StandbyState:
-        """At the leader. Returns when it is decided, or certain that nothing was to be."""
+        """Commit ``change`` on the leader. If it changes nothing, confirm leadership instead."""
         replica, evaluation = self._meta.leading()
         before, draft = (
             _standby_state_in(evaluation.plain(_STANDBY_STATE_KEY)),
@@ -118,8 +122,7 @@ class StandbyStateTable:
         return standby_state
 
     async def go_on(self, seen: StandbyState, change: Change) -> StandbyState:
-        """As :meth:`change`. Raises Conflict unless it is still as ``seen``: an operator, or the
-        other cluster, was faster."""
+        """Like :meth:`change`, but raises Conflict if the state is no longer ``seen``."""
 
         def if_the_same(
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft

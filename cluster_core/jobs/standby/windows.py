@@ -1,7 +1,7 @@
-"""From the pages of a window to the keys of the partitions. Pure.
+"""Replication windows: pure conversion of a window's rows to partition keys.
 
-A row gives its record, its pointer and the entries of an edge by itself. Labels, values, unique
-keys and the change follow from the version before it too, which the leader of its partition has.
+A row alone gives its record, version pointer and adjacency entries. Label, property and unique
+entries and the change record also need the previous version, which the partition's leader has.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from cluster_core.txn.idempotency import remembered_key
 __all__ = ["Load", "Loads", "Version", "Window", "derived_of", "group_in"]
 
 LOAD_BYTES: Final = 64 << 10
-"""Keys and values in one entry of a log, and one more row: some milliseconds to derive the rest."""
+"""The size of a log entry, plus one row. Deriving the other keys takes a few milliseconds."""
 
 
 class Window(msgspec.Struct, array_like=True, frozen=True):
-    """All that was written ``after`` one time ``upto`` another; ``turn`` is that of the mode."""
+    """The writes in ``(after, upto]``. ``turn`` is the turn of the mode."""
 
     turn: int
     after: Timestamp
@@ -40,7 +40,7 @@ class Window(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Version(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A row as its partition stores it; a deletion has an empty record."""
+    """A row in stored form. A deletion has an empty record."""
 
     entity: Digest
     written: Timestamp
@@ -49,7 +49,7 @@ class Version(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Load(msgspec.Struct, array_like=True):
-    """What goes into one entry of a partition's log."""
+    """The contents of one entry of a partition's log."""
 
     versions: list[Version] = []
     pairs: list[Pair] = []
@@ -61,7 +61,7 @@ def group_in(key: bytes) -> GroupId:
 
 
 class Loads:
-    """What each group is to get of a window, in order."""
+    """The loads of a window for each group, in order."""
 
     def __init__(self, window: Window, partition_count: int) -> None:
         self.of: dict[GroupId, list[Load]] = {}
@@ -70,7 +70,7 @@ class Loads:
         self._count = partition_count
 
     def add_row(self, row: Row, limits: LimitConfig) -> None:
-        """Raises BackupDamaged, as the others."""
+        """Add a row. Like :meth:`add_request`, raises BackupDamaged for invalid input."""
         self._require_within(row.written)
         (key, record), *others = pairs_of(row, self._count, limits)
         version = Version(row.entity, row.written, record, row.replaced)
@@ -108,8 +108,11 @@ def derived_of(
     evaluation: Evaluation,
     partition_count: int,
 ) -> Iterator[Pair]:
-    """Its record, its change, and the entries that come and go with it; ``before`` is what lived
-    until then. Raises BackupDamaged where the source had another."""
+    """Yield a version's record, its change record, and the entries that it adds and removes.
+
+    ``before`` is the previous live version. Raises BackupDamaged if the primary had a different
+    one.
+    """
     group, name, written = evaluation.group, id_of(version.entity), version.written
     if version.replaced != (before and hash_of(row_of(name, *before))):
         raise BackupDamaged(

@@ -1,0 +1,1 @@
+"""Cluster membership: bootstrap, the member list, the peer handshake and failure detection."""

@@ -1,26 +1,24 @@
-"""Forming: how empty nodes that know each other's addresses found one cluster, once.
+"""Cluster bootstrap: empty servers that know each other's addresses create exactly one cluster.
 
-1. An empty node asks all its peers for their reports, and answers with its own: who it is, and,
-   when all its peers have answered, the set of nodes that it has *seen* (itself among them).
-2. When all have answered, and all report the identical set, it persists the cluster that this set
-   makes as *proposed*. From then on it offers no other, through every restart.
-3. When all members of that cluster have proposed it, it is founded.
-4. An empty node that a founded cluster names, with its store, adopts it. One that no cluster names
-   asks to join the one that its peers belong to; but whoever has proposed a cluster joins none, for
-   the others may yet found it.
+1. An empty server exchanges reports with all its peers. A report identifies the server and, once
+   all its peers have responded, lists the servers it has *seen*, including itself.
+2. When all report the same set, it persists the cluster of that set as *proposed*. It never
+   proposes another, even after a restart.
+3. When all members of that cluster have proposed it, the cluster is *founded*.
+4. An empty server adopts a founded cluster that names it and its store. Otherwise it asks to join
+   its peers' cluster, unless it has proposed one, which the others may still found.
 
-A cluster is founded only on the durable proposals of all its members, and a store proposes once: so
-no store is ever in two clusters, whatever is lost, late or restarted on the way. Nodes are told
-apart by name and store, never by address: a peer may be known under several.
+A cluster needs the durable proposals of all its members, and a store proposes once. No store is
+therefore ever in two clusters, despite lost or late messages and restarts. Servers are identified
+by name and store, never by address, since a peer may have several.
 
-A node without peers founds a cluster of its own, but not at once: it may be the first one of a
-cluster that has grown since, with a new disk. Members look for a node that is missing, so it waits
-until they would have found it. So do nodes that are all of one zone: the processes of a machine
-lose their disks together.
+A server without peers creates its own cluster, but waits first: it may be the first server of a
+cluster that has since grown, restarted with a new disk. Members search for a missing server, so it
+waits until they would have found it. Servers that are all in one zone wait too, because the
+processes of a machine lose their disks together.
 
-A set is reported only when it is complete. Else a node with a shorter list of peers could agree
-with the half of the set that another one has seen so far, and be bound to a cluster that nobody
-wants.
+Only a complete set is reported. Otherwise a server with a shorter peer list could agree with
+another's partial set and be bound to an unintended cluster.
 """
 
 from __future__ import annotations
@@ -72,12 +70,13 @@ BOOTSTRAP: Final = "forming"
 CALL_TIMEOUT_S: Final = 1.0
 
 PATIENCE_S: Final = 2.0
-"""Peers that do not answer are worth a word only after this: nodes seldom start at one moment. By
-then members that look for a node have found it, too: they try at least once a second."""
+"""The wait before silent peers are reported, since servers rarely start together. Members that
+search for a server try at least once a second, so they have found it by then too.
+"""
 
 
 class Profile(msgspec.Struct, array_like=True, frozen=True, order=True):
-    """What a node says of itself before it is a member. Profiles are in the order of the names."""
+    """A server's description of itself before it is a member. Profiles sort by name."""
 
     node_id: Annotated[NodeName, msgspec.Meta(pattern=NODE_ID_PATTERN)]
     store_id: str
@@ -85,7 +84,7 @@ class Profile(msgspec.Struct, array_like=True, frozen=True, order=True):
     zone: str | None = None
     role: str = "voter"
     peer_address: Address | None = None
-    """Where the other nodes reach it, if that is not where clients do."""
+    """The address for other servers, if it differs from the one for clients."""
     virtual_nodes: VirtualNodes = 100
     supported_version: int = FIRST_CLUSTER_VERSION
     """Set only in a request to join: the newest cluster version that the server supports."""
@@ -96,10 +95,10 @@ class Profile(msgspec.Struct, array_like=True, frozen=True, order=True):
 
 
 class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
-    """A cluster as it is founded: the same value on every member.
+    """The cluster as created at bootstrap; identical on every member.
 
-    ``groups`` says where the replicas of the meta group and of each partition are (``placement/
-    topology/placement/initial.py``): that is computed here and never again.
+    ``groups`` is the initial placement of the meta group and of each partition
+    (``topology/placement/initial.py``). It is computed only once.
     """
 
     cluster_id: str
@@ -108,12 +107,13 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
     replication_factor: int
     groups: tuple[Places, ...]
     retired: int = 100
-    """Means nothing any more. Fields are read by position, so its place stays."""
+    """Unused. It stays because fields are read by position."""
     admin_key: Digest = b""
-    """SHA-256 of the API key that the cluster begins with; empty where everybody is let in."""
+    """The SHA-256 of the initial API key, or empty if authentication is off."""
     lost: tuple[tuple[Timestamp, Timestamp], ...] = ()
-    """Of clusters that were recovered: what was written behind the first of two times, and not
-    behind the second, may be lost (``jobs/disaster_recovery/``)."""
+    """After disaster recovery (``jobs/disaster_recovery/``): the time ranges ``(since, until]`` in
+    which writes may have been lost.
+    """
 
     def __post_init__(self) -> None:
         if len(self.groups) != self.partition_count + 1 or any(
@@ -124,7 +124,7 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
 
     @classmethod
     def of(cls, members: Iterable[Profile], config: ClusterConfig) -> InitialCluster:
-        """The cluster that ``members`` make; its id tells their names and stores."""
+        """Build the cluster of ``members``. Its id is a hash of their names and stores."""
         ordered = tuple(sorted(members, key=lambda member: member.node_id))
         text = "\n".join(f"{member.node_id} {member.store_id}" for member in ordered)
         return cls(
@@ -149,7 +149,7 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
         )
 
     def require_kept(self, seen: Timestamp, who: str) -> None:
-        """Raise HistoryLost where what ``who`` has seen at this time may be lost since."""
+        """Raise HistoryLost if what ``who`` saw at time ``seen`` may have been lost since."""
         if any(since < seen <= until for since, until in self.lost):
             raise HistoryLost(
                 f"a majority of the nodes was lost since, and what {who} has seen may be lost with "
@@ -157,23 +157,21 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
             )
 
     def member(self, node_id: NodeId) -> Profile | None:
-        """The member of that name."""
         return next((one for one in self.members if one.node_id == node_id), None)
 
 
 class Report(msgspec.Struct, array_like=True, frozen=True):
-    """What a node says of itself while it forms, or once it is founded. Every version can read it:
-    new fields come at its end."""
+    """A server's bootstrap state. Every release can read it, since new fields are appended."""
 
     member: Profile
     partition_count: int
     replication_factor: int
     seen: tuple[Profile, ...] = ()
-    """The node and all its peers; empty as long as one of them has not answered."""
+    """The server and all its peers; empty until all have responded."""
     proposed: InitialCluster | None = None
     founded: InitialCluster | None = None
     retired: int = 100
-    """As that of :class:`InitialCluster`."""
+    """Unused, as in :class:`InitialCluster`."""
     admin_key: Digest = b""
     protocols: Protocols = Protocols(3, 3)
 
@@ -183,15 +181,15 @@ decode_report = msgspec.msgpack.Decoder(Report).decode
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Ask again later. ``problem``: what somebody has to change before there can be a cluster."""
+    """Retry later. ``problem`` is a misconfiguration that an operator has to fix."""
 
     problem: str | None
     unheard: tuple[str, ...]
-    """The addresses that have not answered."""
+    """The addresses that have not responded."""
 
 
 class Propose(msgspec.Struct, frozen=True):
-    """Persist this as proposed, then tell :meth:`Bootstrap.proposal_persisted`."""
+    """Persist this proposal, then call :meth:`Bootstrap.proposal_persisted`."""
 
     initial_cluster: InitialCluster
 
@@ -203,13 +201,13 @@ class Found(msgspec.Struct, frozen=True):
 
 
 class Adopt(msgspec.Struct, frozen=True):
-    """This cluster was founded by others, with us as a member."""
+    """Others have founded this cluster with this server as a member."""
 
     initial_cluster: InitialCluster
 
 
 class Join(msgspec.Struct, frozen=True):
-    """There is a cluster already: ask the members at these addresses to let us in."""
+    """A cluster already exists: ask the members at these addresses to join it."""
 
     addresses: tuple[str, ...]
 
@@ -218,7 +216,7 @@ Decision = Wait | Propose | Found | Adopt | Join
 
 
 class Bootstrap:
-    """One node's part, as a pure state machine: reports in, a decision out."""
+    """One server's bootstrap as a pure state machine: reports in, a decision out."""
 
     def __init__(
         self,
@@ -247,7 +245,7 @@ class Bootstrap:
         return [address for address in wanted if not self._is_own(address)]
 
     def report(self) -> Report:
-        """What this node says now."""
+        """Return this server's current report."""
         return Report(
             member=self._own,
             partition_count=self._config.partition_count,
@@ -259,8 +257,7 @@ class Bootstrap:
         )
 
     def on_report(self, address: str, report: Report | None, complaint: str | None = None) -> None:
-        """The answer from ``address``: a report, or none. ``complaint``: what is wrong with it, in
-        a sentence."""
+        """Record the response from ``address``: a report, none, or a ``complaint`` about it."""
         self._reports.pop(address, None)
         self._complaints.pop(address, None)
         if complaint is not None:
@@ -268,22 +265,22 @@ class Bootstrap:
         elif report is not None and not self._is_ours(report.member):
             self._reports[address] = report
         elif report is not None and address in self._peers:
-            # Our own address under another name: nobody to wait for.
+            # This is an alias of our own address, so there is no peer to wait for.
             self._peers.remove(address)
 
     @property
     def undecided(self) -> str | None:
-        """The address of a peer that has not heard all of its own."""
+        """The address of a peer that is still waiting for its own peers."""
         waiting = (one for one, report in sorted(self._reports.items()) if not report.seen)
         return next(waiting, None)
 
     def on_search(self, address: str) -> None:
-        """Somebody at ``address`` looks for a node of this name, as members do."""
+        """Record that ``address`` is searching for a server of this name, as members do."""
         if address not in self._peers and not self._is_own(address):
             self._peers.append(address)
 
     def on_silence(self) -> None:
-        """Whoever looks for this node has had the time to find it."""
+        """Record that any member searching for this server has had time to find it."""
         self._may_be_alone = True
 
     def proposal_persisted(self, initial_cluster: InitialCluster) -> None:
@@ -292,7 +289,7 @@ class Bootstrap:
         self._proposed = initial_cluster
 
     def next(self) -> Decision:
-        """What to do, from the newest answers."""
+        """Decide what to do from the latest reports."""
         adopted = self._adoptable()
         if adopted is not None:
             return Adopt(adopted)
@@ -319,10 +316,10 @@ class Bootstrap:
     def _is_ours(self, member: Profile) -> bool:
         return _identity(member) == _identity(self._own)
 
-    # What the answers allow
+    # Decisions.
 
     def _complete_set(self) -> tuple[Profile, ...]:
-        """All founding nodes as this one sees them, sorted; empty while a peer is unheard."""
+        """Return the sorted initial members as seen here; empty until all peers have responded."""
         if self._proposed is not None:
             return self._proposed.members
         if any(peer not in self._reports for peer in self._peers):
@@ -330,7 +327,7 @@ class Bootstrap:
         return tuple(sorted({self._own, *(self._reports[peer].member for peer in self._peers)}))
 
     def _agreed(self) -> InitialCluster | None:
-        """The cluster that everybody has seen."""
+        """Return the cluster if all peers have seen the same set."""
         seen = self._complete_set()
         if not seen or self._problem() is not None:
             return None
@@ -339,7 +336,7 @@ class Bootstrap:
         return InitialCluster.of(seen, self._config)
 
     def _all_proposed(self, initial_cluster: InitialCluster) -> bool:
-        """Every member, told by name and store, says that it has persisted this very proposal."""
+        """Return True if every member, by name and store, has persisted this exact proposal."""
         agreed = {
             _identity(report.member)
             for report in self._reports.values()
@@ -350,7 +347,7 @@ class Bootstrap:
         )
 
     def _members_heard(self) -> tuple[str, ...]:
-        """The addresses of those that belong to a cluster, when all of them are of the same."""
+        """Return the addresses of peers that are in a cluster, if all are in the same one."""
         founded = {
             address: report.founded.cluster_id
             for address, report in sorted(self._reports.items())
@@ -369,10 +366,10 @@ class Bootstrap:
     def _sorted_reports(self) -> list[Report]:
         return [report for _, report in sorted(self._reports.items())]
 
-    # What is in the way
+    # Misconfigurations.
 
     def _problem(self) -> str | None:
-        """Why there will be no cluster until somebody changes something, in one sentence."""
+        """Describe in one sentence what an operator must fix before bootstrap can finish."""
         for look in (
             self._founded_apart,
             self._same_name,
@@ -446,7 +443,7 @@ class Bootstrap:
         return None
 
     def _bound_elsewhere(self) -> str | None:
-        """A proposal that can never be complete: its node, or ours, is bound to another set."""
+        """Detect a proposal that can never complete, as some server is bound to another set."""
         own, again = (
             self._own.node_id,
             "empty the data folders of all founding nodes and start again",
@@ -481,7 +478,7 @@ class Bootstrap:
 
 
 def _as_proposed(own: Profile, proposed: InitialCluster | None) -> Profile:
-    """The node as its proposal names it: the proposal stays, also when an address has changed."""
+    """Return this server's profile as proposed, which stands even if its address has changed."""
     named = None if proposed is None else proposed.member(own.node_id)
     assert named is None or named.store_id == own.store_id
     return named or own
@@ -503,14 +500,13 @@ async def form(
     persist: Callable[[InitialCluster], Awaitable[None]],
     on_problem: Callable[[str | None], None],
 ) -> InitialCluster | Join:
-    """Ask the peers again and again until there is a cluster; returns it, not yet persisted, or who
-    may let us in.
+    """Poll the peers until there is a cluster. Returns it, not yet persisted, or a :class:`Join`.
 
-    ``persist`` makes a proposal durable before anybody is told of it. ``on_problem`` gets, after
-    each round, what is in the way in one sentence, and None when nothing is.
+    ``persist`` makes a proposal durable before it is reported. After each round, ``on_problem``
+    receives a one-sentence description of the obstacle, or None.
     """
     retry_s = config.membership.forming_retry_ms / 1000
-    waited_s = 0.0  # without the time for which this process stood still: nobody could find it
+    waited_s = 0.0  # excludes pauses of this process, during which it could not be found
     while True:
         await asyncio.gather(*(_ask(bootstrap, peer, transport) for peer in bootstrap.peers))
         is_patient = waited_s < PATIENCE_S
@@ -531,7 +527,7 @@ async def form(
 
 
 def _awaited(bootstrap: Bootstrap, decision: Wait) -> str | None:
-    """What this node waits for, where nothing is wrong."""
+    """Describe what this server is waiting for when nothing is misconfigured."""
     if decision.unheard:
         return f"no answer yet from {', '.join(decision.unheard)}"
     if bootstrap.undecided is not None:

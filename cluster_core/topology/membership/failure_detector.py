@@ -1,19 +1,18 @@
-"""Whom this node hears. Pure: times come in, transitions go out.
+"""Local failure detector: tracks which peers this server hears. Pure: times in, transitions out.
 
-This is the failure detector of SWIM §3.1. It needs no pings, for all members have streams to each
-other, and something comes on each of them all the time.
+This is the failure detector of SWIM §3.1. It needs no pings, because all members have streams to
+each other that carry constant traffic.
 
 ::
 
-            silence > suspect_after, or the            silence > failure_timeout
-            stream broke 300 ms ago
-    active ---------------------------------> suspected ------------------> failed
-       ^                                          |                            |
-       +------------------ heard ----------------+----------- heard -----------+
+                 silence > suspect_after, or the            silence > failure_timeout
+                 stream broke 300 ms ago
+       active ---------------------------------> suspected ------------------> failed
+          ^                                          |                            |
+          +------------------ heard -----------------+----------- heard ----------+
 
-What the members think of each other, all together, is in ``gossip.py``. Both inform and decide
-nothing: Raft keeps its members whatever is seen here. Times are seconds of one monotonic clock: in
-a node, of its :class:`AwakeTime`.
+``gossip.py`` combines the views of all members. Both are advisory: Raft membership does not depend
+on them. Times are seconds on one monotonic clock, which in a server is its :class:`AwakeTime`.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ __all__ = ["AwakeTime", "FailureDetector", "MemberState", "Transition"]
 MemberState = Literal["active", "suspected", "failed"]
 
 RECONNECT_S: Final = 0.3
-"""A broken stream that stands again within this time was no news: a flaky link, a quick restart."""
+"""A stream that reconnects within this time, as after a quick restart, raises no suspicion."""
 
 
 _EVENTS: Final[dict[MemberState, EventType]] = {
@@ -43,7 +42,7 @@ _EVENTS: Final[dict[MemberState, EventType]] = {
 
 
 class Transition(msgspec.Struct, frozen=True):
-    """``node`` was taken for ``before``, and now for ``after``."""
+    """A change of a member's state."""
 
     node: NodeId
     before: MemberState
@@ -51,16 +50,16 @@ class Transition(msgspec.Struct, frozen=True):
 
     @property
     def event(self) -> EventType:
-        """The type of the cluster event that tells of it."""
+        """The type of the corresponding cluster event."""
         return _EVENTS[self.after]
 
 
 class AwakeTime:
-    """The time in which this node could listen: what it stood still or was late does not count.
+    """A clock that excludes the time during which this server was paused or lagging.
 
-    This is the local health multiplier of Lifeguard, as a clock. Who gets a tenth of the time that
-    it needs is ten times as slow to accuse others, and who was stopped for an hour takes nobody for
-    dead when it goes on. While a node is well, somebody has to :meth:`look` every ``longest_s``.
+    This is Lifeguard's local health multiplier as a clock. A server that gets a tenth of the CPU it
+    needs is ten times slower to suspect others, and one paused for an hour suspects no peer when it
+    resumes. A healthy server must call :meth:`look` at least every ``longest_s``.
     """
 
     def __init__(self, now: float, longest_s: float) -> None:
@@ -69,7 +68,7 @@ class AwakeTime:
         self._asleep_s = 0.0
 
     def look(self, now: float) -> float:
-        """The awake time now, and proof that this node is awake."""
+        """Record that the server is awake, and return the awake time."""
         awake = self.at(now)
         self._looked_at, self._asleep_s = now, now - awake
         return awake
@@ -84,7 +83,7 @@ class _Member:
     def __init__(self, now: float) -> None:
         self.state: MemberState = "active"
         self.is_known = False
-        """Whether anything ever came from it."""
+        """True once anything has been received from it."""
         self.heard_at = now
         self.lost_at: float | None = None
         """When its stream broke; None once it was heard again."""
@@ -100,13 +99,13 @@ class FailureDetector:
         self.set_members(members, now)
 
     def set_members(self, members: Iterable[NodeId], now: float) -> None:
-        """Watch these nodes from now on; those that were watched before keep their state."""
+        """Watch exactly these servers. Those already watched keep their state."""
         self._members = {
             node: self._members.get(node) or _Member(now) for node in sorted(set(members))
         }
 
     def heard(self, node: NodeId, now: float) -> None:
-        """Something came from ``node``, or its stream stands."""
+        """Record that ``node`` sent something or that its stream connected."""
         member = self._members.get(node)
         if member is not None:
             member.is_known = True
@@ -120,7 +119,7 @@ class FailureDetector:
             member.lost_at = now
 
     def tick(self, now: float) -> list[Transition]:
-        """What changed since the last call, in the order of the nodes' names."""
+        """Return the transitions since the last call, ordered by server name."""
         transitions = []
         for node, member in self._members.items():
             after = self._judge(member, now)
@@ -130,29 +129,29 @@ class FailureDetector:
         return transitions
 
     def state(self, node: NodeId) -> MemberState:
-        """As of the last tick. A node that is not watched is ourselves: active."""
+        """Return the state as of the last tick. An unwatched server is this one, so active."""
         member = self._members.get(node)
         return member.state if member is not None else "active"
 
     def knows(self, node: NodeId) -> bool:
-        """Whether anything ever came from it. Until then it only has the benefit of the doubt."""
+        """Return True if the server was ever heard. Until then it is only assumed to be active."""
         member = self._members.get(node)
         return member is not None and member.is_known
 
     def hears(self, node: NodeId, now: float) -> bool:
-        """Whether its stream stands, and has not been silent."""
+        """Return True if the server's stream is connected and not silent."""
         member = self._members.get(node)
         if member is None or member.lost_at is not None:
             return False
         return now - member.heard_at <= self._suspect_s
 
     def silent_s(self, node: NodeId, now: float) -> float:
-        """For how long nothing came from ``node``."""
+        """Return the seconds since ``node`` was last heard."""
         member = self._members.get(node)
         return now - member.heard_at if member is not None else 0.0
 
     def states(self) -> dict[NodeId, MemberState]:
-        """Of all watched nodes, as of the last tick."""
+        """Return the states of all watched servers as of the last tick."""
         return {node: member.state for node, member in self._members.items()}
 
     def _judge(self, member: _Member, now: float) -> MemberState:

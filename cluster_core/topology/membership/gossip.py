@@ -1,32 +1,31 @@
-"""What the members think of each other. Pure: messages and times come in, messages and changes go
-out.
+"""SWIM gossip for failure detection. Pure: messages and times in, messages and transitions out.
 
-After SWIM (Das, Gupta, Motivala 2002) and Lifeguard (Dadgar, Phillips, Currey 2017)::
+Based on SWIM (Das, Gupta, Motivala 2002) and Lifeguard (Dadgar, Phillips, Currey 2017)::
 
-            neither we nor those whom we ask                nobody
-            hear it                                         refutes it in time
-    active ---------------------------------> suspected ------------------> failed
-       ^                                          |                            |
-       +------- heard, vouched for, refuted ------+----------------------------+
+                 not heard directly                         not refuted
+                 or by any witness                          in time
+       active ---------------------------------> suspected ------------------> failed
+          ^                                          |                            |
+          +------- heard, vouched for, refuted ------+----------------------------+
 
-**Detection** (SWIM §3.1). Members hear each other all the time (``failure_detector.py``), so there are no
-pings. Who is not heard is *missing*: each round a few witnesses are asked whether they hear it. One
-who does vouches for it, and is asked again in the next round: a broken pair of nodes is no dead
-node. Where all are heard, nothing is sent.
+**Detection** (SWIM §3.1). Members hear each other constantly (``failure_detector.py``), so there
+are no pings. For a *missing* member, a few witnesses are probed each round. A witness that hears it
+vouches for it and is probed again in the next round, so one broken link does not fail a server.
+Nothing is sent while all members are heard.
 
-**Suspicion** (SWIM §4.2). What is said of a member is a :class:`Claim` under its *incarnation*. Of
-two claims that of the later incarnation counts, then the graver one. Only the accused raises its
-incarnation, above the one under which it was accused: a restarted node has forgotten its own. There
-are two differences. Nobody fails for good, for only operators remove members. And who hears a
-member thinks no ill of it, whatever is said.
+**Suspicion** (SWIM §4.2). A :class:`Claim` about a member carries its *incarnation*. The later
+incarnation wins, then the worse state. Only the accused raises its incarnation, to above that of
+the accusation, since a restarted server has forgotten its own. There are two differences from SWIM:
+failure is never final, because only operators remove members, and a server ignores accusations
+against a member that it hears.
 
-**Dissemination** (SWIM §4.1). Who learns something tells it to a few others in each tick, O(log n)
-times in all, what it has told least first. Who says what is outdated is told the newer claim.
+**Dissemination** (SWIM §4.1). Each update is sent to a few members per tick, O(log n) times in all,
+least-sent first. The sender of an outdated claim gets the newer one in reply.
 
-**Lifeguard.** *Local health*: times are those in which this node was awake (``AwakeTime``), and a
-round that nobody has answered proves nothing for a while. *Suspicion*: a lone accuser waits six
-times as long as one whom three others confirm. *Buddy system*: who hears the accused tells it at
-once.
+**Lifeguard.** *Local health*: time counts only while this server is awake (``AwakeTime``), and a
+round without responses proves nothing for a while. *Suspicion*: an unconfirmed suspicion lasts six
+times as long as one with three confirmations. *Buddy system*: a server that hears the accused
+notifies it at once.
 """
 
 from __future__ import annotations
@@ -51,32 +50,33 @@ from cluster_core.topology.membership.failure_detector import (
 __all__ = ["Claim", "Gossip", "Message", "Output"]
 
 ROUND_S: Final = 0.5
-"""Between two questions for who is missing. A stream that breaks and stands again within it, as at
-a quick restart, was no news."""
+"""The probe interval. A stream that reconnects within it, as after a quick restart, raises no
+suspicion.
+"""
 
 WITNESSES: Final = 3
-"""Asked in a round, beside those who vouched last; SWIM's k."""
+"""Witnesses probed per round, besides those that vouched last; SWIM's k."""
 
 LISTENERS: Final = 3
-"""To whom news is told in a tick."""
+"""The gossip fan-out per tick."""
 
 TELLINGS: Final = 3
-"""For each doubling of the members, of what is new; SWIM's λ."""
+"""Retransmissions of an update for each doubling of the cluster size; SWIM's λ."""
 
 AT_ONCE_MAX: Final = 32
-"""Claims, or questions, in a message: a few kilobytes. What is left waits for the next one."""
+"""Claims or probes per message, a few kilobytes. The rest wait for the next message."""
 
 CONFIRMATIONS: Final = 3
-"""By so many others a suspicion is as good as by all; Lifeguard's K."""
+"""The confirmations that give the shortest suspicion timeout; Lifeguard's K."""
 
 ALONE: Final = 6
-"""How many times as long a suspicion lasts that nobody confirms; Lifeguard's β."""
+"""The timeout multiplier for an unconfirmed suspicion; Lifeguard's β."""
 
 _GRAVITY: Final[dict[MemberState, int]] = {"active": 0, "suspected": 1, "failed": 2}
 
 
 class Claim(msgspec.Struct, array_like=True, frozen=True):
-    """What is said of ``node``. ``accusers`` suspect it, each for itself: the first of them."""
+    """A claim about a member's state. ``accusers`` are the first to suspect it independently."""
 
     node: NodeId
     incarnation: Annotated[int, Meta(ge=0, lt=1 << 62)] = 0
@@ -85,13 +85,16 @@ class Claim(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def rank(self) -> tuple[int, int]:
-        """Of two claims the higher one counts."""
+        """The precedence of the claim: the higher rank wins."""
         return self.incarnation, _GRAVITY[self.state]
 
 
 class Message(msgspec.Struct, array_like=True, frozen=True):
-    """May be lost. ``missing`` asks about those whom the sender does not hear; ``silent_ms`` is the
-    answer: for how long its sender has not heard them, 0 for who is heard."""
+    """A gossip message, which may be lost.
+
+    ``missing`` probes for members that the sender does not hear. ``silent_ms`` is the response: the
+    time since its sender last heard each of them, or 0 if it hears them now.
+    """
 
     claims: tuple[Claim, ...] = ()
     missing: tuple[NodeId, ...] = ()
@@ -99,34 +102,33 @@ class Message(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Output(NamedTuple):
-    """What is to be sent, to whom; and what has changed since the last tick, in the order of the
-    nodes' names."""
+    """Messages to send, and the transitions since the last tick, ordered by server name."""
 
     messages: list[tuple[NodeId, Message]]
     changes: list[Transition]
 
 
 class _Member:
-    """``state`` is that of the last tick, ``claim`` what is believed since."""
+    """The view of one member: ``state`` as of the last tick, and the current ``claim``."""
 
     __slots__ = ("alive_at", "claim", "since", "state", "tellings", "testimonies", "voucher")
 
     def __init__(self, node: NodeId) -> None:
         self.claim = Claim(node)
         self.since = 0.0
-        """When the claim was made, or heard."""
+        """The time when the claim was made or received."""
         self.tellings = 0
-        """How many are still to be told of it."""
+        """The remaining retransmissions of the claim."""
         self.state: MemberState = "active"
         self.alive_at = -math.inf
-        """When somebody vouched for it last, or it refuted what was said."""
+        """The last time that a witness vouched for it or that it refuted a claim."""
         self.voucher: NodeId | None = None
         self.testimonies: dict[NodeId, float] = {}
-        """For how long others had not heard it when they were asked last, in seconds."""
+        """The seconds of silence that each witness last reported."""
 
 
 class Gossip:
-    """See the module. ``ears`` are this node's own; it watches the same members."""
+    """The gossip state machine. ``ears`` is the local failure detector for the same members."""
 
     def __init__(
         self, own: NodeId, ears: FailureDetector, config: MembershipConfig, random: Random
@@ -136,28 +138,28 @@ class Gossip:
         self._random = random
         self._suspect_s = config.suspect_after_ms / 1000
         self._fail_s = max(0.0, config.failure_timeout_ms / 1000 - ROUND_S)
-        """What is left of that silence when a round has made a suspect."""
+        """The failure timeout minus the round that it takes to raise a suspicion."""
         self._members: dict[NodeId, _Member] = {}
         self._asked: list[NodeId] = []
-        """For whom this round asks."""
+        """The members probed for in this round."""
         self._answered = False
         self._round_ends = -math.inf
         self._outbox: list[tuple[NodeId, Message]] = []
 
     def set_members(self, members: Iterable[NodeId]) -> None:
-        """All others. Of those who were members before, opinions stay."""
+        """Set the other members. Existing ones keep their state."""
         self._members = {node: self._members.get(node) or _Member(node) for node in sorted(members)}
 
     def state(self, node: NodeId) -> MemberState:
-        """As of the last tick. Who is no other member is ourselves: active."""
+        """Return the state as of the last tick. An unknown member is this server, so active."""
         member = self._members.get(node)
         return "active" if member is None else member.state
 
     def silent_s(self, node: NodeId, present: Collection[NodeId], now: float) -> float:
-        """For how long neither this node has heard ``node``, nor a majority of those ``present``.
+        """Return the time since this server or a majority of ``present`` last heard ``node``.
 
-        Whom this node does not hear is no witness. So who is cut off with a few others never takes
-        all the rest for lost.
+        Only witnesses that this server hears count, so a minority partition never considers the
+        majority lost.
         """
         member = self._members.get(node)
         if member is None:
@@ -172,10 +174,10 @@ class Gossip:
         majority = len(present) // 2 + 1
         return min(own, silences[majority - 1]) if len(silences) >= majority else 0.0
 
-    # What comes in.
+    # Inputs.
 
     def step(self, sender: NodeId, message: Message, now: float) -> Output:
-        """Which opinions that changes, the next tick tells."""
+        """Process a message. The next tick reports any resulting transitions."""
         if message.missing:
             self._testify(sender, message.missing, now)
         for node, silent_ms in message.silent_ms.items():
@@ -185,7 +187,7 @@ class Gossip:
         return Output(self._take_outbox(), [])
 
     def tick(self, now: float) -> Output:
-        """To be called a few times a second."""
+        """Advance the timers. Call this a few times a second."""
         heard = [node for node in self._members if self._ears.hears(node, now)]
         for node in heard:
             self._members[node].testimonies.clear()
@@ -200,7 +202,7 @@ class Gossip:
         self._spread(heard)
         return Output(self._take_outbox(), self._changes())
 
-    # Who is missing.
+    # Probing.
 
     def _ask(self, missing: list[NodeId], heard: list[NodeId]) -> None:
         self._asked, self._answered = self._some(missing, AT_ONCE_MAX), False
@@ -211,8 +213,9 @@ class Gossip:
                 self._send(witness, Message(missing=tuple(self._asked)))
 
     def _testify(self, sender: NodeId, missing: Iterable[NodeId], now: float) -> None:
-        """Say for how long we have not heard them, and what else is said of them. Who has only
-        begun to listen cannot say yet."""
+        """Respond to a probe with silence times and known claims, omitting members not yet
+        heard.
+        """
         known = [self._members[node] for node in missing if node in self._members]
         silent_ms = {}
         for node in (one.claim.node for one in known):
@@ -234,8 +237,10 @@ class Gossip:
             self._acquit(member, witness)
 
     def _judge(self, now: float) -> None:
-        """The round is over: suspect whom nobody has heard. Without an answer it takes a longer
-        silence, for we may be the ones who are deaf."""
+        """End the round by suspecting members that no witness heard.
+
+        Without any response a longer silence is required, since the fault may be local.
+        """
         for node in self._asked:
             member = self._members.get(node)
             if member is None or self._is_alive(member, now):
@@ -246,25 +251,27 @@ class Gossip:
                 self._believe(member, claim, now)
 
     def _is_alive(self, member: _Member, now: float) -> bool:
-        """By our own ears, or somebody's word in this round or the one before."""
+        """Return True if the member is heard here, or was vouched for in the last two rounds."""
         heard = self._ears.hears(member.claim.node, now)
         return heard or now - member.alive_at <= 2 * ROUND_S
 
     def _condemn(self, member: _Member, others: int, now: float) -> None:
-        """A suspicion that nobody has refuted in time is true."""
+        """Mark the member as failed if its suspicion was not refuted in time."""
         claim = member.claim
         if claim.state == "suspected" and now - member.since >= self._patience_s(claim, others):
             self._believe(member, Claim(claim.node, claim.incarnation, "failed"), now)
 
     def _patience_s(self, claim: Claim, others: int) -> float:
-        """Shrinks with each accuser, and the less the more there are already. ``others``: how many
-        there are to confirm it."""
+        """Return the suspicion timeout, which falls logarithmically with confirmations.
+
+        ``others`` is the number of members that could confirm.
+        """
         enough = min(CONFIRMATIONS, others)
         confirmed = min(len(claim.accusers) - 1, enough)
         alone = 1 - math.log(confirmed + 1) / math.log(enough + 1) if enough else 0.0
         return self._fail_s * (1 + (ALONE - 1) * alone)
 
-    # What is said.
+    # Claims.
 
     def _consider(self, sender: NodeId, claim: Claim, now: float) -> None:
         if claim.node == self._own.claim.node:
@@ -285,7 +292,7 @@ class Gossip:
             self._believe(member, claim, now)
 
     def _refute(self, sender: NodeId, claim: Claim) -> None:
-        """We are accused, perhaps of what a life before this one did not live to refute."""
+        """Refute an accusation of this server, which may date from before a restart."""
         if claim.state == "active":
             return
         own = self._own
@@ -295,14 +302,16 @@ class Gossip:
         self._send(sender, Message((own.claim,)))
 
     def _acquit(self, member: _Member, witness: NodeId) -> None:
-        """``witness`` hears it, so we think no ill of it. Others may: the accused is to know."""
+        """Clear a suspicion because ``witness`` hears the member, and let the accused know of
+        it.
+        """
         if member.claim.state != "active":
             self._send(witness, Message((member.claim,)))
             member.claim = Claim(member.claim.node, member.claim.incarnation)
             member.tellings = 0
 
     def _believe(self, member: _Member, claim: Claim, now: float) -> None:
-        """Take over what is worse or later than what we believed, or add its accusers; and tell."""
+        """Adopt a higher-ranking claim, or merge the accusers of an equal one, and spread it."""
         known = member.claim
         if claim.rank < known.rank:
             return
@@ -328,7 +337,7 @@ class Gossip:
                 for one in news:
                     one.tellings -= 1
 
-    # What goes out.
+    # Outputs.
 
     def _changes(self) -> list[Transition]:
         changes = []
@@ -346,7 +355,7 @@ class Gossip:
         return messages
 
     def _some(self, nodes: list[NodeId], count: int) -> list[NodeId]:
-        """So many of them, at random."""
+        """Return a random sample of at most ``count`` servers."""
         pool = nodes.copy()
         for place in range(min(count, len(pool))):
             other = self._random.randrange(place, len(pool))

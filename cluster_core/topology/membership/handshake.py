@@ -1,20 +1,17 @@
-"""The hello: who may open a stream to whom, as a function of what both sides know.
+"""Peer handshake (the *hello*): authorizes a stream and negotiates the protocol version.
 
-Before a frame flows, each of two nodes says which cluster, name and store it has, and judges what
-the other says:
+Before any frame is sent, each server states its cluster, name and store, and checks the other's:
 
-- The store has to be the one that the cluster knows under that name. A node whose disk was wiped
-  has forgotten its votes, and must not pass for the one that remembers them.
-- Where the transport knows the name in the peer's certificate, it has to be the same. Without TLS
-  whoever knows the cluster's secret may say any name.
-- Each says which protocols it speaks, and both streams are under the newest that both do. So the
-  nodes of a cluster take a later version one after the other. With none in common, the refusal says
-  which of the two is too old.
-- Nothing in a hello orders streams: the node that is called numbers them itself. So there is no
-  number by which one hello could shut out all later ones, and a hello that leads to no stream
-  changes nothing.
+- The store must be the one that the cluster knows under that name. A server with a wiped disk has
+  forgotten its votes and must not pass for its predecessor.
+- If the transport knows the name in the peer's certificate, it must match. Without TLS, any holder
+  of the cluster secret can claim any name.
+- Both streams use the newest protocol that both servers support, which allows rolling upgrades. If
+  there is none, the refusal says which server is too old.
+- A hello does not order streams: the called server numbers them itself. No hello can therefore lock
+  out later ones, and a hello that leads to no stream changes nothing.
 
-A refusal says what is wrong, and no id that its reader has not told us.
+A refusal says what is wrong, but reveals no id that the peer did not send.
 """
 
 from __future__ import annotations
@@ -33,14 +30,13 @@ SESSION_BYTES: Final = 16
 
 
 SPOKEN: Final = Protocols(7, 7)
-"""A protocol is what may be said in frames and calls. Its number grows where an older program would
-not understand, or misunderstand, what a newer one says (``docs/architecture.md``, *Formats*).
+"""The supported peer protocol versions. The version rises when an older release would fail to
+understand, or misunderstand, a frame or call (``docs/architecture.md``, *Formats*).
 
-4: unique keys. Who speaks 3 would write past them.
-5: premises in intents, and temporal values. Who speaks 4 would write past the one, and fail at
-the other.
-6: table files in entries. Who speaks 5 would pass over them, and lack what was restored.
-7: the keys of a restore by columns. Who speaks 6 could not read them.
+- 4: unique keys, which version 3 would not enforce.
+- 5: read sets in intents, which version 4 would ignore, and temporal values, which it cannot read.
+- 6: SST files in log entries. Version 5 would skip them and miss restored data.
+- 7: columnar key batches in a restore, which version 6 cannot read.
 """
 
 FIRST_CLUSTER_VERSION: Final = 7
@@ -48,8 +44,7 @@ FIRST_CLUSTER_VERSION: Final = 7
 
 
 class Welcome(msgspec.Struct, array_like=True, frozen=True):
-    """The answer to a hello that is accepted. ``session`` is drawn by who answers, and is good for
-    one stream."""
+    """The response to an accepted hello. The responder draws ``session``, valid for one stream."""
 
     hello: Hello
     session: Annotated[bytes, msgspec.Meta(min_length=SESSION_BYTES, max_length=SESSION_BYTES)]
@@ -58,10 +53,10 @@ class Welcome(msgspec.Struct, array_like=True, frozen=True):
 def judge(
     theirs: Hello, ours: Hello, store_id: str | None, *, certified: NodeName | None = None
 ) -> int:
-    """The protocol to speak with a peer of ours who says ``theirs``. Raises Refused for all others.
+    """Check a peer's hello and return the protocol version to use. Raises Refused.
 
-    ``store_id``: the one that the cluster knows under their name; None when it knows no such node.
-    ``certified``: the name in their certificate; None without one.
+    ``store_id`` is the store that the cluster knows under the peer's name, or None for an unknown
+    name. ``certified`` is the name in its certificate, if it has one.
     """
     if theirs.cluster_id != ours.cluster_id:
         raise Refused("this is another cluster")
@@ -80,7 +75,7 @@ def judge(
 
 
 def too_old(one: NodeId, its: Protocols, other: NodeId, others: Protocols) -> str | None:
-    """Which of two nodes has to be updated before they understand each other; None if they do."""
+    """Describe which of two servers needs an upgrade, or return None if they are compatible."""
     if its.newest > others.newest:
         one, its, other, others = other, others, one, its
     if its.newest >= others.oldest:

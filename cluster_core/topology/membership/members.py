@@ -1,20 +1,22 @@
-"""The member list: which nodes belong to the cluster, and in what state. Pure.
+"""Member list: the servers of the cluster and their lifecycle states. Pure.
 
 ::
 
-             its clock is right, and            drained, or           nothing of any partition
-    joining  all hear it             active     said to be lost       is left at it
-       |  ------------------------->   |  ------------------------->    |   -------------->  removed
-                                       |  <-------------------------  draining, lost
-                                              taken back
+    joining ─(1)─▶ active ─(2)─▶ draining or lost ─(3)─▶ removed
+                      ▲                 │
+                      └────cancelled────┘
 
-The list is state of the meta group, so each change has one successor. It says who may *speak*. Who
-counts in a quorum, only the log of each group says, by replica ids.
+    (1) its clock is right and all members hear it
+    (2) it is drained or declared lost
+    (3) it has no replica of any partition left
 
-A member is one store. It gets its :data:`~cluster_core.common.types.NodeId` once, and takes it along when
-it goes: a node that has lost its disk has forgotten its votes, and comes back as another member
-under the same name. Its ``number`` is the id of its replica of the meta group, which every member
-has; so nobody needs a table to hear that group, which brings all other tables.
+The list is state of the meta group, so its versions form one sequence. It says which servers may
+*connect*. Quorums are defined only by each group's log, in terms of replica ids.
+
+A member is one store. Its :data:`~cluster_core.common.types.NodeId` is never reused: a server that
+lost its disk has forgotten its votes, and returns as a new member with the same name. Its
+``number`` is the id of its meta group replica, which every member has. No table is therefore needed
+to reach that group, which holds all other tables.
 """
 
 from __future__ import annotations
@@ -35,14 +37,15 @@ __all__ = ["Damage", "Member", "MemberList", "State", "initial_members"]
 State = Literal["joining", "active", "draining", "lost", "removed"]
 
 PRESENT: Final = ("active", "draining")
-"""Who is there, and serves: the clocks of these are compared."""
+"""The states of members that are serving. Their clocks are compared."""
 
 MEMBERS_MAX: Final = 1_000
-"""That are not removed. Every two have a stream."""
+"""The limit excludes removed members. Every pair of members has a stream."""
 
 REMOVED_MAX: Final = 1_000
-"""Of those that were removed, the last ones are remembered: a list is told and written whole. Who
-is missing in a later list than its own was removed as well."""
+"""Only the latest removed members are kept, since the list is sent and written whole. A member that
+is missing from a list newer than its own was also removed.
+"""
 
 
 class Damage(msgspec.Struct, array_like=True, frozen=True):
@@ -60,8 +63,9 @@ class Member(msgspec.Struct, array_like=True, frozen=True):
     profile: Profile
     state: State
     given_up: bool = False
-    """An operator said that it is dead: others replace what it has, until it is heard again. It
-    stays a member."""
+    """True if an operator declared it dead. It stays a member, but its replicas are replaced until
+    it is heard again.
+    """
     damage: Damage | None = None
     """Set if it was marked as lost because its store is damaged. That cannot be taken back."""
 
@@ -91,44 +95,45 @@ class Member(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def serves(self) -> bool:
-        """Also one that was said to be lost, and came back before it was removed."""
+        """Also true for a member that was declared lost and returned before its removal."""
         return self.state in ("active", "draining", "lost")
 
 
 class MemberList(msgspec.Struct, array_like=True, frozen=True):
-    """All members, and who was removed lately. Each method that changes something returns the next
-    version, or the list itself where there is nothing to change."""
+    """An immutable list of current and recently removed members.
+
+    Each update method returns the next version, or the same list if nothing changes.
+    """
 
     version: int
     members: tuple[Member, ...]
     voters: tuple[ReplicaId, ...]
-    """Wanted as voters of the meta group, in the order of preference to lead."""
+    """The desired voters of the meta group, in order of leader preference."""
     next_number: ReplicaId
     forgets: bool = False
-    """Whether there were more. Then any name may have been an id."""
+    """True once removed members have been dropped. Any name may then have been used as an id."""
     cluster_version: int = FIRST_CLUSTER_VERSION
     """The newest protocol that every member supports (``catalog/cluster_version.py``)."""
 
-    # Looking
+    # Queries.
 
     def __iter__(self) -> Iterator[Member]:
-        """Those that are not removed."""
+        """Iterate over the members that are not removed."""
         return (member for member in self.members if member.state != "removed")
 
     def find(self, node_id: NodeId) -> Member | None:
-        """Removed or not."""
-        for member in self.members:  # asked for every request
+        """Find a member by id, including removed ones."""
+        for member in self.members:  # called for every request
             if member.node_id == node_id:
                 return member
         return None
 
     def of_store(self, store_id: str) -> Member | None:
-        """Removed or not."""
+        """Find a member by store id, including removed ones."""
         return next((member for member in self.members if member.store_id == store_id), None)
 
     def named(self, name: str) -> Member:
-        """Who has this name now; where it was lost and nobody has taken its name, that one. Raises
-        NotFound."""
+        """Return the member with this name, preferring one that is not lost. Raises NotFound."""
         found = [member for member in self.members if name in (member.name, member.node_id)]
         if not found:
             raise NotFound(f"there is no node {name[:80]}")
@@ -146,15 +151,19 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def timekeepers(self) -> list[NodeId]:
-        """Whose clocks say, by a majority, what time it is. While one node alone votes in the meta
-        group it is to go on whoever dies, so its clock is the cluster's."""
+        """The members whose clocks define the cluster's time by majority.
+
+        A sole meta voter must survive the loss of any other server, so its clock alone counts.
+        """
         if len(self.voters) > 1:
             return self.present
         return [member.node_id for member in self.members if member.number in self.voters]
 
     def meta_table(self) -> GroupTable:
-        """What is wanted of the meta group: a replica at everybody. It names removed members too,
-        for as long as the group has not let them go they are to hear of it."""
+        """Return the meta group's table, with a replica on every member.
+
+        It also names removed members, which must learn of their removal while still in the group.
+        """
         wanted = {member.number for member in self}
         voters = tuple(number for number in self.voters if number in wanted)
         return GroupTable(
@@ -165,12 +174,14 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
             version=self.version,
         )
 
-    # Changing
+    # Updates.
 
     def admit(self, profile: Profile, heard: Collection[NodeId]) -> MemberList:
-        """Let a new store in, as ``joining``. One that asks again is known. Raises AlreadyExists
-        where the name is taken, and Refused for a store that was removed or a release that
-        is too old."""
+        """Add a new store as ``joining``. Idempotent.
+
+        Raises AlreadyExists if the name is taken, and Refused for a removed store or a release that
+        is too old.
+        """
         if profile.supported_version < self.cluster_version:
             raise Refused(
                 f"{profile.node_id} supports cluster versions up to {profile.supported_version}, "
@@ -190,7 +201,7 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
                 raise AlreadyExists(_taken(profile.node_id))
         if sum(1 for _ in self) >= MEMBERS_MAX:
             raise InvalidRequest(f"a cluster has at most {MEMBERS_MAX} members", errors=[])
-        # Who was to join under this name has never come: its disk was emptied once more.
+        # An earlier store of this name never finished joining: the disk was wiped again.
         never_came = [other.node_id for other in others if other.state == "joining"]
         return self._with_states("removed", never_came)._with_new(profile)
 
@@ -206,16 +217,18 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         )
 
     def activate(self, node_id: NodeId) -> MemberList:
-        """It has come, and may serve."""
+        """Let a joining member serve."""
         return self._with_states("active", [node_id], of=("joining",))
 
     def drain(self, node_id: NodeId) -> MemberList:
-        """Let it go once all that it has is elsewhere."""
+        """Mark a member for removal once its replicas have moved."""
         return self._with_states("draining", [node_id], of=("active",))
 
     def lose(self, node_id: NodeId) -> MemberList:
-        """Let it go without its help; its name is free. Who has never come is removed at once.
-        Raises InvalidRequest for the last one that is there to stay: nobody could replace it."""
+        """Mark a member as lost, which frees its name. A joining member is removed at once.
+
+        Raises InvalidRequest for the last present member, which could not be replaced.
+        """
         after = self._with_states("removed", [node_id], of=("joining",))
         after = after._with_states("lost", [node_id], of=("active", "draining"))
         if not after.present:
@@ -243,8 +256,7 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         return marked.lose(member.node_id)
 
     def keep(self, node_id: NodeId) -> MemberList:
-        """Take a :meth:`drain` or :meth:`lose` back. Raises AlreadyExists where somebody has its
-        name by now."""
+        """Cancel a :meth:`drain` or :meth:`lose`. Raises AlreadyExists if the name was reused."""
         member = self.find(node_id)
         assert member is not None
         if member.damage is not None:
@@ -254,7 +266,7 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         return self._with_states("active", [node_id], of=("draining", "lost"))
 
     def remove(self, node_ids: Collection[NodeId]) -> MemberList:
-        """For good. None of them is in the configuration of any partition."""
+        """Remove members permanently. None may be in any partition's configuration."""
         return self._with_states("removed", node_ids)
 
     def describe(
@@ -266,8 +278,7 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         virtual_nodes: int | None = None,
         given_up: bool | None = None,
     ) -> MemberList:
-        """Where it stands, whether it votes, as how many it counts, and whether others are to
-        replace it. None leaves as it is, but for the zone."""
+        """Update a member's attributes. None leaves one unchanged, except for ``zone``."""
         member = self.find(node_id)
         assert member is not None
         profile = msgspec.structs.replace(
@@ -281,7 +292,7 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         return self._with({node_id: changed})
 
     def hear(self, node_ids: Collection[NodeId]) -> MemberList:
-        """Who was given up, and is among these, is there after all."""
+        """Clear ``given_up`` for these members, which have been heard again."""
         return self._with(
             {
                 member.node_id: msgspec.structs.replace(member, given_up=False)
@@ -291,7 +302,7 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         )
 
     def prefer(self, voters: tuple[ReplicaId, ...]) -> MemberList:
-        """Want these voters of the meta group."""
+        """Set the desired voters of the meta group."""
         if voters == self.voters:
             return self
         return msgspec.structs.replace(self, version=self.version + 1, voters=voters)

@@ -1,0 +1,1 @@
+"""Replica placement: pure functions that decide where replicas and leaders belong."""

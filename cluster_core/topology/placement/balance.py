@@ -1,14 +1,13 @@
-"""The balancer: which replicas are wanted elsewhere next.
+"""Replica balancer: computes the next placement changes.
 
-Whoever leads the meta group asks again and again, and the answer follows from the members and the
-partition table alone: so a new leader goes on where the last one was. What is wanted comes about
-step by step (``table.py``); meanwhile the partition is left alone, unless it moves towards a node
-that leaves. In this order:
+The meta leader calls it repeatedly. The result depends only on the members and the partition table,
+so a new leader simply continues. A change takes several steps (``table.py``), during which the
+partition is left alone unless it is moving to a server that is leaving. The priorities are:
 
-1. **Mend** partitions that lack a replica, or have one where it must not be (``rereplication.py``).
-2. **Level** replicas, so that every node has its share, and leaderships (``load_balancing.py``).
+1. **Re-replicate** partitions with a missing or misplaced replica (``rereplication.py``).
+2. **Balance** replicas and leaders across the servers (``load_balancing.py``).
 
-Neither undoes what the other did, and both end: so all comes to rest.
+Neither undoes the other and both terminate, so the placement converges.
 """
 
 from __future__ import annotations
@@ -43,11 +42,10 @@ def next_wanted(
     moves_max: int,
     leader_zones: Sequence[str] = (),
 ) -> list[Wanted]:
-    """What to want next; nothing when all is well, or cannot be bettered.
+    """Return the next placement changes; none if the placement cannot be improved.
 
-    At most ``moves_max`` partitions move at a time, and at most as many get another preferred
-    leader in one call. Leaders stand in the first of ``leader_zones`` (zones or regions) that has a
-    voter.
+    At most ``moves_max`` partitions move at a time, and at most as many get a new preferred leader
+    per call. Leaders go to the first of ``leader_zones`` (zones or regions) that has a voter.
     """
     layout = Layout(holders, tables, replication_factor)
     slots = max(0, moves_max - len(layout.moving - layout.stuck))
@@ -61,7 +59,7 @@ def next_wanted(
 def resting_places(
     holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable], *, replication_factor: int
 ) -> Mapping[GroupId, Wanted]:
-    """Where all is in the end, if nobody comes or goes meanwhile."""
+    """Return the final placement, assuming that the members do not change."""
     layout = Layout(holders, tables, replication_factor)
     while [*redirect(layout), *mend(layout), *level_replicas(layout)]:
         layout.arrive()
@@ -73,7 +71,7 @@ def resting_places(
 def yet_to_move(
     holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable], *, replication_factor: int
 ) -> int:
-    """How many replicas have yet to be copied until all is at rest."""
+    """Count the replicas that must be copied to reach the final placement."""
     return sum(unfinished_moves(holders, tables, replication_factor=replication_factor).values())
 
 
@@ -96,12 +94,12 @@ def _moves_left(table: GroupTable, rest: Wanted) -> int:
 
 
 def voters_possible(holders: Iterable[Holder], replication_factor: int) -> int:
-    """How many voters the balancer gives a group when it can place replicas on ``holders``."""
+    """Return the number of voters per group that the balancer would place on ``holders``."""
     return Nodes(holders, (), replication_factor).voters
 
 
 class Shortfall(msgspec.Struct, frozen=True):
-    """Some partition has ``needed`` voters, and only ``left`` nodes would be there for them."""
+    """A partition needs ``needed`` voters, but only ``left`` servers would remain for them."""
 
     needed: int
     left: int
@@ -116,7 +114,7 @@ class Shortfall(msgspec.Struct, frozen=True):
 def shortfall(
     holders: Iterable[Holder], tables: Mapping[GroupId, GroupTable], leaving: Collection[NodeId]
 ) -> Shortfall | None:
-    """Why ``leaving`` cannot leave, with all who are draining already; None if they can."""
+    """Return why ``leaving`` cannot leave in addition to those draining, or None if they can."""
     after = [
         msgspec.structs.replace(one, standing="draining") if one.node in leaving else one
         for one in holders

@@ -1,4 +1,4 @@
-"""How evenly replicas and leaderships are shared out, as the balancer sees it. Pure."""
+"""Distribution statistics: how evenly replicas and leaders are spread. Pure."""
 
 from __future__ import annotations
 
@@ -16,28 +16,29 @@ __all__ = ["DistributionStats", "NodeLoad", "distribution"]
 
 
 class NodeLoad(msgspec.Struct, frozen=True, kw_only=True):
-    """What one node has."""
+    """The replica and leader counts of one server."""
 
     node_id: NodeName
     virtual_nodes: int
-    """Its share is in proportion to these, as far as that can be (``shares.py``)."""
+    """The server's weight. Its share is proportional to it where possible (``shares.py``)."""
     replicas: int
     leads: int
 
 
 class DistributionStats(msgspec.Struct, frozen=True, kw_only=True):
-    """Of the nodes that are to have shares: neither witnesses, nor who leaves or is replaced."""
+    """Statistics for the servers with a share, excluding witnesses, leaving and replaced ones."""
 
     nodes: list[NodeLoad]
     variance: float
-    """Of replicas: the mean square of what a node has more or less than its share. Where all count
-    alike, that is the variance of the counts."""
+    """The mean squared deviation of replica counts from their shares. With equal weights, this is
+    the variance of the counts.
+    """
     leads_variance: float
-    """The same of leaderships."""
+    """The same for leader counts."""
 
 
 def distribution(layout: Layout, leaders: Iterable[NodeId | None]) -> DistributionStats:
-    """``leaders`` are those of all partitions now; ``layout`` has who is to lead."""
+    """Compute the statistics from the actual ``leaders``, rather than the preferred ones."""
     replicas, leads = layout.replicas, Counter(leaders)
     weights = {node: layout.nodes.holders[node].weight for node in replicas.counts}
     leaderships = Loads(

@@ -1,9 +1,8 @@
-"""Where the replicas of a new cluster are: each group's nodes, by their numbers among its members.
+"""Initial replica placement of a new cluster.
 
-This is computed once, by those who found the cluster, and is part of the founding that all of them
-persist. So a later version of the program may place differently: clusters that are there keep the
-places that they were founded with. Partitions are placed on a ring (``ring.py``), and from there as
-the balancer would, so that nothing moves in a new cluster. A witness is a learner of every group.
+It is computed once at bootstrap and persisted by all members, so a later release may use another
+algorithm without affecting existing clusters. Partitions are placed on a hash ring (``ring.py``)
+and then balanced, so that nothing moves in a new cluster. A witness is a learner of every group.
 """
 
 from __future__ import annotations
@@ -23,23 +22,24 @@ from cluster_core.topology.placement.table import initial_group
 __all__ = ["Places", "first_places"]
 
 POINTS: Final = 100
-"""Of each node on the ring. Who counts as more or fewer gets its share from the balancer."""
+"""Ring points per server. Weights are applied afterwards by the balancer."""
 
 
 class Places(msgspec.Struct, array_like=True, frozen=True):
-    """Of one group. The first ``voters`` of ``nodes`` vote, in the order of preference to lead."""
+    """A group's servers, by member index. The first ``voters`` vote, in leader preference order."""
 
     nodes: tuple[Annotated[int, msgspec.Meta(ge=0)], ...]
     voters: Annotated[int, msgspec.Meta(ge=1)]
     first_id: Annotated[int, msgspec.Meta(ge=1)] = 1
-    """Of the first replica; the others count on. Where a cluster is founded on what another one
-    left, all below it were given there."""
+    """The id of the first replica; the others follow consecutively. After a disaster recovery,
+    lower ids belong to the old cluster.
+    """
 
 
 def first_places(
     holders: Sequence[Holder], partition_count: int, replication_factor: int
 ) -> tuple[Places, ...]:
-    """By group. Nodes are numbered in the order of ``holders``."""
+    """Return the placement of each group. Servers are numbered in the order of ``holders``."""
     groups = _first_partitions(holders, partition_count, replication_factor)
     meta = first_voters(holders)
     others = sorted((one.witness, one.node) for one in holders if one.node not in meta)
@@ -53,9 +53,10 @@ def first_places(
 def _first_partitions(
     holders: Sequence[Holder], partition_count: int, replication_factor: int
 ) -> Iterator[tuple[Sequence[NodeId], Sequence[NodeId]]]:
-    """Voters and learners of each."""
+    """Yield the voters and learners of each partition."""
     zones = {one.node: one.zone for one in holders if not one.witness}
-    # Two who found a cluster both vote; one that joins another does not (``rereplication.py``).
+    # Two bootstrapping servers both vote; a second that joins later does not
+    # (``rereplication.py``).
     voters = max(
         Nodes(holders, (), replication_factor).voters, min(replication_factor, len(zones), 2)
     )

@@ -1,4 +1,4 @@
-"""Where all replicas are wanted, and what is known of the nodes: what the balancer looks at."""
+"""Placement model for the balancer: the desired replicas and the status of each server."""
 
 from __future__ import annotations
 
@@ -18,26 +18,31 @@ from cluster_core.topology.placement.zones import Zone, Zones
 __all__ = ["Holder", "Layout", "Nodes", "Standing", "Wanted"]
 
 Standing = Literal["place", "keeps", "full", "draining", "lost", "silent"]
-"""``place``: it may get replicas. ``keeps``: it holds what it has and gets no more, since it was
-not heard for a moment. ``full``: so does one whose disk has no room, and what is on its way to it
-goes elsewhere. The others are to be emptied: ``draining`` answers until then; ``lost`` does not;
-``silent`` had no replicas that answer for so long that others replace it, and may yet come back."""
+"""A server's status for placement.
+
+- ``place``: may receive replicas.
+- ``keeps``: briefly unreachable; keeps its replicas and receives no more.
+- ``full``: the same for a full disk, and moves towards it are redirected.
+- ``draining``: to be emptied, and still responding.
+- ``lost``: to be emptied, and not responding.
+- ``silent``: its replicas have been silent long enough to be replaced, but it may return.
+"""
 
 
 class Holder(msgspec.Struct, frozen=True, kw_only=True):
-    """A present member, as one that holds replicas."""
+    """A member as the balancer sees it."""
 
     node: NodeId
     standing: Standing = "place"
     zone: Zone = None
     witness: bool = False
-    """A learner of every partition, and no voter of any."""
+    """A witness is a learner of every partition and never votes."""
     weight: int = 100
-    """Its share is in proportion to it."""
+    """The server's share is proportional to this."""
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """``voters`` are in order of preference to lead."""
+    """The desired placement of a group. ``voters`` are in order of leader preference."""
 
     group: GroupId
     voters: tuple[NodeId, ...]
@@ -49,10 +54,10 @@ class Wanted(msgspec.Struct, frozen=True):
 
 
 class Nodes:
-    """What the standings of all nodes come to. Witnesses are in no set but their own."""
+    """The servers grouped by status. Witnesses appear only in ``witnesses``."""
 
     def __init__(self, holders: Iterable[Holder], named: Collection[NodeId], factor: int) -> None:
-        """``named`` are those who have replicas; nobody is known to be there but ``holders``."""
+        """``named`` are the servers with replicas. Any not among ``holders`` count as lost."""
         known = {node: Holder(node=node, standing="lost") for node in named}
         known |= {one.node: one for one in holders}
         self.holders = {node: known[node] for node in sorted(known)}
@@ -60,7 +65,7 @@ class Nodes:
         self.full = self.who("full")
         self.unheard = self.who("keeps")
         self.staying = self.places | (self.who("keeps", "full") & frozenset(named))
-        """Those that others may count on. Who keeps nothing is not there yet."""
+        """Servers to rely on. One that has no replicas and can receive none is excluded."""
         self.draining = self.who("draining")
         self.silent = self.who("silent")
         self.dead = self.silent | self.who("lost")
@@ -72,10 +77,10 @@ class Nodes:
         self.zones = Zones({node: one.zone for node, one in self.holders.items()}, self.staying)
         self.replication_factor = factor
         self.voters = self._voters()
-        """How many each partition has in the end: an odd number, where nodes are too few."""
+        """The target number of voters per partition; an odd number if servers are too few."""
 
     def who(self, *standings: Standing) -> frozenset[NodeId]:
-        """Those of one of these standings."""
+        """Return the servers with one of these statuses, excluding witnesses."""
         return frozenset(
             node
             for node, one in self.holders.items()
@@ -89,10 +94,10 @@ class Nodes:
 
 
 class Layout:
-    """What is wanted of every partition: ``groups`` changes as more is wanted (:meth:`want`).
+    """The desired placement of all partitions, in ``groups``, as updated by :meth:`want`.
 
-    They are in the order in which they move, where it makes no other difference: what was changed
-    least comes first. So what somebody has moved by hand stays there, and others make up for it.
+    Other things being equal, the least-changed partitions move first. A manually moved replica
+    therefore stays, and other partitions compensate.
     """
 
     def __init__(
@@ -107,17 +112,17 @@ class Layout:
         self.nodes = Nodes(holders, named, replication_factor)
         self.groups = {group: _wanted(group, table) for group, table in tables.items()}
         self.moving = {group for group, table in tables.items() if not table.settled}
-        """They have begun something, and are left alone until it is done."""
+        """Partitions with a move in progress, which are left alone until it ends."""
         self.stuck = {group for group, table in tables.items() if self._is_stuck(group, table)}
-        """They have no quorum that could decide to move."""
+        """Partitions without a quorum, which cannot move."""
         self.replicas = self._replicas()
-        """Of the nodes that stay."""
+        """The replica counts of the servers that stay."""
         self._outgoing = {group: tables[group].members.values() for group in self.moving}
 
     def _is_stuck(self, group: GroupId, table: GroupTable) -> bool:
         if not self.nodes.dead:
             return False
-        # Who votes in a partition that moves, its table does not say.
+        # The table of a moving partition does not say which replicas vote.
         voters = self.groups[group].voters
         may_vote = voters if table.settled else table.members.values()
         return 2 * len(self.nodes.dead.intersection(may_vote)) >= len(voters)
@@ -132,7 +137,7 @@ class Layout:
         )
 
     def is_free(self, wanted: Wanted) -> bool:
-        """Whether it can move, and lacks no node."""
+        """Return True if the partition can move and all its voters are staying."""
         return (
             wanted.group not in self.moving
             and wanted.group not in self.stuck
@@ -140,21 +145,23 @@ class Layout:
         )
 
     def having(self, group: GroupId) -> frozenset[NodeId]:
-        """The nodes that have a replica, or are to have one; also those on their way out."""
+        """Return the servers with a current, planned or outgoing replica."""
         return frozenset([*self.groups[group].nodes, *self._outgoing.get(group, ())])
 
     def staying(self, group: GroupId) -> frozenset[NodeId]:
-        """The nodes that it may count on. Where one without room has yet to get its replica, the
-        partition would move for ever, and take others their turn."""
+        """Return the servers that the group can rely on.
+
+        Full servers are excluded during a move, which would otherwise never end and block others.
+        """
         nodes = self.nodes
         return nodes.staying - nodes.full if group in self.moving else nodes.staying
 
     def possible(self, group: GroupId) -> frozenset[NodeId]:
-        """The nodes that can vote in it: who gets no more keeps what it has."""
+        """Return the servers that can vote: those open to replicas, and those that keep one."""
         return self.nodes.places | (self.staying(group) & self.having(group))
 
     def want(self, after: Wanted) -> bool:
-        """Let it begin to move; False where it is so already."""
+        """Start a move to ``after``. Returns False if that is already the placement."""
         before = self.groups[after.group]
         if after.voters == before.voters and set(after.learners) == set(before.learners):
             return False
@@ -164,7 +171,7 @@ class Layout:
         return True
 
     def arrive(self) -> None:
-        """What moves has come to where it is wanted."""
+        """Mark all moves as finished."""
         self.moving.clear()
         self._outgoing.clear()
 

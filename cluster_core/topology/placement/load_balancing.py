@@ -1,7 +1,7 @@
-"""Levelling: every node has its share of replicas, as far as zones allow, and leads its share.
+"""Load balancing: gives each server its share of replicas, as zones allow, and of leaders.
 
-Replicas hop from one node to another (``loads.py``). Leaderships are handed on to another voter,
-which takes another order of preference, and moves nothing.
+Replicas move one hop at a time (``loads.py``). Balancing leaders only reorders a partition's
+voters, and moves no data.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def level_replicas(layout: Layout) -> Iterator[Wanted]:
 
 
 def _after(wanted: Wanted, hop: Hop) -> Wanted:
-    """Who takes a replica leads where its giver did."""
+    """Apply a hop. The receiver takes the giver's place in the leader preference order."""
     voters, learners = (
         tuple(hop.taker if node == hop.giver else node for node in nodes)
         for nodes in (wanted.voters, wanted.learners)
@@ -38,17 +38,19 @@ def _after(wanted: Wanted, hop: Hop) -> Wanted:
 
 
 class _Replicas:
-    """What each node could give to whom."""
+    """Finds the replicas that each server could move, and their possible receivers."""
 
     def __init__(self, layout: Layout) -> None:
         self._layout = layout
         self._zones = layout.nodes.zones
         self._never: dict[NodeId, set[NodeId]] = {node: set() for node in layout.nodes.holders}
-        """By giver, who was found to be no taker: fewer and fewer partitions are free to move."""
+        """Known impossible receivers by giver. This stays valid, as movable partitions only get
+        fewer.
+        """
 
     @cached_property
     def _at(self) -> dict[NodeId, list[GroupId]]:
-        """The partitions of each node. What has moved since is not free to move again."""
+        """The partitions of each server. Stale entries are harmless: they cannot move again."""
         at: dict[NodeId, list[GroupId]] = {node: [] for node in self._layout.nodes.holders}
         for wanted in self._layout.groups.values():
             for node in wanted.nodes:
@@ -56,7 +58,7 @@ class _Replicas:
         return at
 
     def takers(self, giver: NodeId, among: set[NodeId]) -> set[NodeId]:
-        """Those that could have some replica of ``giver``."""
+        """Return the servers in ``among`` that could receive some replica of ``giver``."""
         left = among - self._never[giver]
         for group in self._at[giver]:
             if not left:
@@ -66,7 +68,7 @@ class _Replicas:
         return among - self._never[giver]
 
     def best(self, hop: Hop) -> Wanted:
-        """The partition whose voters ``hop`` brings together the least."""
+        """Choose the partition whose voters stay furthest apart after ``hop``."""
         groups = [self._layout.groups[group] for group in self._at[hop.giver]]
         possible = [one for one in groups if self._could_take(one, hop.giver, {hop.taker})]
         return min(possible, key=lambda wanted: self._nearer(wanted, hop))
@@ -76,7 +78,7 @@ class _Replicas:
         return self._zones.nearness(hop.taker, others) - self._zones.nearness(hop.giver, others)
 
     def _could_take(self, wanted: Wanted, giver: NodeId, among: set[NodeId]) -> set[NodeId]:
-        """Those of ``among`` that can have the replica of ``giver``, and no zone gets too much."""
+        """Return the servers in ``among`` that can take this replica within the zone limits."""
         if not self._layout.is_free(wanted):
             return set()
         nodes = among.difference(wanted.nodes)
@@ -87,8 +89,10 @@ class _Replicas:
 
 
 def level_leaders(layout: Layout, leader_zones: Sequence[str]) -> Iterator[Wanted]:
-    """Leaders stand in the first of ``leader_zones`` (zones or regions) that has a voter. They are
-    even once replicas have come to rest, for whoever takes one may lead with it."""
+    """Move leaders to the first of ``leader_zones`` (zones or regions) with a voter, then balance.
+
+    Balancing waits until replicas have settled, since moving a replica may move its leadership.
+    """
     leaders = _Leaders(layout, leader_zones)
     yield from leaders.come_home()
     if layout.moving <= layout.stuck:
@@ -96,18 +100,18 @@ def level_leaders(layout: Layout, leader_zones: Sequence[str]) -> Iterator[Wante
 
 
 class _Leaders:
-    """Who leads what, and could lead it as well."""
+    """Tracks each partition's preferred leader and the alternatives."""
 
     def __init__(self, layout: Layout, leader_zones: Sequence[str]) -> None:
         self._groups = layout.groups
         self._heirs = _heirs(layout, leader_zones)
-        """Of each partition that can get another leader, those who may be it."""
+        """The leader candidates of each partition whose leader may change."""
         heirs = frozenset(chain.from_iterable(self._heirs.values()))
         self._places = heirs & layout.nodes.places
         self._loads = _leaderships(layout, heirs)
 
     def come_home(self) -> Iterator[Wanted]:
-        """Nobody leads where it should not."""
+        """Replace preferred leaders that are outside the preferred zones."""
         for group, heirs in list(self._heirs.items()):
             if self._groups[group].voters[0] not in heirs:
                 yield self._led(group, min(heirs, key=lambda node: (self._loads.cost(node), node)))
@@ -119,7 +123,7 @@ class _Leaders:
 
     @cached_property
     def _led_by(self) -> dict[NodeId, list[GroupId]]:
-        """What was handed on since has no heirs any more."""
+        """The partitions led by each server. Any reassigned since then have no candidates left."""
         led_by: dict[NodeId, list[GroupId]] = {node: [] for node in self._loads.counts}
         for group in self._heirs:
             led_by[self._groups[group].voters[0]].append(group)
@@ -132,7 +136,7 @@ class _Leaders:
         return self._heirs.get(group, ())
 
     def _led(self, group: GroupId, leader: NodeId) -> Wanted:
-        """Each partition gets another leader once."""
+        """Assign a new leader, at most once per partition."""
         del self._heirs[group]
         wanted = self._groups[group]
         self._loads.replace(wanted.voters[:1], [leader])
@@ -155,7 +159,7 @@ def _heirs(layout: Layout, leader_zones: Sequence[str]) -> dict[GroupId, Sequenc
 def _first_in(
     preferred: Sequence[Collection[NodeId]], voters: Sequence[NodeId]
 ) -> Sequence[NodeId]:
-    """Those of ``voters`` that are in the first of ``preferred`` that has any; else all."""
+    """Return the voters in the first of ``preferred`` that has any, or else all voters."""
     for place in preferred:
         if near := [node for node in voters if node in place]:
             return near

@@ -1,13 +1,13 @@
-"""Loads: who has too much of something, and the next hop that betters it.
+"""Load model for balancing: finds the next *hop* of one unit from one server to another.
 
-Every node has a *share* (``shares.py``). As long as all are within a tenth of theirs nothing moves,
-which is also how far an operator may move things by hand. Beyond it a hop is made only if it brings
-two nodes nearer to their shares, so that the sum of the squares falls, and the moving ends.
+Every server has a *share* (``shares.py``). Nothing moves while all are within 10 % of theirs, which
+is also the room for manual moves. Beyond that, a hop is made only if it lowers the sum of squared
+deviations, so balancing terminates.
 
-**Chains.** Where the fullest node can give the emptiest one nothing, since that one has it already,
-or zones forbid it, a third may take something from the first and give something else to the second.
-So a shortest chain is looked for, most often a single hop, and its *last* hop made: that is no loss
-by itself, and leaves a chain that is shorter by one to whoever looks next.
+**Chains.** The fullest server may have nothing to give the emptiest, because of existing replicas
+or zone limits. A third server can then take from the first and give to the second. The search finds
+a shortest chain, usually one hop, and makes its *last* hop. That never makes things worse, and
+leaves a shorter chain for the next call.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ class Hop(NamedTuple):
 
 
 Heirs = Callable[[NodeId, set[NodeId]], set[NodeId]]
-"""Those of the given nodes to which a node could give something that it has."""
+"""Given a giver and candidates, returns the candidates that could receive something from it."""
 
 _ROUNDING = 1e-9
-"""Differences below it are none."""
+"""The tolerance for floating-point comparisons."""
 
 
 class Loads:
-    """``counts`` of what each node has, and the part of all that is its share."""
+    """Each server's count of replicas or leaders, and its share of the total."""
 
     def __init__(self, counts: Mapping[NodeId, int], shares: Mapping[NodeId, float]) -> None:
         self.counts = dict(counts)
@@ -43,27 +43,27 @@ class Loads:
         self._total = sum(counts.values())
 
     def most(self, node: NodeId) -> int:
-        """A tenth above the share."""
+        """Return the upper bound: 10 % above the share."""
         return ceil(1.1 * self._total * self._shares[node] - _ROUNDING)
 
     def least(self, node: NodeId) -> int:
-        """A tenth below the share."""
+        """Return the lower bound: 10 % below the share."""
         return floor(0.9 * self._total * self._shares[node] + _ROUNDING)
 
     @property
     def variance(self) -> float:
-        """The mean square of what a node has more or less than its share."""
+        """The mean squared deviation of the counts from the shares."""
         squares = [
             (count - self._total * self._shares[node]) ** 2 for node, count in self.counts.items()
         ]
         return sum(squares) / max(1, len(squares))
 
     def cost(self, node: NodeId) -> float:
-        """What one more would add to the sum of squares. The emptiest node has the lowest."""
+        """Return what one more unit adds to the sum of squares; lowest for the emptiest server."""
         return (2 * self.counts[node] + 1) / self._shares[node]
 
     def change(self, hop: Hop) -> float:
-        """Below 0 where ``hop`` lowers the sum of squares, above where it raises it."""
+        """Return the change that ``hop`` makes to the sum of squares."""
         saved = (2 * self.counts[hop.giver] - 1) / self._shares[hop.giver]
         change = self.cost(hop.taker) - saved
         return change if abs(change) > _ROUNDING * saved else 0.0
@@ -77,13 +77,13 @@ class Loads:
 
 
 def next_hop(loads: Loads, takers: Collection[NodeId], heirs: Heirs) -> Hop | None:
-    """The next one towards a load within a tenth of every share; None where nothing betters it."""
+    """Return the next hop towards loads within 10 % of their shares, or None if none helps."""
     givers = sorted(loads.counts, key=lambda node: (-loads.cost(node), node))
     full = [node for node in givers if loads.counts[node] > loads.most(node)]
     empty = [node for node in takers if loads.counts[node] < loads.least(node)]
     for some, wanted, others in (
         (full, takers, takers),
-        (givers, empty, empty),  # most often that is enough, and soon found out
+        (givers, empty, empty),  # usually sufficient, and quick to check
         (givers, empty, takers),
     ):
         unseen = set(others) if wanted else set()
@@ -97,8 +97,10 @@ def next_hop(loads: Loads, takers: Collection[NodeId], heirs: Heirs) -> Hop | No
 def _last_hop(
     loads: Loads, giver: NodeId, wanted: Collection[NodeId], unseen: set[NodeId], heirs: Heirs
 ) -> Hop | None:
-    """Of a shortest chain from ``giver`` to a node that is ``wanted``. What a fuller giver came by
-    in vain is not ``unseen`` any more, and need not be looked at again."""
+    """Return the last hop of a shortest chain from ``giver`` to a ``wanted`` server.
+
+    Servers that a fuller giver's search visited in vain have been removed from ``unseen``.
+    """
     queue = deque([giver])
     while queue and unseen:
         node = queue.popleft()

@@ -1,10 +1,10 @@
-"""Who votes in the meta group: one, three or five members; every other one learns from them.
+"""Meta group voters: chooses one, three or five members to vote. All others are learners.
 
-They are chosen as those of a partition are (``rereplication.py``): so voters go from one to three to five
-in one change each, a lost one keeps its place until there is another for it, and no zone has a
-majority. But they follow the members both ways, and become fewer where too few are left: five
-become three when there are four, or when a zone would keep three of them for want of nodes
-elsewhere, and three become one when somebody leaves two behind.
+They are chosen like a partition's voters (``rereplication.py``): the count grows from one to three
+to five in one change each, a lost voter stays until it has a replacement, and no zone has a
+majority. Unlike there, the count also shrinks. Five become three if only four members remain, or if
+one zone would keep three voters for lack of servers elsewhere. Three become one if a departure
+leaves two members.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ VOTERS_MAX: Final = 5
 """More would make the group slower, not safer."""
 
 _ALONE: Final[GroupId] = 1
-"""Its number in a layout of its own."""
+"""The meta group's id in a layout that contains only it."""
 
 
 def first_voters(holders: Sequence[Holder]) -> list[NodeId]:
-    """Of a new cluster. Two who found it both vote."""
+    """Return the voters of a new cluster. If it has two servers, both vote."""
     nodes = [one.node for one in holders if not one.witness]
     voters = nodes if len(nodes) == 2 else nodes[:1]
     while (better := next_voters(holders, voters)) != voters:
@@ -39,8 +39,7 @@ def first_voters(holders: Sequence[Holder]) -> list[NodeId]:
 def next_voters(
     holders: Iterable[Holder], voters: Sequence[NodeId], leader_zones: Sequence[str] = ()
 ) -> list[NodeId]:
-    """The voters to want next, in the order of preference to lead: the first of ``leader_zones``
-    comes first."""
+    """Return the next desired voters in leader preference order, sorted by ``leader_zones``."""
     layout = Layout(holders, {_ALONE: initial_group(voters, len(voters))}, VOTERS_MAX)
     after = list(mended(layout, _ALONE).voters)
     while len(after) > _most(layout.nodes, voters):
@@ -50,7 +49,7 @@ def next_voters(
 
 
 def _most(nodes: Nodes, voters: Sequence[NodeId]) -> int:
-    """How many may vote: an odd number of the members that remain, once those are too few."""
+    """Return the most voters allowed: an odd number of the remaining members if they are few."""
     remaining = nodes.who("place", "keeps", "full", "silent")
     somebody_leaves = not (nodes.staying | nodes.dead).issuperset(voters)
     if len(remaining) < len(voters) and (somebody_leaves or len(voters) > 3):
@@ -59,7 +58,7 @@ def _most(nodes: Nodes, voters: Sequence[NodeId]) -> int:
 
 
 def _superfluous(nodes: Nodes, voters: Sequence[NodeId]) -> NodeId:
-    """One that leaves, or the last of those that have most others near them."""
+    """Choose a voter to drop: a leaving one, or else the last of those nearest to the others."""
 
     def by(node: NodeId) -> tuple[bool, int]:
         others = [one for one in voters if one != node]

@@ -1,9 +1,9 @@
-"""Mending: each partition has the replicas that it should have, where they may be.
+"""Re-replication: restores each partition's replica count and placement constraints.
 
-- Who leaves, or was lost, is replaced. *A voter that is lost keeps its place until there is another
-  for it*, and voters never become fewer.
-- *Voters go from one to three to five, in one change each*: of two, the death of either would stop
-  writes. So the second replica is a learner.
+- Leaving and lost servers are replaced. *A lost voter stays until it has a replacement*, and the
+  number of voters never falls.
+- *Voters grow from one to three to five, in one change each.* With two, the loss of either would
+  stop writes, so the second replica is a learner.
 - No zone has a majority (``zones.py``).
 - Witnesses are learners of every partition.
 """
@@ -19,7 +19,7 @@ __all__ = ["mend", "mended", "redirect"]
 
 
 def redirect(layout: Layout) -> Iterator[Wanted]:
-    """What is on its way to a node that leaves, or has no room, goes elsewhere."""
+    """Redirect moves whose target is leaving or has a full disk."""
     witnesses = layout.nodes.witnesses
     for group in [group for group in layout.groups if group in layout.moving]:
         if not (layout.staying(group) | witnesses).issuperset(layout.groups[group].nodes):
@@ -27,7 +27,7 @@ def redirect(layout: Layout) -> Iterator[Wanted]:
 
 
 def mend(layout: Layout) -> Iterator[Wanted]:
-    """Those in danger first."""
+    """Yield repairs, for the most endangered partitions first."""
     broken = [
         wanted
         for group, wanted in layout.groups.items()
@@ -46,7 +46,7 @@ def _mend(layout: Layout, group: GroupId) -> Iterator[Wanted]:
 
 
 def mended(layout: Layout, group: GroupId) -> Wanted:
-    """What is to be wanted of ``group``."""
+    """Return the repaired placement of ``group``."""
     return _Rereplication(layout, layout.groups[group]).done()
 
 
@@ -68,7 +68,7 @@ def _urgency(nodes: Nodes, wanted: Wanted) -> tuple[int, int]:
 
 
 class _Rereplication:
-    """Of one partition."""
+    """Computes the repaired placement of one partition."""
 
     def __init__(self, layout: Layout, wanted: Wanted) -> None:
         self._nodes = layout.nodes
@@ -93,12 +93,12 @@ class _Rereplication:
                 self._replace(node, self._kept(node) if heir is None else heir)
 
     def _kept(self, node: NodeId) -> NodeId | None:
-        """Where ``node`` died before it could replace one that drains, that one."""
+        """If ``node`` died before it could replace a draining server, return that server."""
         draining = self._nodes.draining & self._having.difference(self._voters)
         return min(draining, default=None) if node in self._nodes.dead else None
 
     def _part_crowded(self) -> None:
-        """One at a time goes to a zone with room, from the fullest node, if there is one."""
+        """Move one voter from the fullest server of a crowded zone to a zone with room, if any."""
         crowded = self._nodes.zones.crowded(self._voters)
         if crowded and self._nodes.staying.issuperset(crowded):
             node = max(crowded, key=self._loads.cost)
@@ -110,7 +110,7 @@ class _Rereplication:
             self._voters[self._voters.index(node)] = heir
 
     def _widen(self) -> None:
-        """By as many voters as make the next odd number, or by none."""
+        """Add enough voters to reach the next odd number, or none."""
         before = len(self._voters)
         wider = min(before + 1 + before % 2, self._nodes.voters)
         while len(self._voters) < wider:
@@ -121,7 +121,7 @@ class _Rereplication:
             self._voters.append(heir)
 
     def _learners(self) -> tuple[NodeId, ...]:
-        """Witnesses, and the second replica beside a lone voter."""
+        """Return the witnesses, and the second replica of a group with a single voter."""
         holders, before = self._nodes.holders, self._wanted.learners
         learners = [
             node
@@ -133,7 +133,7 @@ class _Rereplication:
         return tuple(learners)
 
     def _second(self) -> list[NodeId]:
-        """One that is silent keeps its place until there is another for it."""
+        """Choose the second replica. A silent one stays until it has a replacement."""
         heir = self._heir(self._voters, 2, anywhere=True, unheard=True)
         silent = [one for one in self._wanted.learners if one in self._nodes.silent]
         return silent[:1] if heir is None else [heir]
@@ -146,10 +146,11 @@ class _Rereplication:
         anywhere: bool = False,
         unheard: bool = False,
     ) -> NodeId | None:
-        """The best place for another replica beside ``others``, when there shall be so many
-        ``voters``; with ``anywhere`` also in a zone that gets too many, if need be. Who is not
-        heard at the moment gets no vote, for the partition might wait for it; ``unheard`` says that
-        it is none."""
+        """Choose the best server for a replica beside ``others``, in a group of ``voters`` voters.
+
+        With ``anywhere``, zone limits may be exceeded if necessary. A currently unreachable server
+        gets no vote, since the partition might wait for it; ``unheard`` allows one, for a learner.
+        """
         free = self._possible.difference(self._voters)
         if not unheard:
             free -= self._nodes.unheard

@@ -1,11 +1,11 @@
-"""Consistent hashing, and bounded loads on top of it.
+"""Consistent hashing with bounded loads.
 
-A ring alone (Karger et al., 1997), with 100 points for each node, leaves the loads about a tenth
-apart, and some node always well above. *Bounded loads* (Mirrokni, Thorup, Zadimoghaddam, 2018) cap
-every node at 1.1 times the mean and let what does not fit walk on along the ring: balance is
-guaranteed, and a node that joins or leaves still moves little more than its share.
+A plain ring (Karger et al., 1997) with 100 points per server leaves loads about 10 % apart, with
+some server always well above the mean. *Bounded loads* (Mirrokni, Thorup, Zadimoghaddam, 2018) cap
+each server at 1.1 times the mean and pass the overflow along the ring. Balance is guaranteed, and a
+join or departure still moves little more than one server's share.
 
-Everything here is a function of its arguments: all who found a cluster compute the same placement.
+Everything here is deterministic, so all bootstrapping servers compute the same placement.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def _point(text: str) -> int:
 
 
 class Ring:
-    """Nodes at ``points_each`` points of a circle of 64-bit hashes."""
+    """A ring of 64-bit hashes with ``points_each`` points per server."""
 
     def __init__(self, nodes: Mapping[NodeId, Zone], points_each: int) -> None:
         assert points_each >= 1
@@ -44,7 +44,7 @@ class Ring:
         self._owners = [node for _, node in points]
 
     def walk(self, key: str) -> Iterator[NodeId]:
-        """All nodes, each once, in the order in which the circle meets them from ``key`` on."""
+        """Yield each server once, in ring order from ``key``."""
         start = bisect_right(self._points, _point(key))
         left = len(self.nodes)
         seen: set[NodeId] = set()
@@ -57,14 +57,13 @@ class Ring:
                     return
 
     def replicas(self, key: str, n: int) -> tuple[NodeId, ...]:
-        """The first ``n`` distinct nodes from ``key`` on, in distinct zones while there are any."""
+        """Return the first ``n`` servers from ``key``, in distinct zones where possible."""
         return self.choose(list(self.walk(key)), n)
 
     def choose(self, candidates: Sequence[NodeId], n: int) -> tuple[NodeId, ...]:
-        """``n`` of the ``candidates`` (all, if there are fewer), in their order.
+        """Choose up to ``n`` of the ``candidates``, in order, preferring unused zones.
 
-        A candidate in a zone that is not yet used goes before one in a zone that is; a node without
-        a zone is a zone of its own.
+        A server without a zone counts as its own zone.
         """
         chosen: list[NodeId] = []
         zones: set[str] = set()
@@ -88,10 +87,10 @@ def place(
     replication_factor: int,
     points_each: int,
 ) -> Placement:
-    """Replicas of every partition; with fewer nodes than ``replication_factor``, all of them.
+    """Place the replicas of every partition, on all servers if there are too few.
 
-    No node has more than ``ceil(1.1 * mean)`` replicas, and none is the preferred leader of more
-    than ``ceil(1.1 * mean)`` partitions. Distinct zones are preferred within these bounds.
+    No server has more than ``ceil(1.1 * mean)`` replicas, or is the preferred leader of more than
+    ``ceil(1.1 * mean)`` partitions. Distinct zones are preferred within these bounds.
     """
     assert nodes
     ring = Ring(nodes, points_each)
@@ -111,19 +110,19 @@ def _rotated(items: Sequence[NodeId], start: int) -> Iterator[NodeId]:
 
 
 def _bound(load: int, nodes: int) -> int:
-    """``ceil(1.1 * load / nodes)``, in whole numbers so that no rounding depends on a machine."""
+    """Return ``ceil(1.1 * load / nodes)`` in integer arithmetic, the same on every machine."""
     return -(-11 * load // (10 * nodes))
 
 
 def _bounded_replicas(
     ring: Ring, walks: list[list[NodeId]], width: int
 ) -> list[tuple[NodeId, ...]]:
-    """Each partition takes the first nodes of its walk that have room.
+    """Give each partition the first servers of its walk that have room.
 
-    With ``left`` partitions to go, a node can still take ``min(room, left)`` replicas. The rest can
-    be placed as long as these sum up to ``left * width``; what they exceed it by is the slack. A
-    node with ``room >= left`` that is passed over loses one for ever, so it must be taken as soon
-    as the slack does not pay for it.
+    With ``left`` partitions to go, a server can still take ``min(room, left)`` replicas. The rest
+    can be placed while these sum to at least ``left * width``; the excess is the slack. Skipping a
+    server with ``room >= left`` permanently costs one unit of slack, so it must be taken once the
+    slack is used up.
     """
     room = dict.fromkeys(ring.nodes, _bound(len(walks) * width, len(ring.nodes)))
     out: list[tuple[NodeId, ...]] = []
@@ -146,11 +145,11 @@ def _bounded_replicas(
 
 
 def _bounded_leaders(replicas: list[tuple[NodeId, ...]], bound: int) -> list[NodeId]:
-    """A leader for each partition among its replicas, at most ``bound`` for a node.
+    """Choose each partition's leader among its replicas, at most ``bound`` per server.
 
-    The first replica with room, or room is made by handing leaderships on along a shortest chain of
-    partitions. There always is one: an even split of every leadership over its replicas obeys the
-    bound, and so does (the flow being integral) a whole one.
+    Takes the first replica with room, or makes room along a shortest augmenting path. Such a path
+    always exists: splitting every leadership evenly over its replicas obeys the bound, and by flow
+    integrality so does some whole assignment.
     """
     leaders: list[NodeId] = []
     led: dict[NodeId, list[int]] = {}
@@ -170,7 +169,7 @@ def _make_room(
     led: dict[NodeId, list[int]],
     bound: int,
 ) -> NodeId:
-    """Hand on leaderships so that one of ``candidates`` has room for another; returns it."""
+    """Reassign leaders until one of ``candidates`` has room for another, and return it."""
     came_by: dict[NodeId, int | None] = dict.fromkeys(candidates)
     queue = deque(candidates)
     while queue:

@@ -1,7 +1,7 @@
-"""Shares: what part of all replicas each node is to have.
+"""Weighted shares: the fraction of all replicas that each server should hold.
 
-It is in proportion to its weight, as far as that can be: a node has one replica of a partition at
-most, and a zone only so many (``zones.py``). What somebody cannot have, the others share.
+A share is proportional to the server's weight, within limits: a server has at most one replica of a
+partition, and a zone only a few (``zones.py``). Any excess is divided among the others.
 """
 
 from __future__ import annotations
@@ -20,8 +20,10 @@ K = TypeVar("K", bound=Hashable)
 def shares(
     weights: Mapping[NodeId, int], apart: Mapping[NodeId, Zone], voters: int
 ) -> dict[NodeId, float]:
-    """Parts of 1, when partitions have so many ``voters``. ``apart`` has the same name for nodes
-    that must not have a majority together."""
+    """Return shares that sum to 1, for partitions with ``voters`` voters.
+
+    ``apart`` maps each server to its failure domain, which must not have a majority.
+    """
     zones: dict[tuple[Zone, NodeId | None], dict[NodeId, int]] = {}
     for node, weight in weights.items():
         name = apart[node]
@@ -39,7 +41,7 @@ def shares(
 
 
 def _divided(whole: float, weights: Mapping[K, int], most: Mapping[K, float]) -> dict[K, float]:
-    """``whole`` in proportion to ``weights``, but for nobody more than its ``most``."""
+    """Divide ``whole`` in proportion to ``weights``, capping each part at its ``most``."""
     parts: dict[K, float] = {}
     while left := [one for one in weights if one not in parts]:
         unit = (whole - sum(parts.values())) / sum(weights[one] for one in left)

@@ -1,18 +1,17 @@
-"""The partition table: where the replicas of each group are, and where they are to be.
+"""Partition table: the desired replicas of each group, and the steps to reach them.
 
-A :class:`GroupTable` says what is *wanted* of one group. What *is*, the group's own log says: its
-configuration. The two come together step by step, in a loop that anybody may leave and another one
-enter (``jobs/rebalance/replica_mover.py``), since each step follows from the two alone:
+A :class:`GroupTable` is the *desired* state; the configuration in the group's Raft log is the
+*actual* one. Each step follows from these two alone, so any leader can continue the reconciliation
+(``jobs/rebalance/replica_mover.py``):
 
-1. what is wanted and missing is added, as learners (:func:`next_change`);
-2. when all that shall vote have caught up, one change makes them voters and lets go of whatever is
-   not wanted: through a joint configuration (Raft §6), so there are never fewer voters than wanted;
-3. what the committed configuration has let go is dropped from the table (:func:`observed`), and
-   only then removed from its node.
+1. Missing replicas are added as learners (:func:`next_change`).
+2. Once all future voters have caught up, one change promotes them and removes unwanted replicas. It
+   uses joint consensus (Raft §6), so there are never fewer voters than desired.
+3. Replicas that have left the committed configuration are dropped from the table
+   (:func:`observed`), and only then deleted from their servers.
 
-A replica's id is given once, and never again after it left: its node forgets its votes when it
-removes it. So a table may want a replica back only as long as the group has not let it go; if it
-had by then, it gets a new id.
+A replica id is never reused, because a server forgets its votes when it deletes a replica. A table
+may take a replica back only while it is still in the group; after that it gets a new id.
 """
 
 from __future__ import annotations
@@ -37,20 +36,23 @@ __all__ = [
 
 
 class GroupTable(msgspec.Struct, frozen=True, kw_only=True):
-    """One group. ``members`` names the node of every replica that its configuration may have: those
-    that are wanted, as voters or as learners, and those that are on their way out."""
+    """The desired replicas of one group.
+
+    ``members`` maps every replica that may be in its configuration, desired or outgoing, to a
+    server.
+    """
 
     members: dict[ReplicaId, NodeId]
     voters: tuple[ReplicaId, ...]
-    """Wanted as voters, in the order of preference to lead."""
+    """The desired voters, in order of leader preference."""
     learners: tuple[ReplicaId, ...] = ()
-    """Wanted as learners."""
+    """The desired learners."""
     next_id: ReplicaId
-    """All below it were given."""
+    """All lower ids have been assigned."""
     version: int = 0
     """Grows with every change of this table."""
     settled: bool = True
-    """Whether the group was seen to have exactly what is wanted, in this version or since."""
+    """True if the group was observed to match the table, in this version or since."""
 
     @property
     def wanted(self) -> tuple[ReplicaId, ...]:
@@ -58,7 +60,7 @@ class GroupTable(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def nodes(self) -> list[NodeId]:
-        """Those that have, or shall have, a replica; the preferred leader first."""
+        """The servers of the desired replicas, with the preferred leader first."""
         return [self.members[replica] for replica in self.wanted]
 
     @property
@@ -67,16 +69,16 @@ class GroupTable(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def electorate(self) -> list[NodeId]:
-        """The nodes that may have a voter: until the group has what is wanted, all of them."""
+        """The servers that may have a voter. During a move, that is all of them."""
         return self.voter_nodes if self.settled else list(self.members.values())
 
     def replica_at(self, node: NodeId) -> ReplicaId | None:
-        """The replica that is wanted at ``node``."""
+        """Return the desired replica on ``node``."""
         return next((one for one in self.wanted if self.members[one] == node), None)
 
 
 def initial_group(nodes: Sequence[NodeId], voters: int, first_id: ReplicaId = 1) -> GroupTable:
-    """A group of ``nodes``, the first of which vote. Ids count from ``first_id`` in that order."""
+    """Build a table in which the first ``voters`` servers vote. Ids count from ``first_id``."""
     ids = range(first_id, first_id + len(nodes))
     return GroupTable(
         members=dict(zip(ids, nodes, strict=True)),
@@ -89,30 +91,35 @@ def initial_group(nodes: Sequence[NodeId], voters: int, first_id: ReplicaId = 1)
 def smallest_quorum(
     tables: Mapping[GroupId, GroupTable], founded: Mapping[GroupId, GroupTable]
 ) -> int:
-    """Of any group. Who decides in one that moves, its table does not say; but never fewer than
-    when it was ``founded``."""
+    """Return a lower bound on the quorum size of any group.
+
+    The table of a moving group does not say which replicas vote, but they are never fewer than in
+    ``founded``, the initial tables.
+    """
     sizes = {len((one if one.settled else founded[group]).voters) for group, one in tables.items()}
     return min(sizes) // 2 + 1
 
 
 def with_voters(table: GroupTable, nodes: Sequence[NodeId]) -> GroupTable:
-    """Want voters at ``nodes``, in that order of preference, and nowhere else."""
+    """Set the desired voters to ``nodes``, in order of leader preference."""
     return with_replicas(table, nodes, [table.members[one] for one in table.learners])
 
 
 def with_learners(table: GroupTable, nodes: Sequence[NodeId]) -> GroupTable:
-    """Want learners at ``nodes``, and nowhere else."""
+    """Set the desired learners to ``nodes``."""
     return with_replicas(table, table.voter_nodes, nodes)
 
 
 def with_replicas(
     table: GroupTable, voters: Sequence[NodeId], learners: Sequence[NodeId]
 ) -> GroupTable:
-    """Want both, and nothing else. A node that has a replica keeps it, also one on its way out;
-    others get a new one."""
+    """Set the desired voters and learners.
+
+    A server keeps its replica, even an outgoing one. Other servers get new ids.
+    """
     wanted = [*voters, *(node for node in learners if node not in voters)]
     assert len(set(wanted)) == len(wanted), "a node has one replica"
-    # Of a node with an old and a new one the new one: the old one left for good.
+    # If a server has an old and a new replica, use the new one: the old one cannot return.
     at = {node: replica for replica, node in sorted(table.members.items())}
     members, next_id = dict(table.members), table.next_id
     for node in wanted:
@@ -133,11 +140,10 @@ def with_replicas(
 
 
 def observed(table: GroupTable, configuration: Configuration, highest: ReplicaId) -> GroupTable:
-    """What ``table`` becomes when the group is seen to have ``configuration``, committed, at its
-    present leader; ``highest`` is the highest id that the group ever had.
+    """Update ``table`` for the committed ``configuration`` observed at the group's current leader.
 
-    What is on its way out and not there any more is dropped. A wanted one that the group had and
-    let go gets a new id.
+    Outgoing replicas that have left are dropped. A desired replica that the group has already
+    removed gets a new id. ``highest`` is the highest id that the group ever had.
     """
     assert not configuration.is_joint
     present = set(configuration.members)
@@ -164,7 +170,7 @@ def observed(table: GroupTable, configuration: Configuration, highest: ReplicaId
 
 
 def _next_version(before: GroupTable, after: GroupTable) -> GroupTable:
-    """``after`` as the next version, where it is another one."""
+    """Return ``after`` with the next version number, if it differs from ``before``."""
     if after == before:
         return before
     return msgspec.structs.replace(after, version=before.version + 1)
@@ -178,10 +184,11 @@ def _agrees(table: GroupTable, configuration: Configuration) -> bool:
 def next_change(
     table: GroupTable, configuration: Configuration, highest: ReplicaId
 ) -> Change | None:
-    """The next step of the group towards ``table``; None when it is there, or when the table must
-    move first: it knows less than the configuration, or wants what the group let go.
+    """Return the next configuration change towards ``table``.
 
-    ``configuration`` is committed, ``highest`` the highest id that the group ever had.
+    Returns None if the group matches, or if the table must be updated first because it is older
+    than the configuration or wants a removed replica. ``configuration`` is committed, and
+    ``highest`` is the highest id that the group ever had.
     """
     assert not configuration.is_joint
     present, wanted = set(configuration.members), set(table.wanted)

@@ -1,10 +1,10 @@
-"""Zones: how far apart the voters of a partition stand.
+"""Zone-aware placement: spreads a partition's voters across failure domains.
 
-A zone may be called ``region/zone``. Whoever loses one shall keep a quorum: so where three regions
-have nodes, none of them has a majority of any partition's voters; else the same holds for zones,
-where there are three. Where there are as many as voters, each has one at most: five voters are
-there to outlive two failures. With fewer than three there is nothing to promise, and voters stand
-apart as far as balance allows. A node without a zone is a zone by itself.
+A zone may be named ``region/zone``. Losing one domain must leave a quorum. If at least three
+regions have servers, no region has a majority of any partition's voters; otherwise the same holds
+for zones, if there are three. With as many domains as voters, each has at most one, since five
+voters are meant to survive two failures. With fewer than three there is no guarantee, and voters
+are spread as far as balance allows. A server without a zone is its own zone.
 """
 
 from __future__ import annotations
@@ -20,27 +20,27 @@ __all__ = ["Zone", "Zones", "is_within", "most_in_one"]
 Zone = str | None
 
 APART_MIN: Final = 3
-"""Of two zones, one has a majority whatever is done."""
+"""With only two zones, the loss of one of them always breaks the quorum."""
 
 
 def is_within(zone: Zone, place: str) -> bool:
-    """Whether ``zone`` is the zone, or in the region, that is called ``place``."""
+    """Return True if ``place`` names ``zone`` or its region."""
     return zone is not None and place in (zone, _region(zone))
 
 
 def most_in_one(voters: int, zones: int = APART_MIN) -> int:
-    """How many of ``voters`` may stand in one of so many ``zones``."""
+    """Return the most voters allowed in one zone, given ``zones`` zones."""
     return 1 if zones >= voters else max(1, voters // 2)
 
 
 class Zones:
-    """Those of all nodes; ``staying`` decide how many there are."""
+    """The failure domains of all servers. Only ``staying`` servers count towards their number."""
 
     def __init__(self, zones: Mapping[NodeId, Zone], staying: Collection[NodeId]) -> None:
         self._zones = zones
         self._regions = {node: zone and _region(zone) for node, zone in zones.items()}
         self.apart: Mapping[NodeId, Zone] = dict.fromkeys(zones)
-        """Who shares a name in it fails together: regions, zones, or none of them matter."""
+        """Each server's failure domain: its region, its zone, or None if neither matters."""
         self._count = APART_MIN
         for names in (self._regions, zones):
             found = Counter(names[node] for node in staying)
@@ -51,7 +51,7 @@ class Zones:
         self._open: dict[tuple[int, tuple[Zone, ...]], frozenset[NodeId]] = {}
 
     def crowded(self, voters: Sequence[NodeId]) -> list[NodeId]:
-        """Those of ``voters`` who stand where too many of them do."""
+        """Return the voters in domains that have too many."""
         names = [self.apart[node] for node in voters]
         if len(set(names)) == len(names):
             return []
@@ -60,11 +60,11 @@ class Zones:
         return [node for node in voters if self.apart[node] in crowded]
 
     def open_beside(self, others: Sequence[NodeId], voters: int) -> frozenset[NodeId]:
-        """The nodes that can vote beside ``others``, when there shall be so many ``voters``."""
+        """Return the servers that can vote beside ``others`` in a group of ``voters`` voters."""
         return self._with_room(others, most_in_one(voters, self._count))
 
     def bearable_beside(self, others: Sequence[NodeId], voters: int) -> frozenset[NodeId]:
-        """Where none of those is to be had: the nodes that give no zone a majority, at least."""
+        """A fallback for :meth:`open_beside`: the servers that at least give no zone a majority."""
         return self._with_room(others, most_in_one(voters))
 
     def _with_room(self, others: Sequence[NodeId], most: int) -> frozenset[NodeId]:
@@ -77,13 +77,13 @@ class Zones:
         return found
 
     def have_room(self, nodes: Collection[NodeId], voters: int) -> bool:
-        """Whether ``nodes`` can have so many ``voters``, and no zone too many."""
+        """Return True if ``nodes`` can hold ``voters`` voters within the zone limits."""
         names = Counter(self.apart[node] for node in nodes)
         alone = names.pop(None, 0)
         return alone + sum(min(count, most_in_one(voters)) for count in names.values()) >= voters
 
     def nearness(self, node: NodeId, others: Sequence[NodeId]) -> int:
-        """Of ``node`` to ``others``: a zone in common counts twice, a region once."""
+        """Score closeness to ``others``: a shared zone counts twice, a shared region once."""
         zone, region = self._zones[node], self._regions[node]
         if zone is None:
             return 0
