@@ -1,4 +1,4 @@
-"""Dates, times and durations: the six temporal types of openCypher (CIP2015-08-06)."""
+"""Temporal values: the six date, time and duration types of openCypher (CIP2015-08-06)."""
 
 from cluster_core.graph.temporal.parsing import from_stored_text, from_text
 from cluster_core.graph.temporal.types import (

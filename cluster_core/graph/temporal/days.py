@@ -1,7 +1,7 @@
-"""The Gregorian calendar, over days since 1970-01-01.
+"""Proleptic Gregorian calendar arithmetic on days since 1970-01-01.
 
-The standard library knows the years 1 to 9999. The calendar repeats every 400 years, weekdays
-included, so any other year is looked up as its like among them.
+The standard library supports only the years 1 to 9999. The calendar repeats every 400 years,
+including weekdays, so any other year is mapped to an equivalent one in that range.
 """
 
 from __future__ import annotations
@@ -26,38 +26,38 @@ __all__ = [
 ]
 
 YEAR_MAX: Final = 999_999_999
-"""And as many before the year 0, as in Neo4j."""
+"""The minimum is ``-YEAR_MAX``, as in Neo4j."""
 CYCLE_DAYS: Final = 146_097
 _CYCLE_YEARS: Final = 400
 _EPOCH: Final = date(1970, 1, 1).toordinal()
 
 
 def _like(days: int) -> tuple[date, int]:
-    """The like of a day between 1970 and 2370, and by how many years that is earlier."""
+    """Return the equivalent date between 1970 and 2370, and the years to add to it."""
     cycles, rest = divmod(days, CYCLE_DAYS)
     return date.fromordinal(_EPOCH + rest), cycles * _CYCLE_YEARS
 
 
 def civil(days: int) -> tuple[int, int, int]:
-    """Year, month and day."""
+    """Return the year, month and day."""
     like, years = _like(days)
     return like.year + years, like.month, like.day
 
 
 def week_date(days: int) -> tuple[int, int, int]:
-    """The year that the week belongs to, the week, and the day in it: Monday is 1 (ISO 8601)."""
+    """Return the ISO 8601 week-based year, week and weekday (Monday is 1)."""
     like, years = _like(days)
     year, week, weekday = like.isocalendar()
     return year + years, week, weekday
 
 
 def days_of(year: int, month: int = 1, day: int = 1) -> int:
-    """The inverse of :func:`civil`. Raises ValueError where there is no such day."""
+    """The inverse of :func:`civil`. Raises ValueError for an invalid date."""
     return _days(date, year, month, day, "month")
 
 
 def days_of_week_date(year: int, week: int = 1, weekday: int = 1) -> int:
-    """The inverse of :func:`week_date`. Raises ValueError where there is no such day."""
+    """The inverse of :func:`week_date`. Raises ValueError for an invalid date."""
     return _days(date.fromisocalendar, year, week, weekday, "week")
 
 
@@ -88,7 +88,7 @@ def month_length(year: int, month: int) -> int:
 
 
 def add_months(days: int, months: int) -> int:
-    """The same day of another month, or its last where it is too short."""
+    """Add months to a date, clamping the day to the length of the resulting month."""
     year, month, day = civil(days)
     year, month = divmod(year * 12 + month - 1 + months, 12)
     return days_of(year, month + 1, min(day, month_length(year, month + 1)))

@@ -1,6 +1,6 @@
-"""Temporal values from their text: the forms of ISO 8601 that openCypher names.
+"""Parser for temporal values in the ISO 8601 forms that openCypher specifies.
 
-What cannot be read raises ValueError, with a sentence for whoever wrote it.
+Invalid text raises ValueError with a message meant for the user.
 """
 
 from __future__ import annotations
@@ -58,8 +58,10 @@ _DURATION: Final = rf"""
 
 
 def from_text(name: str, text: str) -> Temporal:
-    """The value of the type with this name. Without an offset it is in UTC; with an offset and a
-    zone, the offset says which instant it is."""
+    """Parse ``text`` as the temporal type ``name``.
+
+    The default offset is UTC. If both an offset and a zone are given, the offset fixes the instant.
+    """
     form, example, make = _FORMS[name]
     match = re.fullmatch(form, text, re.ASCII | re.VERBOSE)
     if match is None:
@@ -68,7 +70,7 @@ def from_text(name: str, text: str) -> Temporal:
 
 
 def from_stored_text(name: str, text: str) -> Temporal:
-    """The inverse of ``str()``, whatever has become of the rules of zones since."""
+    """The inverse of ``str()``. It does not depend on time zone rules, which may have changed."""
     if name not in _FORMS:
         raise ValueError(f"{name[:80]!r} is no temporal type")
     text, _, zone = text.partition("[")
@@ -79,21 +81,23 @@ def from_stored_text(name: str, text: str) -> Temporal:
 
 
 def nanos_of(hour: int, minute: int, second: int, nanosecond: int) -> int:
-    """Since midnight."""
+    """Return the nanoseconds since midnight."""
     if not (0 <= hour < 24 and 0 <= minute < 60 and 0 <= second < 60):
         raise ValueError(f"no clock shows {hour:02}:{minute:02}:{second:02}")
     return (hour * 3600 + minute * 60 + second) * SECOND_NS + nanosecond
 
 
 def amount_of(number: str | float) -> Amount:
-    """Exactly what is written: 0.1 is a tenth."""
-    from fractions import Fraction  # with decimal 4 ms of every start
+    """Return the exact decimal value: 0.1 is one tenth."""
+    from fractions import Fraction  # deferred: it would add 4 ms to every startup
 
     return number if isinstance(number, int) else Fraction(str(number).replace(",", "."))
 
 
 def duration_of(months: Amount, days: Amount, nanos: Amount) -> Duration:
-    """Fractions of a month become days, by its length at the mean, and those of a day time."""
+    """Build a duration. Fractional months (of mean length) become days, and fractional days
+    time.
+    """
     whole_months = int(months)
     days_s = days * DAY_S + (months - whole_months) * MONTH_S
     whole_days = split(int(days_s), DAY_S)[0]
@@ -156,4 +160,4 @@ _FORMS: Final[dict[str, tuple[str, str, Callable[[re.Match[str]], Temporal]]]] =
     "datetime": (f"{_DATE}(?:T{_TIME}{_OFFSET}{_ZONE})?", "1984-10-11T12:31:14+01:00", _datetime),
     "duration": (_DURATION, "P14DT16H12M", _duration),
 }
-"""Each is compiled when it is first needed, and then remembered by ``re``."""
+"""(pattern, example, constructor) by type. ``re`` compiles and caches each pattern on first use."""

@@ -1,8 +1,9 @@
-"""The six types, their order and their text. Immutable; who makes one out of range gets ValueError.
+"""The six immutable temporal types, with their ordering and text form.
 
-They are whole numbers inside, for the standard library's types end at microseconds. A date and time
-in a named zone keeps its offset, so what is stored means the same instant on every node, whatever
-that node knows of zones. Plain classes, for the reason that ``Link`` is one.
+Constructors raise ValueError for values out of range. Fields are integers, because the standard
+library's types stop at microseconds. A datetime in a named zone keeps its offset, so a stored value
+means the same instant on every server, whatever its time zone data. Like ``Link``, these are plain
+classes so that msgspec encodes them as extension types.
 """
 
 from __future__ import annotations
@@ -34,20 +35,22 @@ SECOND_NS: Final = 10**9
 DAY_S: Final = 86_400
 DAY_NS: Final = DAY_S * SECOND_NS
 MONTH_S: Final = 2_629_746
-"""At the mean: a twelfth of 365.2425 days."""
+"""The mean length of a month: a twelfth of 365.2425 days."""
 OFFSET_S_MAX: Final = 18 * 3600
 
 
 class Temporal:
-    """``str()`` gives the text of ISO 8601 that Cypher's ``toString()`` gives."""
+    """Base class of temporal values. ``str()`` gives the ISO 8601 text of Cypher's
+    ``toString()``.
+    """
 
     __slots__ = ()
 
     name: ClassVar[str]
-    """Of the function that makes one, and its key in JSON and in blocks."""
+    """The name of the Cypher constructor function, and the type's key in JSON and in blocks."""
 
     def order(self) -> tuple[int | str, ...]:
-        """Sorts as the values of this type do, and is equal only for equal ones."""
+        """Return a sort key within this type. Keys are equal only for equal values."""
         raise NotImplementedError
 
     def __eq__(self, other: object) -> bool:
@@ -61,7 +64,7 @@ class Temporal:
 
 
 class Date(Temporal):
-    """``days`` since 1970-01-01."""
+    """A date, as ``days`` since 1970-01-01."""
 
     __slots__ = ("days",)
     name = "date"
@@ -77,7 +80,7 @@ class Date(Temporal):
 
 
 class LocalTime(Temporal):
-    """``nanos`` since midnight."""
+    """A time of day without an offset, as ``nanos`` since midnight."""
 
     __slots__ = ("nanos",)
     name = "localtime"
@@ -93,7 +96,7 @@ class LocalTime(Temporal):
 
 
 class Time(Temporal):
-    """``nanos`` since midnight on a clock that is ``offset_s`` ahead of UTC."""
+    """A time of day, as ``nanos`` since midnight on a clock ``offset_s`` ahead of UTC."""
 
     __slots__ = ("nanos", "offset_s")
     name = "time"
@@ -125,8 +128,10 @@ class LocalDateTime(Temporal):
 
 
 class DateTime(Temporal):
-    """``days`` and ``nanos`` are what calendar and clock show there; ``zone`` is a name of the IANA
-    database, or empty where only the offset is known."""
+    """An instant with an offset. ``days`` and ``nanos`` are the local date and time.
+
+    ``zone`` is an IANA time zone name, or empty if only the offset is known.
+    """
 
     __slots__ = ("days", "nanos", "offset_s", "zone")
     name = "datetime"
@@ -150,10 +155,10 @@ class DateTime(Temporal):
 
 
 class Duration(Temporal):
-    """Months, days and seconds never mix: how long a month or a day is depends on when it begins.
+    """A duration. Months, days and seconds stay separate, because month and day lengths vary.
 
-    ``0 <= nanos < 10**9`` are added to the seconds, whatever their sign; what is given beyond that
-    is carried over.
+    ``nanos`` is normalized to ``0 <= nanos < 10**9`` and is added to the seconds, whatever their
+    sign.
     """
 
     __slots__ = ("days", "months", "nanos", "seconds")
@@ -169,11 +174,11 @@ class Duration(Temporal):
 
     @property
     def time_ns(self) -> int:
-        """Seconds and nanoseconds together."""
+        """The seconds and nanoseconds together, in nanoseconds."""
         return self.seconds * SECOND_NS + self.nanos
 
     def order(self) -> tuple[int, int, int]:
-        """By their length at the mean."""
+        """Order by total length, using the mean length of a month."""
         mean_ns = (self.months * MONTH_S + self.days * DAY_S) * SECOND_NS + self.time_ns
         return mean_ns, self.months, self.days
 
@@ -197,7 +202,7 @@ TEMPORAL_TYPES: Final[dict[str, type[Temporal]]] = {
 
 
 def split(amount: int, unit: int) -> tuple[int, int]:
-    """Whole units and the rest, both with the sign of ``amount``."""
+    """Divide, truncating toward zero: both results have the sign of ``amount``."""
     whole, rest = divmod(abs(amount), unit)
     return (-whole, -rest) if amount < 0 else (whole, rest)
 
@@ -226,7 +231,7 @@ def _date_text(days: int) -> str:
 
 
 def _time_text(nanos: int) -> str:
-    """Without what is zero at its end: seconds, and their fraction in threes of digits."""
+    """Format a time of day, omitting zero seconds and trailing groups of three zero digits."""
     seconds, fraction = divmod(nanos, SECOND_NS)
     text = f"{seconds // 3600:02}:{seconds // 60 % 60:02}"
     if fraction:

@@ -1,7 +1,7 @@
-"""Time zones: from an instant to what clocks show there, and back.
+"""Time zones: conversion between instants and local times.
 
-The rules come from the package ``tzdata`` and never from the system, so that nodes of one version
-agree. What cannot be done raises ValueError.
+The rules come from the ``tzdata`` package, never from the system, so that servers of the same
+version agree. Invalid input raises ValueError.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from cluster_core.graph.temporal.types import DAY_NS, DAY_S, OFFSET_S_MAX, SECON
 __all__ = ["Zone", "placed", "zone_from_text", "zoned"]
 
 Zone: TypeAlias = int | str
-"""Seconds ahead of UTC, or a name of the IANA database."""
+"""An offset in seconds ahead of UTC, or an IANA time zone name."""
 
 _OFFSET: Final = re.compile(r"([+-])(\d\d)(?::?([0-5]\d)(?::?([0-5]\d))?)?", re.ASCII)
 _FIRST_S: Final = days_of(1000) * DAY_S
@@ -25,7 +25,7 @@ _LAST_S: Final = days_of(9000) * DAY_S
 
 
 def zone_from_text(text: str) -> Zone:
-    """``Z``, ``+01:00``, ``-0130`` or ``Europe/Stockholm``."""
+    """Parse a zone such as ``Z``, ``+01:00``, ``-0130`` or ``Europe/Stockholm``."""
     if text == "Z":
         return 0
     match = _OFFSET.fullmatch(text)
@@ -40,7 +40,7 @@ def zone_from_text(text: str) -> Zone:
 
 
 def zoned(epoch_ns: int, zone: Zone) -> DateTime:
-    """An instant, as the clocks of ``zone`` show it."""
+    """Convert an instant to its local date and time in ``zone``."""
     if isinstance(zone, int):
         return DateTime(*divmod(epoch_ns + zone * SECOND_NS, DAY_NS), zone)
     offset_s = _offset_s(_like(epoch_ns).astimezone(_rules(zone)))
@@ -48,8 +48,10 @@ def zoned(epoch_ns: int, zone: Zone) -> DateTime:
 
 
 def placed(days: int, nanos: int, zone: Zone, preferred_offset_s: int | None = None) -> DateTime:
-    """The instant at which the clocks of ``zone`` show this. Of a time that they show twice it is
-    the first, unless the second has the preferred offset; one that they skip is later by the gap.
+    """Convert a local date and time in ``zone`` to an instant.
+
+    An ambiguous time is the earlier one, unless the later one has the preferred offset. A time in a
+    gap moves forward by the length of the gap.
     """
     if isinstance(zone, int):
         return DateTime(days, nanos, zone)
@@ -63,7 +65,7 @@ def placed(days: int, nanos: int, zone: Zone, preferred_offset_s: int | None = N
 
 
 def _like(epoch_ns: int) -> datetime:
-    """A time that the standard library knows, and at which all zones are as at this one."""
+    """Map an instant into the standard library's range, preserving the offset of every zone."""
     seconds = max(epoch_ns // SECOND_NS, _FIRST_S)
     if seconds > _LAST_S:
         seconds = _LAST_S + (seconds - _LAST_S) % (CYCLE_DAYS * DAY_S)
@@ -78,7 +80,7 @@ def _offset_s(moment: datetime) -> int:
 
 @cache
 def _rules(name: str) -> tzinfo:
-    from importlib.resources import files  # 10 ms with zoneinfo, which most starts do not need
+    from importlib.resources import files  # deferred: 10 ms with zoneinfo, and rarely needed
     from zoneinfo import ZoneInfo
 
     if name not in _names():
