@@ -1,19 +1,20 @@
-"""The API keys of the cluster: replicated state of the meta group, on top of the founding's.
+"""API key catalog: the key table that the meta group replicates, and authentication against it.
 
-A key is 256 random bits, shown once to who asked for it; the cluster keeps its SHA-256. Salts and
-slow hashes protect passwords, which can be guessed; for random bits one round is enough. The id of
-a key is how its hash begins, so whoever holds one can tell which it is.
+A key is 256 random bits, shown once to its creator; the cluster stores its SHA-256. Salts and slow
+hashes protect guessable passwords; one round is enough for random bits. A key's id is a prefix of
+its hash, so the holder of a key can derive the id.
 
-Making and revoking are commands through the meta group's log, which has the table as one value:
-the leader judges each change by the newest one, those in flight included. Every node reads its own
-replica, which has a change within a heartbeat. Twice a second it looks how old that may be at most
-(``coordinator/read/staleness.py``). Where it is old, or nobody knows, it asks the leader whether there is a
-newer table, or all others, where the leader is out of reach. A node that knows of no table that was
-the newest within a while (``trusted_ms``) cannot know what was revoked, and refuses. Two rules,
-from the first key on:
+Creation and revocation are commands in the meta group's log, which stores the table as one value.
+The leader validates each change against the newest table, including changes in flight. Every server
+reads its own replica, which receives a change within a heartbeat, and checks that replica's
+staleness bound twice a second (``coordinator/read/staleness.py``). If the bound is high or unknown,
+it asks the leader for a newer table, or all peers if the leader is unreachable. A server that has
+not confirmed its table within ``trusted_ms`` cannot know what was revoked, and refuses requests.
 
-- There is an ``admin`` key that does not expire, so nobody locks all others out, himself included.
-- Without a key nobody is let in. There is no way back to a cluster that is open.
+Two invariants hold from the first key on:
+
+- An ``admin`` key that does not expire exists, so administrators cannot be locked out.
+- Every request needs a key. The cluster cannot become open again.
 """
 
 from __future__ import annotations
@@ -65,10 +66,10 @@ ASK_EVERY_S: Final = 0.5
 ASK_TIMEOUT_S: Final = 2.0
 
 NEW_MS: Final = 2_000
-"""A replica of the meta group that is no older needs not ask."""
+"""A replica of the meta group that is at most this stale need not ask the leader."""
 
 OPEN_AFTER_S: Final = 5.0
-"""A node that starts and knows of no key waits so long at most to hear of the first one."""
+"""The longest that a starting server without keys waits to learn whether any exist."""
 
 _TABLE: Final = b"api-keys"
 _BORROWED_KEY: Final = keys.state(META_GROUP, b"borrowed-keys")
@@ -77,7 +78,7 @@ Role = Literal["reader", "writer", "admin"]
 
 
 class ApiKey(msgspec.Struct, array_like=True, frozen=True):
-    """What is known of a key; several may have one ``name``, the principal of its requests."""
+    """A stored API key. ``name`` is the principal of its requests; keys may share a name."""
 
     id: str
     name: str
@@ -89,12 +90,12 @@ class ApiKey(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def keeps_the_door(self) -> bool:
-        """Whether it can make other keys, for ever."""
+        """True for an admin key that does not expire, and so can always create other keys."""
         return self.role == "admin" and self.expires_at is None
 
 
 ANYBODY: Final = ApiKey("", "", "admin", b"", 0)
-"""Who asks a cluster that has no keys."""
+"""The anonymous principal of a cluster without keys."""
 
 
 class _Table(msgspec.Struct, array_like=True, frozen=True):
@@ -126,14 +127,17 @@ def id_of(digest: Digest) -> str:
 
 
 def initial_keys(digest: Digest) -> tuple[ApiKey, ...]:
-    """Those with which a cluster begins: the one that its founding nodes were given, if any."""
+    """Return the keys of a new cluster: the admin key given at bootstrap, if any."""
     return (ApiKey(id_of(digest), "admin", "admin", digest, 0),) if digest else ()
 
 
 class ApiKeys:
-    """See the module. ``founded`` is the digest of the founding's key, or empty; ``now`` reads a
-    clock that never goes back, so that a key does not come to life again; ``age_ms`` says how old
-    the replica of the meta group here is at most, None where nobody knows."""
+    """Authenticates requests against the key table, and changes it through the meta group.
+
+    ``founded`` is the digest of the initial admin key, or empty. ``now`` must be monotonic, so that
+    an expired key never becomes valid again. ``age_ms`` returns the staleness bound of the local
+    meta replica, or None if it is unknown.
+    """
 
     def __init__(
         self,
@@ -149,24 +153,24 @@ class ApiKeys:
         self._age_ms = age_ms
         self._founded = _Table(0, initial_keys(founded))
         self._applied = -1
-        """Up to where the meta group's log is in ``_table``."""
+        """The meta group's applied index that ``_table`` reflects."""
         self._table = self._founded
         self._by_id = _by_id(self._founded)
         self._started = asyncio.get_running_loop().time()
         self._current_at: float | None = None
-        """In the loop's time: whatever was decided before it is in ``_table``."""
+        """An event-loop time before which every committed change is in ``_table``."""
         meta.serve("keys.create", self._serve_create)
         meta.serve("keys.revoke", self._serve_revoke)
         meta.serve("keys.table", self._serve_table)
         meta.serve("keys.known", self._serve_known)
 
-    # Who asks.
+    # Authentication.
 
     def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
-        """Whose key has this SHA-256 (None: there was none); ANYBODY while the cluster has no keys.
+        """Return the key with this SHA-256 digest, or ANYBODY while the cluster has no keys.
 
-        None for a key that is unknown, expired or revoked. Raises Unavailable where this node
-        cannot know, unless what it knows ``may_be_old``. It takes about 1 us.
+        Returns None for a missing, unknown, expired or revoked key. Raises Unavailable if the table
+        may be out of date, unless ``may_be_old``. Takes about 1 us.
         """
         self._refresh()
         if not may_be_old:
@@ -180,7 +184,7 @@ class ApiKeys:
 
     @property
     def is_current(self) -> bool:
-        """Whether this node may let anybody in."""
+        """True if the key table is recent enough to authenticate requests."""
         self._refresh()
         return self._is_current()
 
@@ -189,7 +193,7 @@ class ApiKeys:
         if self._current_at is not None and now - self._current_at <= self._trusted_s:
             return True
         if self._applied < 0:
-            return False  # all that is known is how the cluster was founded
+            return False  # only the initial table is known
         # Without keys there is nothing to revoke; only the first one may have been missed.
         return not self._table.keys and now - self._started > OPEN_AFTER_S
 
@@ -200,7 +204,7 @@ class ApiKeys:
             )
 
     def _refresh(self) -> None:
-        """Take over what the meta group has applied here."""
+        """Load the table from the local meta replica, if that has advanced."""
         replica = self._meta.replica
         if replica is not None and replica.applied != self._applied:
             self._applied = replica.applied
@@ -213,7 +217,7 @@ class ApiKeys:
             self._table, self._by_id = table, _by_id(table)
 
     async def run(self) -> None:
-        """Ask for news of the table, until cancelled."""
+        """Keep the table current, until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
             asked = loop.time()
@@ -242,7 +246,7 @@ class ApiKeys:
         return self._table.version.to_bytes(8, "big")
 
     def _take(self, answer: bytes) -> None:
-        """Empty where there is nothing new."""
+        """Adopt the table in a response, which is empty if the table is unchanged."""
         if answer:
             self._learn(_decode_table(answer))
 
@@ -250,7 +254,7 @@ class ApiKeys:
         self._refresh()
         return _unless_known(self._table, body)
 
-    # What administrators ask.
+    # Administration.
 
     async def create(
         self,
@@ -260,24 +264,23 @@ class ApiKeys:
         expires_at: Timestamp | None,
         deadline: float,
     ) -> ApiKey:
-        """Let in who has the key with this SHA-256. Raises InvalidRequest, and TooLarge past
-        KEYS_MAX."""
+        """Register the key with this SHA-256. Raises InvalidRequest, or TooLarge at KEYS_MAX."""
         if not re.fullmatch(KEY_NAME_PATTERN, name):
             raise _invalid("name", "must be 1 to 64 letters, digits, dots, hyphens, _ or @")
         new = _New(name, role, digest, expires_at)
         return await self._ask_for_change("keys.create", _encode(new), deadline)
 
     async def revoke(self, id: str, deadline: float) -> ApiKey:
-        """Let the key in no more. Raises NotFound, InvalidRequest for the last that is needed."""
+        """Revoke a key. Raises NotFound, or InvalidRequest for the last permanent admin key."""
         return await self._ask_for_change("keys.revoke", id.encode(), deadline)
 
     async def list(self, deadline: float) -> tuple[ApiKey, ...]:
-        """All keys that were not revoked, also those that have expired."""
+        """Return all keys that have not been revoked, including expired ones."""
         await self._ask_for_table(deadline)
         return self._table.keys
 
     async def _ask_for_change(self, method: str, body: bytes, deadline: float) -> ApiKey:
-        """It holds here at once: whoever got a key at this node may use it there."""
+        """Commit a change and adopt it at once, so that a new key works on this server."""
         changed = _decode_changed(await self._meta.ask(method, body, deadline))
         self._learn(changed.table)
         return changed.key
@@ -293,7 +296,7 @@ class ApiKeys:
     async def _change(
         self, change: Callable[[_Table, Timestamp], tuple[ApiKey, tuple[ApiKey, ...]]]
     ) -> bytes:
-        """``change`` gives the key that it is about, and all keys that there are then."""
+        """Propose ``change``, which returns the affected key and the new list of keys."""
         replica, evaluation = self._meta.leading()
         before = self._newest(evaluation)
         try:
@@ -308,7 +311,7 @@ class ApiKeys:
         return _encode(_Changed(key, table))
 
     def adopt(self, draft: Draft, evaluation: Evaluation, others: Sequence[ApiKey]) -> None:
-        """Let in the keys of another cluster too, beside what else ``draft`` decides."""
+        """Add the keys of another cluster to the table, as part of ``draft``."""
         before = self._newest(evaluation)
         after = {key.id: key for key in (*others, *before.keys)}
         if len(after) > len(before.keys) and any(key.keeps_the_door for key in after.values()):
@@ -316,8 +319,9 @@ class ApiKeys:
             draft.put(keys.state(META_GROUP, _TABLE), _encode(table))
 
     def borrow(self, draft: Draft, evaluation: Evaluation, others: Sequence[ApiKey]) -> None:
-        """Let in the keys of the cluster that is followed, and no longer those that it had and has
-        revoked. Keys that were made here stay."""
+        """Mirror the primary's keys on a standby, dropping those that the primary has revoked. Keys
+        created locally stay.
+        """
         before, lent = self._newest(evaluation), evaluation.plain(_BORROWED_KEY) or b""
         ids = _ids_of(others)
         if ids == lent and set(others) <= set(before.keys):
@@ -332,11 +336,11 @@ class ApiKeys:
             draft.put(_BORROWED_KEY, ids)
 
     def lend_all(self, draft: Draft, evaluation: Evaluation) -> None:
-        """The cluster that has borrowed these keys says from now on which of them count."""
+        """Mark all keys as borrowed, so that the new primary controls their revocation."""
         draft.put(_BORROWED_KEY, _ids_of(self._newest(evaluation).keys))
 
     async def _serve_table(self, peer: NodeId, body: bytes) -> bytes:
-        """The newest table, or nothing where the one who asks has it."""
+        """Return the newest table, or an empty response if the caller has it."""
         replica, evaluation = self._meta.leading()
         table = self._newest(evaluation)
         await confirm(replica)

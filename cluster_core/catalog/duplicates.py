@@ -1,6 +1,6 @@
-"""Twins: two vertices with the same values in a unique index that is being built.
+"""Duplicate records: pairs of vertices that violate a unique index under construction.
 
-Each partition remembers some of the last pass over its vertices, for whoever must tell them apart.
+Each partition stores a sample from its last backfill pass, so that users can resolve them.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from cluster_core.storage import keys
 __all__ = ["TWINS_MAX", "Twin", "decode_twins", "encode_twins", "twins_key"]
 
 TWINS_MAX: Final = 10
-"""Pairs that a partition remembers."""
+"""The most pairs that a partition stores."""
 
 Twin = tuple[Digest, Digest]
-"""A vertex without its key, and the one that owns it."""
+"""A vertex that could not get its unique key, and the vertex that owns the key."""
 
 encode_twins: Final = msgspec.msgpack.Encoder().encode
 decode_twins: Final = msgspec.msgpack.Decoder(list[Twin]).decode

@@ -1,8 +1,7 @@
-"""What a node must remember: its store and how often that was started, its proposed and its founded
-cluster, the members that it knew last, its clock.
+"""Persistent server identity: store id, start counter, initial cluster, known members and clock.
 
-The store id is drawn once, when the folder is first used, and is on the disk before anybody is told
-of it. So a disk that was wiped is another store, and cannot pass for one that remembers its votes.
+The store id is drawn when the folder is first used, and is durable before any peer learns it. A
+wiped disk is therefore a different store, and cannot pass for one that remembers its votes.
 """
 
 from __future__ import annotations
@@ -44,14 +43,17 @@ _decode_stored = msgspec.msgpack.Decoder(_Stored).decode
 def founded_records(
     initial_cluster: InitialCluster, known: KnownMembers
 ) -> Iterator[tuple[bytes, bytes]]:
-    """What a node remembers of the cluster that it belongs to, keys and values of RAFT."""
+    """Yield the RAFT column family pairs that record a server's cluster membership."""
     yield _FOUNDED, msgspec.msgpack.encode(initial_cluster)
     yield _KNOWN, msgspec.msgpack.encode(known)
 
 
 class Identity:
-    """See the module. ``proposed`` is None until it is persisted, and so are ``founding`` and
-    ``known``, which come together."""
+    """The identity records of one store.
+
+    ``proposed`` is None until it is persisted. So are ``initial_cluster`` and ``known``, which are
+    persisted together.
+    """
 
     def __init__(self, engine: Engine, store_id: str, start: int) -> None:
         self.store_id = store_id
@@ -66,12 +68,12 @@ class Identity:
 
     @property
     def own(self) -> Member | None:
-        """This node as the members knew it last; None while it belongs to no cluster."""
+        """This server's entry in the last known member list; None if it has no cluster."""
         return None if self.known is None else self.known.members.of_store(self.store_id)
 
     @classmethod
     def find(cls, engine: Engine) -> tuple[NodeName, Identity] | None:
-        """Whose store this is, and what it remembers; None for an empty one."""
+        """Return the server name and identity in a store, or None if it is empty."""
         value = engine.get(RAFT, _IDENTITY)
         if value is None:
             return None
@@ -98,9 +100,9 @@ class Identity:
 
     @classmethod
     async def load(cls, engine: Engine, name: NodeName, random: Random) -> Identity:
-        """Read the identity from ``engine``, or draw a new one, and persist that it starts.
+        """Read the identity from ``engine`` or create one, and persist the new start count.
 
-        Raises StorageFailed when the store is another node's.
+        Raises StorageFailed if the store belongs to another server.
         """
         new = cls(engine, random.randbytes(16).hex(), start=0)
         owner, identity = cls.find(engine) or (name, new)
@@ -117,7 +119,7 @@ class Identity:
         return identity
 
     async def propose(self, initial_cluster: InitialCluster) -> None:
-        """Persist what this node proposes; it will never propose anything else."""
+        """Persist this server's bootstrap proposal. It never makes a different one."""
         assert self.proposed in (None, initial_cluster)
         await self._save([(_PROPOSED, msgspec.msgpack.encode(initial_cluster))])
         self.proposed = initial_cluster
@@ -128,13 +130,13 @@ class Identity:
         known: KnownMembers,
         residents: Iterable[tuple[bytes, bytes]],
     ) -> None:
-        """Persist the cluster that this node belongs to, and which replicas it begins with."""
+        """Persist this server's cluster and the records of its initial replicas."""
         assert self.initial_cluster is None
         await self._save([*founded_records(initial_cluster, known), *residents])
         self.initial_cluster, self.known = initial_cluster, known
 
     def remember(self, known: KnownMembers) -> Batch:
-        """What is to be written when something else is known of the members."""
+        """Update the known members, and return the batch that persists them."""
         self.known = known
         self.on_change()
         batch = self._engine.batch()
@@ -142,7 +144,7 @@ class Identity:
         return batch
 
     def clock(self, wall: Clock, ahead_ms: int) -> HybridClock:
-        """The node's clock, never behind a reading of an earlier process."""
+        """Create the server's clock, above every timestamp of earlier processes."""
         value = self._engine.get(RAFT, CEILING_KEY)
         ceiling = 0 if value is None else int.from_bytes(value, "big")
         return HybridClock(wall, ceiling=ceiling, ahead_ms=ahead_ms)

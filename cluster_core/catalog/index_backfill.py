@@ -1,20 +1,18 @@
-"""Builds and clears property indexes: what each partition's leader does about the index table.
+"""Online index backfill: each partition's leader builds and clears its part of an index.
 
-Everything goes through the partition's own log, in bounded commands, and any leader can go on where
-another one stopped, because each step can be repeated:
+All work goes through the partition's log in bounded, idempotent commands, so any leader can
+continue where another stopped:
 
-1. BUILDING is put into the log. From that entry on every evaluation maintains the index.
-2. Transactions that were prepared before that entry were evaluated without the index: their intents
-   are waited for.
-3. The backfill enters every entity with the label that has no entry (of a unique index: see
-   ``unique_backfill.py``). It obeys the locks of
-   transactions like any other write, so what it saw of an entity cannot change before its entry is
-   in the log.
-4. READY is put into the log: reads at or above its timestamp may use the index.
+1. Log BUILDING. From that entry on, every write maintains the index.
+2. Wait for the intents of transactions that were prepared earlier, without the index.
+3. Add an entry for every entity with the label that lacks one (for a unique index, see
+   ``unique_backfill.py``). The backfill respects transaction locks like any other write, so an
+   entity cannot change between being read and its entry being logged.
+4. Log READY. Reads at or above its timestamp may use the index.
 
-A dropped index is first no longer maintained (DROPPING), then what was prepared before is waited
-for, the entries are deleted, and GONE remains: by it a leader that has not heard of the drop knows
-better than to build the index once more.
+To drop an index, the leader logs DROPPING, which ends maintenance, waits for earlier intents,
+deletes the entries, and logs GONE. That marker stays, so that a leader with a stale catalog does
+not rebuild the index.
 """
 
 from __future__ import annotations
@@ -61,7 +59,7 @@ __all__ = ["IndexBackfill"]
 log = logging.getLogger("kotoba.indexes")
 
 LOOK_EVERY_S: Final = 0.1
-"""Between two looks at the table; nothing is done when neither it nor a leadership changed."""
+"""Polling interval of the catalog. A poll does nothing unless it or a leadership has changed."""
 
 ENTRIES_MAX: Final = 128
 """Entities in one command of a backfill: a millisecond of evaluation, some 50 kB of log."""
@@ -70,19 +68,19 @@ CLEAR_MAX: Final = 1_000
 """Entries deleted by one command."""
 
 GROUPS_MAX: Final = 4
-"""Partitions of this node that are built at the same time; clients come first."""
+"""Partitions that one server backfills concurrently, to leave capacity for clients."""
 
 TWINS_PAUSE_S: Final = 2.0
-"""After a pass that has met twins: somebody has to tell them apart first."""
+"""Pause after a pass that found duplicates, which a user has to resolve first."""
 
 LOCK_WAIT_S: Final = 0.05
 
 INTENT_WAIT_S: Final = 5.0
-"""Longer than the life of an orphan; a partition that decides nothing is left for the next look."""
+"""Longer than an orphaned intent lives. A partition that is stuck is retried at the next poll."""
 
 
 class IndexBackfill:
-    """See the module."""
+    """Brings the indexes of the partitions led here into line with the catalog."""
 
     def __init__(
         self,
@@ -100,12 +98,12 @@ class IndexBackfill:
         self._clock = clock
         self._timeout_s = config.limits.timeout_ms / 1000
         self._done: dict[GroupId, tuple[Evaluation, tuple[IndexDefinition, ...]]] = {}
-        """For which leadership and which table a group has nothing left to do."""
+        """The leadership and catalog state for which each group has no work left."""
         self._rests: dict[tuple[GroupId, int], float] = {}
-        """Until when a unique index with twins is left alone, in each group."""
+        """When to resume a unique index that has duplicates, by group and index."""
 
     async def run(self) -> None:
-        """Look until cancelled."""
+        """Poll the catalog until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
@@ -150,9 +148,9 @@ class IndexBackfill:
     async def _build(
         self, replica: Replica, evaluation: Evaluation, definition: IndexDefinition
     ) -> bool:
-        """Whether it is built."""
+        """Advance the backfill, and return whether the index is built."""
         if evaluation.mode.name == "following":
-            return False  # between two windows, at their time (``jobs/standby/partitions.py``)
+            return False  # a standby builds between windows (``jobs/standby/partitions.py``)
         own = evaluation.definitions.get(definition.id)
         if own is None:
             own = await self._put(replica, evaluation, definition, IndexState.BUILDING)
@@ -174,8 +172,11 @@ class IndexBackfill:
     async def _pass(
         self, replica: Replica, evaluation: Evaluation, definition: IndexDefinition
     ) -> bool:
-        """Whether every vertex owns its unique key. Only a pass without twins says so: one that
-        was passed over may have lost its twin since, and still have no entry."""
+        """Run one pass, and return whether every vertex owns its unique key.
+
+        Only a pass without duplicates proves that: a skipped vertex may have lost its duplicate
+        since, and still have no entry.
+        """
         now, group = asyncio.get_running_loop().time(), replica.group
         if now < self._rests.get((group, definition.id), 0.0):
             return False
@@ -222,9 +223,9 @@ class IndexBackfill:
         return moved
 
     async def _wait_for_earlier(self, replica: Replica, since: Timestamp) -> None:
-        """Until no intent is left that was evaluated before the entry at ``since``.
+        """Wait until no intent is left that was evaluated before the entry at ``since``.
 
-        That entry is applied, so all that was prepared before it is known to the replica.
+        That entry is applied, so the replica knows everything that was prepared before it.
         """
         assert replica.applied_timestamp >= since
         while (intent := replica.intents.undecided(since, None)) is not None:
@@ -235,8 +236,9 @@ class IndexBackfill:
                 raise Conflict("a transaction is not decided yet") from None
 
     def _labelled(self, group: GroupId, kind: int, label: str, after: EntityId) -> list[EntityId]:
-        """The next entities with ``label``: a look of its own each time, since an open scan would
-        keep the store from letting go of what is overwritten."""
+        """Return the next entities with ``label``. Each call opens a new scan, because a long-lived
+        one would keep the store from reclaiming overwritten data.
+        """
         prefix = keys.label_prefix(group, kind, label)
         begin = prefix + after + keys.ALL_VERSIONS if after else prefix
         found = mvcc.scan_newest(self._engine, begin, keys.after(prefix))
@@ -250,7 +252,7 @@ class IndexBackfill:
         kind: int,
         entities: list[EntityId],
     ) -> None:
-        """Enter those of ``entities`` that have no entry; returns when that is applied."""
+        """Add the missing index entries of ``entities``, and wait until they are applied."""
         while entities:
             _require_leading(replica, evaluation)
             try:
@@ -302,7 +304,7 @@ class IndexBackfill:
             draft = replica.draft()
             draft.advance(self._clock.now())
             draft.clear(begin, end)
-            for key in entries:  # for replicas of older programs, which pass over ranges
+            for key in entries:  # for replicas of older releases, which ignore ranges
                 draft.delete(key)
             await replica.propose(draft, self._deadline())
             begin = end
@@ -315,7 +317,9 @@ class IndexBackfill:
 def _locks_of(
     evaluation: Evaluation, kind: int, entity: EntityId
 ) -> list[tuple[EntityId, LockKind]]:
-    """The entity, and of an edge its ends, since it may go with them."""
+    """Return the locks to respect: the entity's and, for an edge, those of its ends, because a
+    detach delete of an end removes the edge.
+    """
     locks = [(entity, LockKind.WRITE)]
     if kind == EDGE and evaluation.locks:
         found = evaluation.newest(keys.entity(evaluation.group, entity))
@@ -327,7 +331,7 @@ def _locks_of(
 def missing_entry(
     evaluation: Evaluation, definition: IndexDefinition, kind: int, entity: EntityId
 ) -> bytes | None:
-    """The entry that an entity should have and does not, as of all that was evaluated here."""
+    """Return the index key that an entity lacks, if any, including writes in flight."""
     found = evaluation.newest(keys.entity(evaluation.group, entity))
     if found is None or not found[1]:
         return None

@@ -1,9 +1,9 @@
-"""The declared property indexes of the cluster: replicated state of the meta group.
+"""Index catalog: the property index definitions that the meta group replicates.
 
-Declaring and dropping are commands through the meta group's log; every node is a member of that
-group, so the table is local everywhere. What the partitions do about it, each in its own log, is
-the business of ``catalog/index_backfill.py``; here the meta leader asks how far they are, and moves
-a definition on once all of them are: BUILDING to READY, DROPPING to nothing at all.
+Creating and dropping an index are commands in the meta group's log. Every server has a replica of
+that group, so the catalog is local everywhere. Each partition builds or clears its own part
+(``index_backfill.py``). The meta leader polls their progress and advances a definition once all
+have finished: BUILDING becomes READY, and a DROPPING definition is deleted.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ __all__ = ["INDEXES_MAX", "LAST_INDEX_STATE", "IndexTable", "declare_in", "drop_
 log = logging.getLogger("kotoba.indexes")
 
 INDEXES_MAX: Final = 64
-"""Each costs every write with its label a look, and every partition an entry for each entity."""
+"""Each index adds a check to every write with its label, and an entry for each such entity."""
 
 ADVANCE_EVERY_S: Final = 0.1
-"""Between two questions how far the partitions are; none are asked when nothing is under way."""
+"""Interval between progress polls. None are sent while no index is changing."""
 
 ASK_TIMEOUT_S: Final = 1.0
 
 LAST_INDEX_STATE: Final = b"index-id"
-"""Name of the meta group's state that holds the last id that was given."""
+"""Name of the meta group's state that holds the last index id assigned."""
 
 _STATE_NAMES: Final[dict[IndexState, Literal["building", "ready", "dropping", "gone"]]] = {
     IndexState.BUILDING: "building",
@@ -56,7 +56,7 @@ _STATE_NAMES: Final[dict[IndexState, Literal["building", "ready", "dropping", "g
 }
 
 Progress = dict[GroupId, dict[int, tuple[int, Timestamp]]]
-"""In each group, for each index, its state and since when."""
+"""The state of each index and its timestamp, by group and index id."""
 
 
 class _Change(msgspec.Struct, array_like=True, frozen=True):
@@ -69,7 +69,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Changed(msgspec.Struct, array_like=True, frozen=True):
-    """``changed`` is False where the index was declared before."""
+    """The response to a change. ``changed`` is False if the index already existed."""
 
     definition: IndexDefinition
     changed: bool
@@ -84,7 +84,7 @@ _decode_progress: Final = msgspec.msgpack.Decoder(Progress).decode
 
 
 class IndexTable:
-    """See the module."""
+    """Reads and changes the index catalog, and tracks the backfill across all partitions."""
 
     def __init__(
         self, meta: MetaGroup, router: Router, config: ClusterConfig, partition_count: int
@@ -100,11 +100,10 @@ class IndexTable:
         router.rpc.handle("index.progress", self._serve_progress)
         router.rpc.handle("index.twins", self._serve_twins)
 
-    # What this node knows.
+    # Local state.
 
     def known(self) -> tuple[IndexDefinition, ...]:
-        """All definitions as this node's replica of the meta group has them; the same object until
-        something changes there."""
+        """Return the definitions in the local meta replica: the same object until they change."""
         replica = self._meta.replica
         if replica is None:
             return ()
@@ -118,15 +117,17 @@ class IndexTable:
         return self._seen[1]
 
     def ready(self) -> tuple[IndexDefinition, ...]:
-        """Those that queries may use, at or above ``since``."""
+        """Return the indexes that queries may use at or above their ``since``."""
         self.known()
         return self._ready
 
     async def unique(
         self, label: str, names: Collection[str], deadline: float
     ) -> IndexDefinition | None:
-        """The unique index on ``label`` and these properties, unless it is dropped. What this node
-        has not heard of the meta group's leader is asked for."""
+        """Return the unique index on ``label`` and ``names``, unless it is being dropped.
+
+        Asks the meta leader if the index is not known to be ready here.
+        """
         wanted = (label, tuple(sorted(names)))
         found = _unique_among(self.known(), wanted)
         if found is None or found.state is not IndexState.READY:
@@ -134,7 +135,7 @@ class IndexTable:
             found = _unique_among(_decode_table(answer), wanted)
         return found
 
-    # What clients ask.
+    # Client requests.
 
     async def declare(
         self,
@@ -146,10 +147,10 @@ class IndexTable:
         name: str = "",
         for_relationships: bool = False,
     ) -> tuple[IndexStatus, IndexDefinition | None]:
-        """Declare an index, which is built from now on. If it or one of this ``name`` exists,
-        nothing changes, and the second value is that definition.
+        """Declare an index and start its backfill. If the same index or one with this ``name``
+        exists, nothing changes, and the second value is that definition.
 
-        Raises InvalidRequest for names that no entity can have, TooLarge past INDEXES_MAX.
+        Raises InvalidRequest for names that no entity can have, and TooLarge at INDEXES_MAX.
         """
         _check_names(label, names, self._config.limits)
         change = msgspec.structs.replace(
@@ -162,14 +163,14 @@ class IndexTable:
     async def drop(
         self, label: str, names: Collection[str], deadline: float, *, unique: bool = False
     ) -> IndexStatus:
-        """Drop an index: no query uses it from now on, and its entries go. Raises NotFound."""
+        """Drop an index: queries stop using it, and its entries are deleted. Raises NotFound."""
         change = msgspec.structs.replace(_named(label, names, unique), drop=True)
         changed = await self._change(change, deadline)
         (status,) = await self._statuses([changed.definition])
         return status
 
     async def statuses(self, deadline: float) -> list[IndexStatus]:
-        """All indexes that are declared now, by label and property."""
+        """Return the status of all declared indexes, sorted by label and property."""
         return [status for _, status in await self.declared(deadline)]
 
     async def declared(self, deadline: float) -> list[tuple[IndexDefinition, IndexStatus]]:
@@ -183,7 +184,7 @@ class IndexTable:
         return _decode_table(await self._meta.ask("index.table", b"", deadline))
 
     async def require_no_twins(self, index: IndexDefinition) -> None:
-        """Raise InvalidRequest with some vertices that have the same values there."""
+        """Raise InvalidRequest, with examples, if the index has duplicates."""
         twins = (await self._twins([index])).get(index.id)
         if twins:
             pairs = "; ".join(" and ".join(map(cid_text, pair)) for pair in twins[:3])
@@ -268,8 +269,7 @@ class IndexTable:
         return _encode(definitions)
 
     async def run(self) -> None:
-        """Move on what all partitions have done, where this node leads the meta group; until
-        cancelled."""
+        """Advance the definitions while this server leads the meta group, until cancelled."""
         looks = Ticker(ADVANCE_EVERY_S)
         while True:
             await looks.next()
@@ -279,8 +279,9 @@ class IndexTable:
                 log.debug("the index table, next time: %s", error.detail)
 
     async def _advance(self) -> None:
-        """What a partition has applied is so for ever, so any replica's word counts, also a deposed
-        leader's."""
+        """Poll the partitions and advance finished indexes. Applied state is permanent, so the
+        report of any replica counts, even that of a deposed leader.
+        """
         replica = self._meta.replica
         if replica is None or replica.evaluation is None:
             return
@@ -312,7 +313,7 @@ class IndexTable:
     # Progress.
 
     async def _progress(self) -> Progress:
-        """What the partitions have done, as their replicas at all nodes in reach have applied."""
+        """Return the progress that the replicas on all reachable servers have applied."""
         rpc, soon = self._router.rpc, within(ASK_TIMEOUT_S)
         asked = [
             rpc.request(peer, "index.progress", b"", deadline=soon) for peer in sorted(rpc.peers)
@@ -342,7 +343,7 @@ class IndexTable:
         return _encode(self._progress_here())
 
     async def _twins(self, definitions: list[IndexDefinition]) -> dict[int, list[Twin]]:
-        """Of unique indexes that are being built, as the partitions' leaders remember them."""
+        """Collect the duplicates that partition leaders have stored for these unique indexes."""
         found: dict[int, list[Twin]] = {}
         if not definitions:
             return found
@@ -381,8 +382,10 @@ class IndexTable:
 def declare_in(
     draft: Draft, evaluation: Evaluation, like: IndexDefinition
 ) -> IndexDefinition | None:
-    """Declare an index ``like`` this one beside what else a draft of the meta group decides. None
-    where there is one."""
+    """Declare an index ``like`` this one as part of a meta group draft.
+
+    Returns None if it already exists.
+    """
     if _declared(evaluation, _Change(like.label, like.property, unique=like.unique)) is not None:
         return None
     named = msgspec.structs.replace(like, id=_next_id(draft, evaluation))
@@ -392,7 +395,7 @@ def declare_in(
 
 
 def drop_in(draft: Draft, definition: IndexDefinition) -> None:
-    """Likewise, of one that is declared."""
+    """Drop a declared index as part of a meta group draft."""
     draft.define(_moved(definition, IndexState.DROPPING, draft.timestamp))
 
 
@@ -415,7 +418,7 @@ def _may_have_twins(definition: IndexDefinition) -> bool:
 
 
 def _named(label: str, names: Collection[str], unique: bool) -> _Change:
-    """Raises InvalidRequest."""
+    """Build the change for an index on ``names``. Raises InvalidRequest."""
     ordered = tuple(sorted(set(names)))
     if not ordered or len(ordered) < len(names):
         raise invalid([{"where": "properties", "why": "must be one or several, each once"}])
@@ -426,7 +429,7 @@ def _named(label: str, names: Collection[str], unique: bool) -> _Change:
 
 
 def path_of(index: _Change | IndexDefinition) -> str:
-    """As people read it: Person.email, or Person.(country, number)."""
+    """Return the display name, such as Person.email or Person.(country, number)."""
     several = len(index.unique) > 1
     return f"{index.label}.({', '.join(index.unique)})" if several else _path(index)
 
@@ -436,7 +439,7 @@ def _path(index: _Change | IndexDefinition) -> str:
 
 
 def _check_names(label: str, names: Collection[str], limits: LimitConfig) -> None:
-    """Names that an entity may have, by the rules of entities."""
+    """Raise InvalidRequest unless an entity may have this label and these property names."""
     try:
         check_operation(CreateNode((label,), dict.fromkeys(names)), limits)
     except InvalidRequest as error:
@@ -449,7 +452,7 @@ def _check_names(label: str, names: Collection[str], limits: LimitConfig) -> Non
 
 
 def _declared(evaluation: Evaluation, change: _Change) -> IndexDefinition | None:
-    """The index on this label and property, or of this name, unless it is on its way out."""
+    """Return the index with this label and property, or this name, unless it is being dropped."""
     wanted = (change.label, change.property, change.unique)
     for definition in evaluation.definitions.values():
         named = (definition.label, definition.property, definition.unique) == wanted
@@ -464,7 +467,7 @@ def _moved(definition: IndexDefinition, state: IndexState, since: Timestamp) -> 
 
 
 def _furthest(answers: Iterable[Progress]) -> Progress:
-    """States only move forward, so of several the furthest is the newest."""
+    """Merge progress reports. States only move forward, so the furthest is the newest."""
     furthest: dict[GroupId, dict[int, tuple[int, Timestamp]]] = {}
     for answer in answers:
         for group, states in answer.items():

@@ -1,8 +1,9 @@
-"""The partition table with which a cluster begins: which nodes have the replicas of which group.
+"""Initial replica placement: the partition table of a new cluster.
 
-The founding says it, so every founder has the same one without asking anybody; what changed since
-is state of the meta group (``placements.py``). The founding itself is the first entry of that
-group's log: whoever comes to the cluster later learns it as all else that was decided.
+It is derived from the ``InitialCluster``, so all bootstrapping servers compute the same table
+without communication. Later changes are state of the meta group (``placements.py``). The
+``InitialCluster`` is also the first entry of that group's log, so later members learn it through
+normal replication.
 """
 
 from __future__ import annotations
@@ -22,18 +23,18 @@ from cluster_core.topology.placement.table import GroupTable, initial_group
 __all__ = ["INITIAL_CLUSTER", "initial_entry", "partition_table"]
 
 INITIAL_CLUSTER: Final = b"founding"
-"""Name of the meta group's state that holds the founding."""
+"""Name of the meta group's state that holds the ``InitialCluster``."""
 
 
 def initial_entry(initial_cluster: InitialCluster) -> Iterator[tuple[bytes, bytes]]:
-    """What each founder has of the meta group's log, keys and values of RAFT."""
+    """Return the RAFT column family pairs of the meta group's first log entry."""
     state = keys.state(META_GROUP, INITIAL_CLUSTER)
     command = Command(timestamp=1, puts=[state, msgspec.msgpack.encode(initial_cluster)])
     return first_entry(META_GROUP, encode_command(command))
 
 
 def partition_table(initial_cluster: InitialCluster) -> dict[GroupId, GroupTable]:
-    """The groups of the cluster. Replica ids count in the order of preference to lead."""
+    """Return the table of each group. Replica ids ascend in order of leader preference."""
     names = [member.node_id for member in initial_cluster.members]
     return {
         group: initial_group(

@@ -1,4 +1,4 @@
-"""From what a client says is unique about a node to its unique key."""
+"""Unique key resolution: maps a client's label and property values to an index and its key."""
 
 from __future__ import annotations
 
@@ -15,16 +15,18 @@ __all__ = ["KeyResolver"]
 
 
 class KeyResolver:
-    """Finds the keys that one request names. Each index is looked for once: while it is not ready,
-    that asks other nodes."""
+    """Resolves the unique keys of one request. It looks up each index once, because a lookup
+    contacts other servers while the index is not ready.
+    """
 
     def __init__(self, indexes: IndexTable) -> None:
         self._indexes = indexes
         self._found: dict[tuple[str, ...], IndexDefinition | KotobaError] = {}
 
     async def find(self, named: NodeKey, deadline: float) -> tuple[UniqueKey, IndexDefinition]:
-        """With its index. Raises InvalidRequest where there is none, or one with twins, and
-        Unavailable while it is being built."""
+        """Return the unique key and its index. Raises InvalidRequest if the index is missing or has
+        duplicates, and Unavailable while it is being built.
+        """
         if not named.key:
             raise invalid([{"where": "key", "why": "needs a property, or several"}])
         names = sorted(named.key)

@@ -1,22 +1,21 @@
-"""Who the members are, and where, as far as this node has heard.
+"""Member directory: this server's view of the member list and of the members' addresses.
 
-The meta group's log decides about the member list and brings it to every member. That takes
-somebody to hear, though. A node that slept while all others were replaced knows nobody who is still
-there, and after all have moved to new addresses no quorum could record them. So what is known is
-also told from node to node:
+The meta group's log carries the member list to every member, but only over working connections. A
+server that was down while all others were replaced knows no current member, and if all servers
+change their addresses, no quorum can record that. So servers also exchange this knowledge directly:
 
-- A hello names the version of its sender's list. Who has an older one asks for the newer. Only what
-  somebody has *applied* is told: else a member would obey a removal that never happened.
-- Addresses are hints. Each member says where it is, and which of its starts this is; what is newest
-  counts.
-- While somebody is missing, a node asks whom they know: at the addresses that it was given as
-  ``--peers``, and those whom it hears.
-- A member that is heard is nowhere else, and it is where its latest start was. Who says otherwise
-  runs on a copy of its disk: a machine was moved, say, and the old one is switched on once more.
-  Both would count as one replica, in turns; and what a copy has heard of the members may be of a
-  world where somebody only tried out how to do without them. So nothing that it says is heeded.
+- A hello carries the version of the sender's list, and a server with an older list fetches the
+  newer one. Only *applied* lists are shared; otherwise a member could obey a removal that never
+  committed.
+- Addresses are hints. Each member announces its address with its start counter, and the latest
+  start wins.
+- While a member is missing, a server queries its ``--peers`` addresses and its connected peers.
+- A connected member is at no other address, and a member is where its latest start was. A server
+  that claims otherwise runs on a copy of the disk, for example an old machine that is switched on
+  after a move. The two would take turns as one replica, and the copy's member list may come from an
+  experiment in isolation. So everything that a copy says is ignored.
 
-All of it is on the disk, so that a node which starts anew dials those whom it knew last.
+The directory is persisted, so a restarted server dials the members that it knew last.
 """
 
 from __future__ import annotations
@@ -43,17 +42,18 @@ __all__ = ["ACQUAINT", "Endpoints", "KnownMembers", "MemberDirectory"]
 log = logging.getLogger("kotoba.members")
 
 ACQUAINT: Final = "acquaint"
-"""The name of the call that carries an introduction."""
+"""The RPC method that exchanges member directories."""
 
 ASK_EVERY_S: Final = 1.0
-"""While members are missing; more and more seldom while it is the same ones."""
+"""Discovery interval while members are missing. It backs off while the same ones are."""
 ASK_EVERY_S_MAX: Final = 4.0
 ASK_TIMEOUT_S: Final = 1.0
 
 
 class Endpoints(msgspec.Struct, array_like=True, frozen=True):
-    """Where a member is, and since which start of its store: the latest counts, whatever clocks
-    say."""
+    """A member's addresses as of one start of its store. The highest ``start`` wins, regardless of
+    clocks.
+    """
 
     start: int
     address: Address
@@ -66,14 +66,14 @@ class Endpoints(msgspec.Struct, array_like=True, frozen=True):
 
 
 class KnownMembers(msgspec.Struct, array_like=True, frozen=True):
-    """What a node knows of the others, as it is persisted and told."""
+    """The member list and addresses, as persisted and as sent to a joining server."""
 
     members: MemberList
     places: dict[NodeId, Endpoints] = {}
 
 
 class _Introduction(msgspec.Struct, array_like=True, frozen=True):
-    """``known``: without members where the other side has a list that is no older."""
+    """A directory exchange. ``members`` is omitted unless the recipient's list is older."""
 
     cluster_id: str
     version: int
@@ -86,9 +86,11 @@ _decode: Final = msgspec.msgpack.Decoder(_Introduction).decode
 
 
 class MemberDirectory:
-    """See the module. ``dial``: addresses that were given at the start. ``heard`` are the nodes in
-    reach. ``persist`` gets what is to be remembered, ``on_change`` is called when members or places
-    have changed."""
+    """Tracks members and their addresses, checks handshakes, and discovers missing members.
+
+    ``dial`` holds the addresses given at startup, and ``heard`` the connected peers. When members
+    or addresses change, ``persist`` and then ``on_change`` are called.
+    """
 
     def __init__(
         self,
@@ -121,18 +123,18 @@ class MemberDirectory:
         self._persist = persist
         self._on_change = on_change
         self._asking: dict[str, asyncio.Task[None]] = {}
-        """By address."""
+        """The exchanges in flight, by address."""
 
-    # What is known.
+    # Lookups.
 
     def known(self) -> KnownMembers:
-        """What is worth remembering, and telling a newcomer."""
+        """Return the state to persist, or to send to a joining server."""
         members = {member.node_id for member in self.members}
         places = {node: place for node, place in self._places.items() if node in members}
         return KnownMembers(self.members, places)
 
     def place_of(self, node: NodeId) -> Endpoints:
-        """Where ``node`` was last, as far as this node has heard."""
+        """Return the last known addresses of ``node``."""
         place = self._places.get(node)
         if place is not None:
             return place
@@ -141,15 +143,15 @@ class MemberDirectory:
         return Endpoints(0, member.profile.address, member.profile.peer_address)
 
     def address_of(self, node: NodeId) -> str:
-        """Where clients reach it."""
+        """Return the client address of ``node``."""
         return self.place_of(node).address
 
     def addresses(self) -> list[str]:
-        """Where clients reach the members."""
+        """Return the client addresses of all members."""
         return [self.address_of(member.node_id) for member in self.members]
 
     def bolt_addresses(self) -> list[str]:
-        """Where drivers of Bolt are to go: to active members that are in reach of this node."""
+        """Return the Bolt addresses of the active members that this server can reach."""
         places = (
             self.place_of(member.node_id)
             for member in self.members
@@ -159,8 +161,9 @@ class MemberDirectory:
         return [place.bolt_address for place in places if place.bolt_address is not None]
 
     def peers(self, leaving: Collection[ReplicaId]) -> dict[NodeId, Peer]:
-        """To whom this node keeps a stream: all other members, and those who were removed and have
-        not been told yet, for they are among the meta group's replicas, ``leaving``."""
+        """Return the servers to keep a stream to: all other members, and removed ones whose meta
+        replica is still among ``leaving``, because they have yet to learn of their removal.
+        """
         return {
             member.node_id: Peer(self.place_of(member.node_id).for_peers, member.store_id)
             for member in self.members.members
@@ -168,7 +171,7 @@ class MemberDirectory:
             and (member.state != "removed" or member.number in leaving)
         }
 
-    # Hellos.
+    # Handshake.
 
     @property
     def protocols(self) -> Protocols:
@@ -177,7 +180,7 @@ class MemberDirectory:
         return Protocols(oldest, self._protocols.newest)
 
     def hello(self) -> Hello:
-        """What this node says of itself now."""
+        """Return this server's current handshake message."""
         place = self._places[self.own]
         return Hello(
             self.protocols,
@@ -192,13 +195,15 @@ class MemberDirectory:
         )
 
     def on_hello(self, theirs: Hello, certified: NodeName | None) -> int:
-        """The protocol to speak with who says ``theirs``. Raises Refused, and Unavailable for whom
-        this node has not heard of yet."""
+        """Check a peer's handshake and return the protocol version to use.
+
+        Raises Refused, or Unavailable if this server has not learned of that member yet.
+        """
         ours, member = self.hello(), self.members.find(theirs.node_id)
         place = Endpoints(theirs.start, theirs.address, theirs.peer_address, theirs.bolt_address)
         is_member = member is not None and member.state != "removed"
         is_copy = self._is_copy(theirs.node_id, place)
-        # Who was removed while it was off hears of that from those who refuse it.
+        # A server that was removed while it was down learns that from those that refuse it.
         is_told = theirs.members < ours.members and not is_member
         knows_more = theirs.members > ours.members and not is_copy
         if theirs.cluster_id == ours.cluster_id and (knows_more or is_told):
@@ -220,21 +225,23 @@ class MemberDirectory:
         return protocol
 
     def _is_copy(self, node: NodeId, place: Endpoints) -> bool:
-        """Whether the member itself is heard from another place than this, or was since."""
+        """Return whether ``place`` belongs to a copy of the member's disk: the member is connected
+        from another address, or started there no earlier.
+        """
         known = self.place_of(node) if self.members.find(node) is not None else place
         is_there = node == self.own or node in self._heard or place.start <= known.start
         return is_there and place.for_peers != known.for_peers
 
-    # Hearing more.
+    # Discovery.
 
     def learn(self, members: MemberList) -> None:
-        """``members`` was applied, here or elsewhere."""
+        """Adopt ``members`` if it is newer. It must have been applied on some server."""
         if members.version > self.members.version:
             self.members = members
             self._changed()
 
     def _learn_places(self, places: dict[NodeId, Endpoints]) -> None:
-        """Of members, and nothing that we say of ourselves."""
+        """Adopt newer addresses of other members."""
         newer = {
             node: place
             for node, place in sorted(places.items())
@@ -248,12 +255,12 @@ class MemberDirectory:
             self._changed()
 
     def _changed(self) -> None:
-        with suppress(KotobaError):  # a disk that takes nothing says so elsewhere
+        with suppress(KotobaError):  # a failing disk is reported elsewhere
             self._persist(self.known())
         self._on_change()
 
     async def run(self) -> None:
-        """Look for members that are not heard, until cancelled."""
+        """Search for members that are not connected, until cancelled."""
         pause_s, missed = ASK_EVERY_S, set[NodeId]()
         while True:
             await asyncio.sleep(pause_s)
@@ -284,7 +291,7 @@ class MemberDirectory:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _ask(self, address: str) -> None:
-        """Tell who there is, and be told."""
+        """Exchange directories with the server at ``address``."""
         body = _encode(self._introduction(self.members.version))
         try:
             answer = await self._transport.call(address, ACQUAINT, body, timeout=ASK_TIMEOUT_S)
@@ -299,7 +306,7 @@ class MemberDirectory:
             await asyncio.gather(with_members, return_exceptions=True)
 
     def serve(self, body: bytes) -> bytes:
-        """Answer another node's introduction. Raises Refused for another cluster's."""
+        """Respond to a directory exchange. Raises Refused if it comes from another cluster."""
         told = _decode(body)
         if told.cluster_id != self._initial_cluster.cluster_id:
             raise Refused("this is another cluster")
@@ -310,13 +317,13 @@ class MemberDirectory:
         if told.cluster_id != self._initial_cluster.cluster_id:
             return
         members = told.members
-        # Who was a member once is in every later list, until it forgets who was removed long ago.
+        # A member stays in every later list, until the list drops members removed long ago.
         if members is not None and (members.of_store(self._store_id) or members.forgets):
             self.learn(members)
         self._learn_places(told.places)
 
     def _introduction(self, version: int) -> _Introduction:
-        """For somebody whose list has ``version``."""
+        """Build the message for a server whose list has ``version``."""
         members = self.members if version < self.members.version else None
         return _Introduction(
             self._initial_cluster.cluster_id, self.members.version, self._places, members

@@ -1,8 +1,8 @@
-"""Changes of the member list: replicated state of the meta group, on top of the founding's.
+"""Membership changes: commands that change the member list in the meta group.
 
-The list itself and what may become of it is in ``membership/members.py``; how a node hears of it
-otherwise, in ``catalog/member_directory.py``. Here any node asks the meta group's leader for a change,
-and every node takes over what is applied.
+Any server sends a change to the meta group's leader, and every server adopts the applied list. The
+list and its state transitions are in ``topology/membership/members.py``. ``member_directory.py``
+spreads it outside the log.
 """
 
 from __future__ import annotations
@@ -28,21 +28,21 @@ from cluster_core.topology.membership.members import Member, MemberList, initial
 __all__ = ["MEMBERS", "Members"]
 
 MEMBERS: Final = b"members"
-"""Name of the meta group's state that holds the list, once it is another than the founding's."""
+"""Name of the meta group's state that holds the list, once it differs from the initial one."""
 
 MISSED_WITHIN_S: Final = 2.0
 MISSED_LOOK_S: Final = 0.1
 
 
 class _Leave(msgspec.Struct, array_like=True, frozen=True):
-    """``force``: without the help of the node, which is dead or has lost its disk."""
+    """Request to remove a member. ``force`` is for one that is dead or has lost its disk."""
 
     name: str
     force: bool
 
 
 class _Describe(msgspec.Struct, array_like=True, frozen=True):
-    """None leaves as it is; an empty zone is none."""
+    """Request to change a member. None leaves a field unchanged; an empty zone means none."""
 
     name: str
     zone: str | None
@@ -61,9 +61,12 @@ _decode_nodes: Final = msgspec.msgpack.Decoder(list[NodeId]).decode
 
 
 class Members:
-    """See the module. ``heard`` are the nodes in reach, and ``is_missed(node)`` says that nobody
-    hears it. ``require_places(list)`` raises where those who are to leave, all together, have more
-    than the others can take."""
+    """Requests and commits changes of the member list.
+
+    ``heard`` holds the connected peers, and ``is_missed(node)`` is true if no member hears that
+    server. ``require_places(list)`` raises if the remaining servers cannot take the replicas of all
+    that are leaving.
+    """
 
     def __init__(
         self,
@@ -83,9 +86,9 @@ class Members:
         self._is_missed = is_missed
         self._require_places = require_places
         self._seen = -1
-        """Up to where the meta group's log is in ``applied``."""
+        """The meta group's applied index that ``applied`` reflects."""
         self.applied = self._founded
-        """The list as the replica here has applied it."""
+        """The member list as applied by the local replica."""
         meta.serve("members.join", self._serve_join)
         meta.serve("members.arrive", self._serve_arrive)
         meta.serve("members.leave", self._serve_leave)
@@ -93,7 +96,7 @@ class Members:
         meta.serve("members.describe", self._serve_describe)
 
     def refresh(self) -> None:
-        """Take over what the meta group has applied here."""
+        """Load the list from the local meta replica, if that has advanced."""
         replica = self._meta.replica
         if replica is None or replica.applied == self._seen:
             return
@@ -107,30 +110,34 @@ class Members:
 
     @property
     def own(self) -> Member | None:
-        """This node as it has applied it; None while it has not even applied that it joins."""
+        """This server's entry in the applied list; None until its join is applied here."""
         return self.applied.find(self._member_directory.own)
 
-    # What others ask for.
+    # Requests from any server.
 
     async def join(self, profile: Profile, deadline: float) -> None:
-        """Let a new store in; it is among the acquaintances then. Raises AlreadyExists, Refused."""
+        """Admit a new store and add it to the directory. Raises AlreadyExists or Refused."""
         applied = await self._meta.ask("members.join", _encode(profile), deadline)
         self._member_directory.learn(_decode_list(applied))
 
     async def arrive(self, deadline: float) -> None:
-        """This node has all that a member needs: let it serve. Raises Unavailable for whom it does
-        not hear though others do."""
+        """Ask to activate this server. Raises Unavailable if it lacks a connection to a member that
+        the leader hears.
+        """
         heard = sorted([*self._heard, self._member_directory.own])
         await self._meta.ask("members.arrive", _encode(heard), deadline)
 
     async def leave(self, name: NodeName, *, force: bool, deadline: float) -> Member:
-        """Drain a node, or go on without it. Returns when that is decided. Raises NotFound, and
-        InvalidRequest for a drain without places, or to force out a member that is well."""
+        """Drain a server or force it out, and return once that is committed.
+
+        Raises NotFound, and InvalidRequest if no server can take its replicas or if ``force`` is
+        used on a healthy member.
+        """
         body = _encode(_Leave(name, force))
         return _decode_member(await self._meta.ask("members.leave", body, deadline))
 
     async def keep(self, name: NodeName, deadline: float) -> Member:
-        """Take a :meth:`leave` back. Raises NotFound, AlreadyExists."""
+        """Cancel a :meth:`leave`. Raises NotFound or AlreadyExists."""
         return _decode_member(await self._meta.ask("members.keep", name.encode(), deadline))
 
     async def describe(
@@ -143,21 +150,25 @@ class Members:
         given_up: bool | None = None,
         deadline: float,
     ) -> Member:
-        """Say where a node stands, whether it votes, as how many it counts, or that it is dead and
-        others are to replace it. Raises NotFound, InvalidRequest."""
+        """Change a server's zone, role or weight, or declare it dead.
+
+        Raises NotFound or InvalidRequest.
+        """
         body = _encode(_Describe(name, zone, role, virtual_nodes, given_up))
         return _decode_member(await self._meta.ask("members.describe", body, deadline))
 
     # At the meta leader.
 
     def newest(self, evaluation: Evaluation) -> MemberList:
-        """What is in flight included: for the leader alone, and to be told to nobody."""
+        """Return the list including uncommitted changes. It must not leave the leader."""
         value = evaluation.plain(keys.state(META_GROUP, MEMBERS))
         return self._founded if value is None else _decode_list(value)
 
     async def change(self, change: Callable[[MemberList], MemberList]) -> MemberList:
-        """Put what ``change`` makes of the newest list; returns it when it is applied. Raises
-        NoLeader, and what ``change`` raises."""
+        """Propose ``change`` of the newest list, and return the result once it is applied.
+
+        Raises NoLeader, or the error of ``change``.
+        """
         replica, evaluation = self._meta.leading()
         before = self.newest(evaluation)
         try:
@@ -214,8 +225,9 @@ class Members:
         return _encode(_latest(after, asked.name))
 
     async def _require_missed(self, name: NodeName, field: str) -> None:
-        """Raise InvalidRequest for a member that somebody hears. Who has just died is missed by all
-        a moment later."""
+        """Raise InvalidRequest if any server still hears this member. Waits briefly, because a
+        recent failure takes a moment to be detected everywhere.
+        """
         _, evaluation = self._meta.leading()
         node = self.newest(evaluation).named(name).node_id
         until = within(MISSED_WITHIN_S)
@@ -255,6 +267,6 @@ class Members:
 
 
 def _latest(members: MemberList, name: NodeName) -> Member:
-    """Also where it is removed by now."""
+    """Return the latest member with this name, even if it has been removed."""
     found = [one for one in members.members if name in (one.name, one.node_id)]
     return found[-1]

@@ -1,12 +1,12 @@
-"""How a node has the meta group decide something.
+"""Meta group client and command dispatch: how a server changes the catalog.
 
-A command of the meta group has two halves, side by side in one file of this folder. Any node *asks*
-its leader (:meth:`MetaGroup.ask`), with the name under which the other half is *served*
-(:meth:`MetaGroup.serve`). That half runs at the leader alone: it looks at what was decided before,
-writes what changes into a draft, and proposes it, all in one turn of the loop. Every node has a
-replica of this group, so each finds the outcome in its own (:attr:`MetaGroup.replica`).
+A command has two halves, side by side in one module of this package. Any server sends a request to
+the group's leader (:meth:`MetaGroup.ask`), naming a handler (:meth:`MetaGroup.serve`). The handler
+runs only at the leader: it reads the current state, writes its changes into a draft and proposes
+it, all in one turn of the event loop. Every server has a replica of the meta group, and finds the
+outcome there (:attr:`MetaGroup.replica`).
 
-The smallest one, to be copied, is ``Motto`` in ``tests/simulation/scenarios/test_meta_group.py``.
+A minimal example to copy is ``Motto`` in ``tests/simulation/scenarios/test_meta_group.py``.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Serve = Callable[[NodeId, bytes], Awaitable[bytes]]
 
 
 class MetaGroup:
-    """See the module."""
+    """Routes catalog commands to the meta group's leader, and proposes them there."""
 
     def __init__(self, router: Router, clock: HybridClock, config: ClusterConfig) -> None:
         self._router = router
@@ -40,21 +40,24 @@ class MetaGroup:
 
     @property
     def replica(self) -> Replica | None:
-        """This node's own, with what it has applied; None while it has none that can be read."""
+        """The local replica of the meta group; None while there is no readable one."""
         replica = self._router.host.replicas.get(META_GROUP)
         return None if replica is None or replica.failed is not None else replica
 
     def mode(self) -> Mode:
-        """Of the cluster, as far as this node knows; each partition has its own."""
+        """Return the cluster's mode as known locally. Each partition also has its own."""
         replica = self.replica
         return Mode() if replica is None else replica.mode
 
     async def ask(self, method: str, body: bytes, deadline: float) -> bytes:
-        """What the group's leader answers. Raises NoLeader (certainly nothing was decided),
-        OutcomeUnknown at ``deadline``, or what the leader refuses it with."""
+        """Send a request to the group's leader and return its response.
+
+        Raises NoLeader if certainly nothing was committed, OutcomeUnknown at ``deadline``, or the
+        leader's error.
+        """
 
         may_decide = False
-        """Whether somebody is at work on it."""
+        """True while a leader may be processing the request."""
 
         async def ask(node: NodeId) -> bytes:
             nonlocal may_decide
@@ -80,16 +83,16 @@ class MetaGroup:
             ) from None
 
     async def ask_peers(self, method: str, body: bytes, deadline: float) -> list[bytes]:
-        """What the nodes in reach answer, each by what it knows itself, which may be old."""
+        """Return the responses of all reachable peers, each from its possibly stale state."""
         rpc = self._router.rpc
         asked = [rpc.request(peer, method, body, deadline=deadline) for peer in sorted(rpc.peers)]
         answers = await asyncio.gather(*asked, return_exceptions=True)
         return [answer for answer in answers if isinstance(answer, bytes)]
 
-    # At its leader.
+    # At the leader.
 
     def serve(self, method: str, serve: Serve) -> None:
-        """Let ``serve`` answer what is asked under the name ``method``, here or by a peer."""
+        """Register ``serve`` as the handler of ``method``, for local and remote requests."""
 
         async def serve_or_defer(peer: NodeId, body: bytes) -> bytes:
             try:
@@ -105,12 +108,14 @@ class MetaGroup:
         return self._router.leading(META_GROUP)
 
     def draft(self, replica: Replica) -> Draft:
-        """A command in the making, at a time of its own."""
+        """Begin a command with a fresh timestamp."""
         draft = replica.draft()
         draft.advance(self._clock.now())
         return draft
 
     async def propose(self, replica: Replica, draft: Draft) -> None:
-        """In the turn that filled ``draft``; returns when it is applied here. It is decided whether
-        or not the one who asked still waits, so its time is not his."""
+        """Propose ``draft`` and wait until it is applied here. Call it in the turn that filled it.
+
+        The command commits whether or not the requester still waits, so it has its own deadline.
+        """
         await replica.propose(draft, within(self._timeout_s))

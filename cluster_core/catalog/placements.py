@@ -1,10 +1,9 @@
-"""Changes of the partition table: replicated state of the meta group, on top of the founding's.
+"""Replica placement catalog: the partition table that the meta group replicates.
 
-What is wanted of a partition is changed by a command through the meta group's log, so its leader
-gives every replica id once. Every node is a member of that group, so the table is local everywhere,
-though it may be old: whoever acts on it asks first (:meth:`Placements.bring_up_to_date`). What the
-nodes and the leaders of the partitions do about it is the business of ``jobs/rebalance/local_replicas.py`` and
-``jobs/rebalance/replica_mover.py``.
+The desired placement of a partition changes through the meta group's log, so its leader assigns
+each replica id only once. Every server has a replica of that group, so the table is local but may
+be stale: call :meth:`Placements.bring_up_to_date` before acting on it.
+``jobs/rebalance/local_replicas.py`` and ``jobs/rebalance/replica_mover.py`` carry out the changes.
 """
 
 from __future__ import annotations
@@ -46,8 +45,9 @@ __all__ = ["Placements"]
 
 
 class _Change(msgspec.Struct, array_like=True, frozen=True):
-    """``place`` voters at ``nodes``; ``move`` a replica from the first of them to the second; or
-    ``prefer`` the first as leader."""
+    """A request to ``place`` voters on ``nodes``, to ``move`` a replica from the first to the
+    second, or to ``prefer`` the first as leader.
+    """
 
     kind: Literal["place", "move", "prefer"]
     group: GroupId
@@ -59,7 +59,7 @@ class _Change(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Sight(msgspec.Struct, array_like=True, frozen=True):
-    """What the leader of a group saw of it, while it had this version of the table."""
+    """The Raft configuration that a group's leader observed under this version of the table."""
 
     group: GroupId
     version: int
@@ -74,8 +74,10 @@ _decode_table: Final = msgspec.msgpack.Decoder(GroupTable).decode
 
 
 class Placements:
-    """See the module. ``tables`` is the table as this node knows it, and kept up to date here;
-    ``on_change(group, before, after)`` is told."""
+    """Keeps the local partition table, ``tables``, current, and commits changes to it.
+
+    ``on_change(group, before, after)`` is called for each change that is applied here.
+    """
 
     def __init__(
         self,
@@ -95,17 +97,18 @@ class Placements:
         self._members = members
         self._on_change = on_change
         self._seen = -1
-        """Up to where the meta group's log is in ``tables``."""
+        """The meta group's applied index that ``tables`` reflects."""
         meta.serve("placement.change", self._serve_change)
         meta.serve("placement.sight", self._serve_sight)
         meta.serve("placement.index", self._serve_index)
 
-    # What this node knows.
+    # Local state.
 
     @property
     def is_known(self) -> bool:
-        """Whether ``tables`` is more than the founding's: after a start that is all there is until
-        the replica of the meta group is here, which may be in the middle of being replaced."""
+        """True once ``tables`` has been loaded from the meta replica. After a start it holds only
+        the initial placement until then, and that replica may be in the middle of a rebuild.
+        """
         return self._seen >= 0
 
     def voters_at_least(self, group: GroupId) -> int:
@@ -114,7 +117,7 @@ class Placements:
         return min(len(self._settled[group].voters), len(self.tables[group].voters))
 
     def refresh(self) -> None:
-        """Take over what the meta group has applied here."""
+        """Load the table from the local meta replica, if that has advanced."""
         meta = self._meta.replica
         if meta is None or meta.applied == self._seen:
             return
@@ -134,7 +137,7 @@ class Placements:
             self._on_change(group, before, after)
 
     async def bring_up_to_date(self, deadline: float) -> None:
-        """The table here is no older than this call. Raises a KotobaError when that cannot be."""
+        """Wait until the local table is at least as recent as this call, or raise a KotobaError."""
         answer = await self._meta.ask("placement.index", b"", deadline)
         meta = self._meta.replica
         if meta is None:
@@ -146,28 +149,27 @@ class Placements:
             raise OutcomeUnknown("the partition table did not arrive in time") from None
         self.refresh()
 
-    # What others ask for. All of it returns once it is decided; the moving itself follows.
+    # Requests from any server. Each returns once committed; the replicas move afterwards.
 
     async def place(self, partition: int, nodes: Sequence[NodeId], deadline: float) -> GroupTable:
-        """Want the voters of ``partition`` at ``nodes``, in this order of preference to lead.
+        """Place the voters of ``partition`` on ``nodes``, in this order of leader preference.
 
-        Raises NotFound for an unknown partition or node, InvalidRequest for fewer than there are.
+        Raises NotFound for an unknown partition or server, and InvalidRequest for too few voters.
         """
         return await self._change(_Change("place", group_of(partition), list(nodes)), deadline)
 
     async def move(
         self, partition: int, source: NodeId, target: NodeId, deadline: float
     ) -> GroupTable:
-        """Want a replica of ``partition`` at ``target`` in place of the one at ``source``.
+        """Move the replica of ``partition`` from ``source`` to ``target``.
 
-        Raises NotFound where there is none at ``source``, AlreadyExists where ``target`` has one.
+        Raises NotFound if ``source`` has no replica, and AlreadyExists if ``target`` has one.
         """
         change = _Change("move", group_of(partition), [source, target])
         return await self._change(change, deadline)
 
     async def prefer(self, partition: int, node: NodeId, deadline: float) -> GroupTable:
-        """Let ``node`` be the first that shall lead ``partition``. Raises InvalidRequest where it
-        has no vote there."""
+        """Make ``node`` the preferred leader. Raises InvalidRequest unless it is a voter."""
         return await self._change(_Change("prefer", group_of(partition), [node]), deadline)
 
     async def report(
@@ -178,7 +180,7 @@ class Placements:
         highest: ReplicaId,
         deadline: float,
     ) -> None:
-        """Say what the confirmed leader of ``group`` saw while it had ``version`` of the table."""
+        """Report what the confirmed leader of ``group`` observed under table ``version``."""
         sight = _Sight(group, version, encode_configuration(configuration), highest)
         await self._meta.ask("placement.sight", _encode(sight), deadline)
 
@@ -205,12 +207,12 @@ class Placements:
         return _encode(await self._put(replica, change.group, before, after))
 
     async def want(self, layout: Sequence[Wanted]) -> None:
-        """At the meta leader: want these replicas, decided in one entry. Raises NoLeader."""
+        """Commit a new layout in one log entry, at the meta leader. Raises NoLeader."""
         replica, evaluation = self._meta.leading()
         draft = self._meta.draft(replica)
         for wanted in layout:
             before = self._table(evaluation, wanted.group)
-            if before == self.tables[wanted.group]:  # else it was decided for another one
+            if before == self.tables[wanted.group]:  # else it was planned for another table
                 after = with_replicas(before, wanted.voters, wanted.learners)
                 draft.put(keys.placement(META_GROUP, wanted.group), _encode(after))
         await self._meta.propose(replica, draft)
@@ -226,7 +228,7 @@ class Placements:
         return b""
 
     def _table(self, evaluation: Evaluation, group: GroupId) -> GroupTable:
-        """The newest table of ``group``, those in flight included."""
+        """Return the newest table of ``group``, including changes in flight."""
         if group not in self._founded:
             raise NotFound(f"there is no partition {group - 1}")
         value = evaluation.plain(keys.placement(META_GROUP, group))
@@ -235,7 +237,7 @@ class Placements:
     async def _put(
         self, replica: Replica, group: GroupId, before: GroupTable, after: GroupTable
     ) -> GroupTable:
-        """In the turn of the loop that read ``before``."""
+        """Propose ``after``. Call it in the event-loop turn that read ``before``."""
         if after == before:
             await confirm(replica)
             return after
@@ -245,8 +247,9 @@ class Placements:
         return after
 
     def _changed(self, table: GroupTable, change: _Change, members: MemberList) -> GroupTable:
-        """``members`` are the newest, for who is about to leave may be removed before it gets what
-        it should have."""
+        """Apply ``change``. ``members`` must be the newest list, because a leaving server could
+        otherwise be removed before it gets its new replica.
+        """
         match change.kind:
             case "place":
                 return self._placed(table, change.nodes, members)

@@ -1,7 +1,8 @@
-"""Gives vertices their unique keys that were there before the index was declared.
+"""Unique index backfill: assigns unique keys to the vertices that predate the index.
 
-Each vertex takes its key in a transaction of its own, which holds the vertex as it was read: so
-none that has changed or is gone gets an entry. Where another vertex owns the key the two are twins.
+Each vertex claims its key in its own transaction, which requires the vertex to be unchanged since
+it was read, so a changed or deleted vertex gets no entry. If another vertex owns the key, the two
+are duplicates.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from cluster_core.txn.two_phase_commit import TwoPhaseCommit
 __all__ = ["UniqueBackfill"]
 
 PAUSE_S: Final = 0.02
-"""Before what a lock or an election was in the way of is tried again."""
+"""Pause before retrying a claim that a lock or an election blocked."""
 
 
 class _Heir(NamedTuple):
@@ -46,7 +47,7 @@ class _Heir(NamedTuple):
 
 
 class UniqueBackfill:
-    """See the module."""
+    """Claims the unique keys of existing vertices through two-phase commit."""
 
     def __init__(
         self,
@@ -67,8 +68,10 @@ class UniqueBackfill:
         vertices: list[EntityId],
         deadline: float,
     ) -> list[Twin]:
-        """Give each of ``vertices``, which live in a partition that is led here, its key. Returns
-        when that is decided, with those that cannot have it. Raises what kept it from ending."""
+        """Claim the keys of ``vertices``, whose partition is led here, and return the duplicates.
+
+        Raises the blocking error if the claims are not all decided by ``deadline``.
+        """
         twins: list[Twin] = []
         while heirs := [
             heir for one in vertices if (heir := _heir(evaluation, definition, one)) is not None
@@ -99,7 +102,7 @@ class UniqueBackfill:
 
 
 def _heir(evaluation: Evaluation, definition: IndexDefinition, vertex: EntityId) -> _Heir | None:
-    """None for one that is gone, or has no key."""
+    """Return the claim of ``vertex``, or None if it is deleted or has no key."""
     found = evaluation.newest(keys.entity(evaluation.group, vertex))
     if found is None or not found[1] or record_kind(found[1]) != VERTEX:
         return None
@@ -114,7 +117,7 @@ def _heir(evaluation: Evaluation, definition: IndexDefinition, vertex: EntityId)
 
 
 def _require_time(deadline: float, tried: list[tuple[_Heir, Transaction]]) -> None:
-    """Raise what was in the way, where there is no time for another try."""
+    """Raise the blocking error if there is no time left for a retry."""
     if asyncio.get_running_loop().time() < deadline:
         return
     errors = [one.error for _, one in tried if one.error is not None]

@@ -1,0 +1,1 @@
+"""Shared foundations: types, configuration, I/O ports, the hybrid logical clock and timers."""

@@ -1,4 +1,4 @@
-"""Every number that an operator or a test may turn, with its default and its reason."""
+"""Configuration: every tunable value of the core, with its default and the reason for it."""
 
 from __future__ import annotations
 
@@ -27,26 +27,31 @@ class RaftConfig:
     tick_ms: int = 100
     heartbeat_ticks: int = 1
     election_ticks: int = 10
-    """A follower campaigns after 10 to 20 ticks of silence: 1 to 2 s, as etcd's do."""
+    """Election timeout: a follower campaigns after 10 to 20 ticks of silence, as in etcd."""
     failover_delay_ms: int = 60
-    """What a campaign takes on a busy machine: after a broken stream the second candidate of a
-    group waits twice as long for the first."""
+    """The duration of a campaign on a busy machine. After a broken stream, the second candidate of
+    a group waits twice this long for the first.
+    """
     append_bytes_max: int = 1 << 20
     inflight_messages_max: int = 256
     inflight_bytes_max: int = 8 << 20
     uncommitted_bytes_max: int = 16 << 20
     """Proposals of one group beyond this are refused as overloaded."""
     apply_bytes_max: int = 4 << 20
-    """Committed entries handed out at a time: a restart does not read a whole log at once."""
+    """Committed entries applied in one step, so that a restart does not read a whole log at
+    once.
+    """
     log_keep_bytes: int = 512 << 10
-    """What is kept of a log for followers a little behind, and where a node has much data an eighth
-    of it in all logs together. With 64 partitions it lasts for some 13 s of 4,000 edges/s; who is
-    away for longer gets a snapshot, which is small where there is little data."""
+    """Log kept for lagging followers; on a server with much data, all logs together keep an eighth
+    of the data size. With 64 partitions this covers about 13 s at 4,000 edges/s. A follower that is
+    further behind gets a snapshot, which is small if there is little data.
+    """
     log_bytes_max: int = 32 << 20
-    """A log with more than this (and than half of the data, in the same way) is truncated although
-    a follower that answers still needs it: that one gets a snapshot."""
+    """A log larger than this, and than its share of half the data size, is truncated even if a live
+    follower still needs it. That follower gets a snapshot.
+    """
     log_cache_bytes_max: int = 256 << 10
-    """Persisted and applied entries of one group kept in memory for followers a little behind."""
+    """Persisted and applied entries of one group that stay in memory for lagging followers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,10 +59,11 @@ class MembershipConfig:
     """Failure detection. It informs status and events; it never moves data by itself."""
 
     suspect_after_ms: int = 1_000
-    """Silence after which a node is suspected."""
+    """Silence after which a server is suspected."""
     failure_timeout_ms: int = 15_000
-    """Silence after which a node is called failed. Others replace it much later, see
-    ``node_failure_timeout_ms``."""
+    """Silence after which a server counts as failed. Re-replication starts much later, after
+    ``node_failure_timeout_ms``.
+    """
     forming_retry_ms: int = 100
     heartbeat_interval_ms: int = 250
     """Has no effect in any release: heartbeats follow ``RaftConfig.tick_ms``."""
@@ -65,51 +71,56 @@ class MembershipConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicationConfig:
-    """Transactions and replicas."""
+    """Settings of transactions, clocks, snapshots and replica maintenance."""
 
     coordinator_silence_ms: int = 1_000
-    """How long an intent's coordinator may be silent before somebody else decides for it."""
+    """How long an intent's coordinator may be silent before transaction recovery takes over."""
     sweep_interval_ms: int = 500
     dedupe_retention_ms: int = 3_600_000
     history_retention_ms: int = 86_400_000
-    """How long old versions, deletions and the changes of feeds are kept: a day."""
+    """How long old versions, tombstones and change feed entries are kept: a day."""
     dedupe_entries_max: int = 100_000
-    """Per partition; when it is full, who has an equal share of them gets overloaded."""
+    """Idempotency records per partition. At the limit, a principal that holds an equal share or
+    more is refused as overloaded.
+    """
     transaction_horizon_ms: int = 600_000
-    """A prepare or staging that began longer ago is refused, so refusals can be forgotten."""
+    """Older transactions may not prepare or stage, so records of refusals can be discarded."""
     clock_ceiling_ahead_ms: int = 3_000
     """The clock's ceiling is persisted this far ahead, so that it seldom costs a sync."""
     clock_offset_ms_max: int = 500
     snapshot_chunk_bytes: int = 256 << 10
-    """What either side of a snapshot has in memory: a chunk takes each two milliseconds."""
+    """Snapshot data that sender and receiver hold in memory; a chunk takes each of them 2 ms."""
     snapshot_bytes_per_s: int = 64 << 20
-    """What a node takes in of snapshots, all together: about half of what a core could."""
+    """Total rate at which a server receives snapshots: about half of what a core can handle."""
     node_failure_timeout_ms: int = 300_000
-    """A node that nobody has heard for so long is replaced where there are others: longer than a
-    reboot takes, for copying all that it had costs more than waiting for it."""
+    """Silence after which a server's replicas are re-replicated, if there are spare servers. It is
+    longer than a reboot, because copying the data costs more than waiting.
+    """
     consistency_check_interval_ms: int = 300_000
-    """Between two comparisons of the replicas of a partition."""
+    """Interval between consistency checks of a partition's replicas."""
     consistency_check_share: float = 0.01
-    """Of a core: what reading for comparisons may take, about 5,000 pairs/s."""
+    """Share of a core that consistency checks may use: about 5,000 pairs/s."""
     moves_max: int = 8
     """Partitions that the rebalancer moves at a time."""
     snapshots_incoming_max: int = 2
-    """Snapshots that a node takes in at a time; other senders come again."""
+    """Snapshots that a server receives concurrently; further senders retry."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StorageConfig:
-    """The disk of this node."""
+    """Settings of this server's store and cache."""
 
     reserve_bytes: int = 256 << 20
-    """Room kept free for the database's own bookkeeping, on a small disk at most a sixteenth of it;
-    when it is touched, writes of clients are refused. Four times a memtable: the flush of what is
-    in memory must not fail for want of room, and nor must opening the store."""
+    """Disk space reserved for the database's own bookkeeping, at most a sixteenth of the disk.
+    Client writes are refused once it is in use. It is four memtables, because neither a flush nor
+    opening the store may fail for lack of space.
+    """
     cache_bytes_max: int = 64 << 20
-    """Memory for records and lists of edges that were read (``storage/cache.py``): some 80,000
-    lists of ten edges. 0: none are kept."""
+    """Size of the record cache (``storage/cache.py``): about 80,000 adjacency lists of ten edges. 0
+    disables it.
+    """
     reopen_after_ms: int = 500
-    """Between two tries to open the store again after its disk was full; grows to ten times."""
+    """Delay between attempts to reopen the store after a full disk; backs off to ten times."""
     scrub_bytes_per_s: int = 8 << 20
     """Rate at which the background scrub verifies the store's files, about 1 % of a core; 0 turns
     it off. It pauses for ``consistency_check_interval_ms`` between passes."""
@@ -117,7 +128,7 @@ class StorageConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitConfig:
-    """Bounds on what one request may ask; each has its own clear error."""
+    """Limits on requests. Each has its own error message."""
 
     body_bytes_max: int = 16 << 20
     entity_bytes_max: int = 1 << 20
@@ -131,98 +142,114 @@ class LimitConfig:
     batch_operations_max: int = 10_000
     transaction_operations_max: int = 1_000
     transaction_values_max: int = 8 << 20
-    """Properties and items of lists in all its operations: a partition evaluates it in one turn of
-    the event loop, at up to half a microsecond for a property. By default only ``body_bytes_max``
-    limits them."""
+    """Properties and list items in all operations of a transaction. A partition evaluates them in
+    one turn of the event loop, at up to 0.5 us for each property. By default only
+    ``body_bytes_max`` limits them.
+    """
     transaction_bytes_max: int = 8 << 20
-    """What a transaction may write in one partition: it is one entry of its log."""
+    """Bytes that a transaction may write in one partition, where they form one log entry."""
     detach_edges_max: int = 1_000_000
-    """Edges that a vertex may have to be deleted with them."""
+    """The most edges that a detach delete removes with one vertex."""
     detach_step_edges_max: int = 1_000
-    """With at most so many, all goes in one step; with more, the edges follow in chunks."""
+    """A detach delete of up to this many edges takes one step; more are deleted in chunks."""
     detach_chunk_keys_max: int = 1_000
     """Keys in one log entry of such a chunk."""
     transaction_detach_edges_max: int = 10_000
-    """As an operation among others: the edges are part of what the transaction writes at once."""
+    """The limit for a detach delete inside a transaction, which deletes all edges at once."""
     statement_changes_max: int = 10_000
-    """Nodes and relationships that a transaction of Cypher creates, changes or deletes."""
+    """Nodes and relationships that a Cypher transaction creates, changes or deletes."""
     statement_values_max: int = 200_000
     """Properties and list items that a Cypher transaction writes."""
     statement_detach_edges_max: int = 20_000
-    """Relationships that go with its nodes, beside these: its home lists them all in one turn."""
+    """Further relationships that it deletes by detaching nodes. Its home partition lists them all
+    in one turn of the event loop.
+    """
     open_transactions_max: int = 1_024
-    """Of several statements, at this node; beyond it overloaded."""
+    """Explicit Cypher transactions open on this server; more are refused as overloaded."""
     inflight_requests_max: int = 4_096
-    """Writes of this node that wait for their outcome; beyond it 503 overloaded."""
+    """Writes in flight on this server; more are refused with 503 overloaded."""
     inflight_reads_max: int = 256
-    """Queries that this node works on, each with up to some 300 MB; beyond it 503 overloaded.
-    Reads of one vertex are not counted."""
+    """Queries running on this server, each using up to about 300 MB; more are refused with 503
+    overloaded. Point reads are not counted.
+    """
     timeout_ms: int = 5_000
     timeout_ms_max: int = 60_000
     query_rows_max: int = 10_000
     query_depth_max: int = 50
     query_visited_max: int = 1_000_000
-    """Vertices; of a traversal whose rows are edges, edges as well."""
+    """Vertices that a query visits, plus edges if a traversal returns edges."""
     query_scanned_max: int = 5_000_000
     query_held_max: int = 1_000_000
-    """Edges and ways that a path with weights holds in memory, at 0.3 kB each."""
+    """Edges and partial paths that a weighted path search holds in memory, at 0.3 kB each."""
     query_bytes_max: int = 32 << 20
     cypher_memory_bytes_max: int = 256 << 20
-    """What one statement holds to sort, group, search and write: about a million rows."""
+    """Memory of one statement for sorting, grouping, searching and writing: about a million
+    rows.
+    """
     event_queue_max: int = 10_000
-    """Messages that wait for one WebSocket reader; beyond it the reader is closed with 1013."""
+    """Messages queued for one WebSocket subscriber; beyond this it is closed with code 1013."""
     key_requests_per_s_max: int = 10_000
-    """Of one API key at this node, as the next four; beyond it 429 rate_limited. On average: as
-    many may come at once. It is about what a core answers: lower it to share a node fairly."""
+    """Average request rate, with bursts of the same size. This and the next four limits apply to
+    one API key on this server, and yield 429 rate_limited. The default is about what one core
+    serves; lower it to share a server fairly.
+    """
     key_bytes_per_s_max: int = 64 << 20
-    """Bodies that it sends and answers that it gets: half of a line of 1 Gbit/s, and several times
-    what a bulk import sends."""
+    """Bytes of request and response bodies: half of a 1 Gbit/s link, and several times what a bulk
+    import sends.
+    """
     key_reads_max: int = 256
-    """In flight: each may hold an answer of ``query_bytes_max``."""
+    """Reads in flight. Each may hold a response of ``query_bytes_max``."""
     key_subscribers_max: int = 100
     key_idempotency_max: int = 1_000_000
-    """Requests with an Idempotency-Key in an hour, for which each is remembered: a sixth of what 64
-    partitions remember."""
+    """Requests with an Idempotency-Key per hour, the time for which their records are kept: a sixth
+    of the capacity of 64 partitions.
+    """
     event_queue_bytes_max: int = 16 << 20
-    """The same in bytes: a change may have 50 kB of labels."""
+    """``event_queue_max`` in bytes, because one change may have 50 kB of labels."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyConfig:
-    """API keys. What each may take of a node is among its limits."""
+    """Settings of API keys. Their rate limits are in :class:`LimitConfig`."""
 
     admin: bytes = b""
-    """SHA-256 of the key with which a cluster is founded; without one it is open until the first
-    key is made. Remembered by the cluster; a node that joins takes it from there."""
+    """SHA-256 of the initial admin key. Without one, the cluster is open until the first key is
+    created. It is stored at bootstrap, and a joining server takes it from the cluster.
+    """
     trusted_ms: int = 60_000
-    """How long a node that is cut off lets in the keys that it knows: some may have been revoked.
-    A minute outlasts elections and restarts, and hardly anybody reads an old copy for longer."""
+    """How long an isolated server accepts the keys it knows, although some may have been revoked. A
+    minute outlasts elections and restarts, and stale reads are rarely wanted for longer.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackupConfig:
-    """Backups, as far as a node decides; the rest is said by who asks for one."""
+    """Server-side settings of backups. The others are part of the backup request."""
 
     targets: tuple[str, ...] = ()
-    """Folders and buckets below which this node may write and read backups."""
+    """Folders and buckets under which this server may write and read backups."""
     page_rows: int = 2_000
-    """A page is encoded in one turn of the event loop: some 5 ms."""
+    """Rows in a segment, which is encoded in one turn of the event loop: about 5 ms."""
     patience_ms: int = 60_000
-    """A backup whose target fails in the middle is given up after so long."""
+    """A running backup is abandoned once its target has failed for this long."""
     lease_ms: int = 86_400_000
-    """A pin that is not renewed lasts so long; that of a job three of its intervals, if longer."""
+    """Lifetime of a pin that is not renewed. A job's pin lasts three intervals if that is
+    longer.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterConfig:
-    """The configuration of one node. ``partition_count`` and ``replication_factor`` found a cluster
-    and are remembered by it; a node that joins takes them from the cluster."""
+    """The configuration of one server. ``partition_count`` and ``replication_factor`` are stored at
+    bootstrap; a joining server takes them from the cluster.
+    """
 
     replication_factor: int = 3
     partition_count: int = 64
     virtual_nodes: int = 100
-    """As how many this node counts: its share of the replicas is in proportion. With this, the zone
-    and the role it joins; from then on the cluster remembers them, and operators change them."""
+    """Placement weight: the server's share of replicas is proportional to it. Weight, zone and role
+    apply when the server joins. The cluster then stores them, and operators change them there.
+    """
     zone: str | None = None
     role: Literal["voter", "witness"] = "voter"
     """A witness is a learner of every partition: it serves reads, and never votes or leads."""

@@ -1,0 +1,1 @@
+"""The server: lifecycle, wiring of subsystems, bootstrap, health and diagnostics."""

@@ -1,7 +1,7 @@
-"""How an empty store comes to belong to a cluster: it founds one with its peers, or joins theirs.
+"""Cluster bootstrap and join: how an empty store becomes a member of a cluster.
 
-What is agreed on is on the disk before anybody acts on it (``identity.py``): a store founds once or
-joins once. Who asks to join a second time, for the answer was lost, is the same member.
+Every agreement is durable before it is acted on (``catalog/identity.py``), so a store bootstraps or
+joins only once. A join that is repeated after a lost response yields the same member.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ from cluster_core.topology.membership.members import initial_members
 __all__ = ["JOIN", "admit", "enter"]
 
 JOIN: Final = "join"
-"""The name of the call by which a store asks a member to let it in."""
+"""The RPC method by which an empty store asks a member to admit it."""
 
 JOIN_TIMEOUT_S: Final = 5.0
 JOIN_AGAIN_S: Final = 0.5
 
 
 class _Admission(msgspec.Struct, array_like=True, frozen=True):
-    """What a newcomer has to know before it says hello."""
+    """The response to a join: all that a new member needs for its first handshake."""
 
     initial_cluster: InitialCluster
     known: KnownMembers
@@ -64,8 +64,10 @@ async def enter(
     on_problem: OnProblem,
     raise_format: Callable[[int], None],
 ) -> InitialCluster:
-    """The cluster that this store belongs to from now on, persisted. ``on_problem`` is told what is
-    in the way, as long as something is. Raises what the store raises."""
+    """Bootstrap or join a cluster, persist it, and return it.
+
+    ``on_problem`` receives each obstacle on the way. Storage errors propagate.
+    """
     while True:
         found = await form(
             bootstrap,
@@ -94,7 +96,7 @@ async def enter(
 async def _ask(
     found: Join, own: Profile, transport: Transport, on_problem: OnProblem
 ) -> _Admission | None:
-    """Ask one member after the other to let us in; None when none does."""
+    """Ask the members in turn for admission. Returns None if none grants it."""
     for address in found.addresses:
         try:
             answer = await transport.call(address, JOIN, _encode(own), timeout=JOIN_TIMEOUT_S)
@@ -117,7 +119,7 @@ async def admit(
     members: Members,
     member_directory: MemberDirectory,
 ) -> bytes:
-    """Answer a store that asks to join, at a member. Raises a KotobaError to refuse it."""
+    """Serve a join request at a member. Raises a KotobaError to refuse it."""
     profile = _decode_profile(body)
     if certified not in (None, profile.node_id):
         raise Refused(f"the certificate is that of {certified}, not of {profile.node_id}")

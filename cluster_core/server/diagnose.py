@@ -1,9 +1,8 @@
-"""What a node finds out when somebody asks what is wrong with the cluster.
-
-It knows who is there and where everything lies. Of its disk, its clock and what stands around it
-every node knows best itself, so all are asked; the leader of the meta group knows what moves.
-Nobody is waited for longer than ``ANSWERS_S``. What to make of it is for
+"""Diagnostics collection: gathers the facts for the rules in
 :mod:`cluster_core.server.diagnostics`.
+
+Membership and placement are known locally. Every peer is asked about its own disk, clock and host,
+and the meta group's leader about replica moves. No response is awaited longer than ``ANSWERS_S``.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from cluster_core.server.server import Server
 __all__ = ["Diagnostics"]
 
 ANSWERS_S: Final = 1.5
-"""A node that is silent for a second is known to be: nobody waits for it at all."""
+"""Timeout for responses. A server that has been silent for a second is not asked at all."""
 
 _REPORT: Final = "examination.report"
 
@@ -40,7 +39,10 @@ T = TypeVar("T")
 
 
 class Diagnostics:
-    """See the module. ``wall`` is the clock of the machine, whether it is believed or not."""
+    """Collects diagnostic facts, and serves this server's report to its peers.
+
+    ``wall`` is the machine's raw clock, whether or not it is trusted.
+    """
 
     def __init__(
         self,
@@ -56,7 +58,7 @@ class Diagnostics:
         node.rpc.handle(_REPORT, self._serve, timeless=True)
 
     async def facts(self) -> Facts:
-        """Of this moment."""
+        """Collect the current facts."""
         node, deadline = self._node, within(ANSWERS_S)
         rebalancing, indexes, told = await asyncio.gather(
             _in_time(node.progress.status(deadline), deadline),
@@ -97,7 +99,9 @@ class Diagnostics:
         )
 
     async def _indexes(self, deadline: float) -> list[IndexStatus]:
-        """Where some are unique: others are never in conflict, and asking takes two rounds."""
+        """Fetch index statuses only if an index is unique: others cannot have duplicates, and the
+        request takes two round trips.
+        """
         known = self._node.indexes.known()
         return (
             await self._node.indexes.statuses(deadline) if any(one.unique for one in known) else []
@@ -111,7 +115,7 @@ class Diagnostics:
         return {peer: answer for peer, answer in zip(peers, answers, strict=True) if answer}
 
     async def _ask(self, peer: NodeId, deadline: float) -> tuple[Report, tuple[int, int]]:
-        """What it says, and by how much its wall clock is ahead: at least, and at most."""
+        """Return a peer's report, with lower and upper bounds on how far its clock is ahead."""
         asked = self._wall.wall_ms()
         answer = await self._node.rpc.request(peer, _REPORT, b"", deadline=deadline)
         answered, report = self._wall.wall_ms(), _decode_report(answer)
@@ -140,7 +144,7 @@ class Diagnostics:
 
 
 async def _in_time(answer: Awaitable[T], deadline: float) -> T | None:
-    """None where it does not come, or cannot be read."""
+    """Await a response; return None if it is late, an error or unreadable."""
     try:
         async with asyncio.timeout_at(deadline):
             return await answer

@@ -1,11 +1,12 @@
-"""Which nodes have room on their disks, and what follows from it.
+"""Disk monitor: tracks which servers have a full or failed disk.
 
-Every node looks at its own disk and tells the others what is new, and now and then all the same,
-for a word may be lost. A write of a client needs room on a majority of its partition's voters; so
-it is refused while the disks still take what keeps the cluster alive: terms, votes, decisions,
-clocks. A node that has no replicas any more, since its disk failed or was filled to the last byte,
-says so, and the groups that it led elect another leader at once. It goes on to pass requests on, so
-it is heard as before; but when that lasts, others replace it like one that is dead.
+Each server checks its own disk and tells its peers of changes, and repeats this periodically
+because messages may be lost. A client write needs room on a majority of its partition's voters, so
+it is refused while the disks can still take terms, votes, transaction decisions and clock ceilings.
+
+A server whose disk has failed or is completely full reports that it has no replicas, and the groups
+that it led elect new leaders at once. It keeps forwarding requests and so appears alive, but if the
+condition lasts, its replicas are re-replicated like those of a dead server.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ __all__ = ["DiskMonitor"]
 
 
 TELL_AGAIN: Final = 25
-"""After so many looks, five seconds, everybody is told again."""
+"""The state is sent again after this many checks, which is five seconds."""
 
 
 class _Told(msgspec.Struct, array_like=True, frozen=True):
@@ -40,8 +41,11 @@ _decode = msgspec.msgpack.Decoder(_Told).decode
 
 
 class DiskMonitor:
-    """See the module. ``publish(type, node, detail)`` reports StorageFull and StorageRecovered;
-    ``was_full`` is what was reported last of this node, before its store was opened again."""
+    """Exchanges disk states with the peers and passes them to the Raft host.
+
+    ``publish(type, node, detail)`` reports StorageFull and StorageRecovered. ``was_full`` is the
+    state last reported for this server before its store was reopened.
+    """
 
     def __init__(
         self,
@@ -58,25 +62,26 @@ class DiskMonitor:
         self._publish = publish
         self._peers: dict[NodeId, _Told] = {}
         self._broken: dict[NodeId, float] = {}
-        """Since when others have no replicas any more, in the loop's time. One that stops meanwhile
-        has none either."""
+        """The event-loop time since which each peer has had no replicas. The entry stays if the
+        peer stops.
+        """
         self._told: dict[NodeId, bytes] = {}
-        """What each peer was told last."""
+        """The last message sent to each peer."""
         self._looks = 0
         self._reported = {host.node_id} if was_full else set()
-        """The nodes whose disks are full as far as was published."""
+        """The servers whose disks were last published as full."""
         rpc.handle("storage", self._serve)
 
     @property
     def state(self) -> StorageState:
-        """Of this node."""
+        """The state of this server's disk."""
         error = self._host.storage_error
         if error is None:
             return self._engine.state
         return "full" if isinstance(error, StorageFull) else "failed"
 
     def states(self) -> dict[NodeId, StorageState]:
-        """Of this node and of the peers that told theirs."""
+        """Return the disk states of this server and of the peers that have reported theirs."""
         told = {peer: self._peers[peer].state for peer in sorted(self._peers)}
         return {self._host.node_id: self.state, **told}
 
@@ -91,12 +96,12 @@ class DiskMonitor:
         return node not in self._broken
 
     def broken_s(self, node: NodeId) -> float:
-        """For how long ``node`` has had no replicas for its disk, as it says itself."""
+        """Return how long ``node`` has reported being without replicas because of its disk."""
         now = asyncio.get_running_loop().time()
         return now - self._broken.get(node, now)
 
     def look(self) -> None:
-        """Look at this node's disk, and tell the others."""
+        """Check this server's disk and inform the peers."""
         self._host.check_storage()
         if self._host.storage_error is None:
             self._engine.has_room()
@@ -112,7 +117,7 @@ class DiskMonitor:
         self._host.set_full(self.without_room)
 
     def on_peer_down(self, peer: NodeId) -> None:
-        """What it told is of no use any more: it is not there to take anything."""
+        """Forget the state of a disconnected peer, which accepts no writes anyway."""
         self._peers.pop(peer, None)
         self._told.pop(peer, None)
 

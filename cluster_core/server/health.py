@@ -1,4 +1,4 @@
-"""Status, health and readiness: what a node tells of itself and of the cluster as it sees it."""
+"""Status, health and readiness reports, computed from one server's local state."""
 
 from __future__ import annotations
 
@@ -61,9 +61,12 @@ __all__ = [
 
 
 class ServerView(NamedTuple):
-    """What there is to look at: ``founded`` is None until there is a cluster, and ``trouble`` then
-    says why, as far as it is known. ``engine`` is None before the store is open, and while there is
-    no room to open it (``waits_for_room``)."""
+    """The input of the reports.
+
+    ``founded`` is None until the server has joined a cluster, and ``trouble`` then gives the
+    reason, if known. ``engine`` is None before the store is open, and while there is no room to
+    open it (``waits_for_room``).
+    """
 
     node_id: NodeName
     config: ClusterConfig
@@ -77,7 +80,7 @@ class ServerView(NamedTuple):
 
     @property
     def damage(self) -> list[DamageStatus]:
-        """This server's damage until the cluster has recorded it, and all that the cluster has."""
+        """All damage that the cluster has recorded, plus this server's until it is recorded."""
         own = [] if self.own_damage is None else [self.own_damage]
         if self.founded is None:
             return own
@@ -99,7 +102,7 @@ class ServerView(NamedTuple):
 
     @property
     def has_replicas(self) -> bool:
-        """False once the disk failed, or was filled to the last byte."""
+        """False once the disk has failed or is completely full."""
         return self.founded is not None and self.founded.host.storage_error is None
 
 
@@ -162,7 +165,7 @@ def _status_before_bootstrap(cluster: ServerView) -> ClusterStatus:
 
 
 def leaders_of(node: Server) -> dict[int, NodeId | None]:
-    """The leader of each partition's group. A leader that is known to be gone leads nothing."""
+    """Return the leader of each partition's group; None if it is unknown or has failed."""
     count = node.initial_cluster.partition_count
     leaders = {group_of(p): _leader_of(node, group_of(p)) for p in range(count)}
     return {
@@ -212,7 +215,7 @@ def _membership(node: Server) -> MembershipStatus:
 
 
 def _counted(node: Server) -> list[Member]:
-    """The members that are to be there: not those who were said to be lost."""
+    """Return the members that should be up: all except the lost ones."""
     return [member for member in _listed(node.member_directory.members) if member.state != "lost"]
 
 
@@ -221,7 +224,7 @@ def _listed(members: Iterable[Member]) -> list[Member]:
 
 
 def members_status(node: Server, *, removed: bool = False) -> MembersStatus:
-    """The member list as this node knows it; with ``removed``, all members that there ever were."""
+    """Return the member list as known here; with ``removed``, former members too."""
     members = node.member_directory.members
     led = Counter(leaders_of(node).values())
     held = Counter(
@@ -264,7 +267,7 @@ def _partitions(node: Server) -> PartitionsStatus:
 
 
 def distribution_of(node: Server) -> DistributionStats:
-    """Who has how much, as this node sees it."""
+    """Return the distribution of replicas and leaderships, as known here."""
     holders = node.rebalancer.holders(node.member_directory.members)
     layout = Layout(holders, node.tables, node.initial_cluster.replication_factor)
     return distribution(layout, leaders_of(node).values())
@@ -283,7 +286,7 @@ def _replication(node: Server) -> ReplicationStatus:
 
 
 def replication_lag_ms(node: Server) -> dict[NodeName, float]:
-    """For each peer that follows a group led here: since when its slowest replica is not level."""
+    """Return, for each follower of a group led here, the lag of its slowest replica."""
     now = asyncio.get_running_loop().time()
     lags: dict[NodeName, float] = {}
     for replica in node.host.replicas.values():
@@ -309,8 +312,9 @@ def _storage(cluster: ServerView) -> StorageStatus:
 
 
 def health_of(cluster: ServerView) -> HealthStatus:
-    """Of the cluster; ``can_serve`` is of this node alone, so that one dead peer does not take all
-    nodes out of a load balancer."""
+    """Report the health of the cluster. ``can_serve`` concerns only this server, so that one dead
+    peer does not take every server out of a load balancer.
+    """
     status = status_of(cluster)
     if cluster.founded is None:
         reason = cluster.trouble or "this node has not joined a cluster yet"
@@ -424,7 +428,7 @@ def readiness_of(cluster: ServerView) -> ReadyStatus:
 
 
 def cautions_of(cluster: ServerView) -> list[str]:
-    """What whoever runs the cluster should know while all is well."""
+    """Return warnings that an operator should see even while the cluster is healthy."""
     node = cluster.founded
     if node is None or node.initial_cluster.replication_factor == 1:
         return []
@@ -439,7 +443,7 @@ def _is_reachable(node: Server, leader: NodeId | None) -> bool:
 
 
 def partition_status(node: Server, partition: int) -> PartitionStatus:
-    """Raises NotFound."""
+    """Return the status of one partition. Raises NotFound."""
     table = node.tables.get(group_of(partition)) if partition >= 0 else None
     if table is None:
         raise NotFound(f"there is no partition {partition}")

@@ -1,8 +1,8 @@
-"""Who is alive: what this node hears, and what the members think of each other.
+"""Liveness: drives the failure detector and the gossip protocol.
 
-By its own ears (``topology/membership/failure_detector.py``) a node knows whom it can reach. Whether somebody is
-dead, only all together can tell (``membership/gossip.py``): that is what status and events say, and
-by it replicas are replaced.
+The local failure detector (``topology/membership/failure_detector.py``) tells which peers this
+server can reach. Only the members together can tell whether a server is dead
+(``topology/membership/gossip.py``). That shared verdict drives status, events and re-replication.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ __all__ = ["LOOK_EVERY_S", "Liveness"]
 log = logging.getLogger("kotoba.members")
 
 LOOK_EVERY_S: Final = 0.2
-"""How often a node looks at it. Twice as long is taken for late."""
+"""Interval between checks. A gap of twice this long counts as a pause of this process."""
 
 _GOSSIP: Final = "gossip"
 
@@ -40,8 +40,11 @@ _decode: Final = msgspec.msgpack.Decoder(Message).decode
 
 
 class Liveness:
-    """See the module. ``up`` are the peers whose streams stand, ``present()`` the members that
-    serve. ``on_change`` hears of each change of the members' opinion."""
+    """Combines local failure detection with the members' gossip.
+
+    ``up`` holds the connected peers, and ``present()`` returns the serving members. ``on_change``
+    is called for each change of the shared verdict.
+    """
 
     def __init__(
         self,
@@ -68,7 +71,7 @@ class Liveness:
         self._ears.set_members(others, self._now())
         self._gossip.set_members(others)
 
-    # What the transport tells.
+    # Transport callbacks.
 
     def heard(self, peer: NodeId) -> None:
         self._ears.heard(peer, self._now())
@@ -76,14 +79,14 @@ class Liveness:
     def lost(self, peer: NodeId) -> None:
         self._ears.lost(peer, self._now())
 
-    # What to think of it.
+    # Queries.
 
     def state(self, node: NodeId) -> MemberState:
-        """What the members think of ``node``."""
+        """Return the members' shared verdict on ``node``."""
         return self._gossip.state(node)
 
     def is_heard(self, node: NodeId) -> bool:
-        """By this node, whatever the others say. It hears itself."""
+        """Return whether this server hears ``node``, regardless of gossip. It hears itself."""
         return self._ears.state(node) == "active"
 
     def is_confirmed(self, node: NodeId) -> bool:
@@ -91,15 +94,15 @@ class Liveness:
         return self.is_heard(node) and (node == self._rpc.node_id or self._ears.knows(node))
 
     def unheard_s(self, node: NodeId) -> float:
-        """For how long this node has not heard it."""
+        """Return how long this server has not heard ``node``."""
         return self._ears.silent_s(node, self._now())
 
     def silent_s(self, node: NodeId) -> float:
-        """For how long neither this node nor a majority of the present members has heard it."""
+        """Return how long neither this server nor a majority of present members has heard it."""
         return self._gossip.silent_s(node, self._present(), self._now())
 
     def look(self) -> None:
-        """To be called every ``LOOK_EVERY_S``."""
+        """Advance the detector and gossip. Call it every ``LOOK_EVERY_S``."""
         now = self._awake.look(self._time())
         for peer in sorted(self._up):
             self._ears.heard(peer, now)

@@ -1,4 +1,4 @@
-"""The ports of a node that lives alone in its process: the system's clock, and no network."""
+"""Default ports of a standalone server: the system clock, and no network."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["NoOtherCluster", "NoTransport", "SystemClock"]
 
 
 class SystemClock:
-    """The clocks of this machine."""
+    """The operating system's wall clock and monotonic clock."""
 
     def wall_ms(self) -> int:
         return time.time_ns() // 1_000_000
@@ -22,7 +22,7 @@ class SystemClock:
 
 
 class NoTransport:
-    """Reaches nobody, and is reached by nobody."""
+    """A transport without peers."""
 
     async def listen(self, address: str, receiver: Receiver) -> None:
         return None
@@ -47,7 +47,7 @@ class NoTransport:
 
 
 class NoOtherCluster:
-    """Follows nobody; it may be followed."""
+    """The port of a cluster that has no primary. It may still have standbys."""
 
     addresses = ()
 

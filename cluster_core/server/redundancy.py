@@ -1,9 +1,8 @@
-"""Finds the partitions that are under-replicated, as one server can tell without asking others.
+"""Under-replication check, from one server's local state.
 
-The result errs on the side of caution: a replica counts only if this server knows that it works.
-The partition table says what is *wanted*, so a partition that is moving is credited with no more
-voters than it had when it was last seen settled. A server whose copy of the table is out of date
-vouches for no partition.
+The result is conservative: a replica counts only if this server knows that it works. The partition
+table gives the *desired* placement, so a moving partition is credited with no more voters than it
+had when it was last seen settled. A server with a stale table reports every partition.
 """
 
 from __future__ import annotations
@@ -20,20 +19,22 @@ from cluster_core.topology.placement.layout import Holder
 __all__ = ["Redundancy", "meta_voters", "redundancy_of"]
 
 BEHIND_MS: Final = 5_000
-"""A replica that has not applied what its leader closed this much later is catching up."""
+"""A replica is catching up if its closed timestamp lags the leader's by more than this."""
 
 META_VOTERS_MIN: Final = 3
 """Fewer cannot survive the loss of a server."""
 
 
 class Redundancy(NamedTuple):
-    """``under_replicated`` includes ``too_few_voters``; neither includes the meta group."""
+    """The groups that lack redundancy. ``under_replicated`` includes ``too_few_voters``; neither
+    includes the meta group.
+    """
 
     under_replicated: list[GroupId]
     too_few_voters: list[GroupId]
-    """They may have fewer voters than the replication factor and the members allow."""
+    """Groups that may have fewer voters than the replication factor and the members allow."""
     catching_up: list[GroupId]
-    """Their replicas on this server are behind."""
+    """Groups whose replica on this server is behind."""
     meta_has_too_few_voters: bool
     is_stale: bool
     """This server is behind the meta group, which holds the member list and the partition table."""
@@ -89,7 +90,7 @@ def _is_working(node: Server, server: NodeId) -> bool:
 
 
 def _is_catching_up(node: Server, group: GroupId) -> bool:
-    """Judged by closed timestamps, which every leader sends with the log index that they need."""
+    """Judge by closed timestamps, which every leader sends with the log index they require."""
     replica = node.host.replicas.get(group)
     if replica is None:
         is_wanted = node.tables[group].replica_at(node.node_id) is not None
@@ -105,7 +106,7 @@ def _is_catching_up(node: Server, group: GroupId) -> bool:
 
 
 def _has_lagging_voter(node: Server, group: GroupId) -> bool:
-    """Known only where the group is led."""
+    """Return whether a voter lags. Only the group's leader can tell."""
     replica = node.host.replicas.get(group)
     if replica is None or not replica.is_leader:
         return False

@@ -48,7 +48,7 @@ __all__ = ["REPLACE", "Replacements", "StoreRepair", "damage_in"]
 log = logging.getLogger("kotoba.repair")
 
 REPLACE: Final = "replace"
-"""The call by which a server with a damaged store asks a member to have it replaced."""
+"""The RPC method by which a server asks a member to approve replacing its damaged store."""
 
 _QUORUM_CHECK_S: Final = 3.0
 _CALL_TIMEOUT_S: Final = 5.0
@@ -77,7 +77,9 @@ class StoreRepair:
         self.status: DamageStatus | None = None
         """From the detection of damage until this server has rejoined."""
         self.refusal: str | None = None
-        """Set for damage that cannot be repaired: what it is, and how to continue."""
+        """For damage that cannot be repaired, a message that says what it is and how to
+        continue.
+        """
         self._name = name
         self._volume = volume
         self._transport = transport
@@ -240,7 +242,7 @@ def damage_in(members: MemberList, now_ms: int) -> list[DamageStatus]:
 
 
 class Replacements:
-    """The other members' side of a repair: decides whether a damaged store may be given up."""
+    """The healthy members' side of a repair: decides whether a damaged store may be discarded."""
 
     def __init__(
         self,

@@ -1,10 +1,11 @@
-"""What is wrong with a cluster, in sentences, and what to do about it.
+"""Diagnostic rules: the cluster's problems and their remedies, as ``kotoba issues`` shows them.
 
-Pure: each rule looks at the facts, which ``server/diagnose.py`` has gathered, and says what it
-finds. A code is never given to anything else: alerts and dashboards go by it.
+Each rule is a pure function of the facts that ``server/diagnose.py`` collects. A code never changes
+its meaning, because alerts and dashboards depend on it. The severities are:
 
-``critical``: something is refused or lost now. ``warning``: it will be, after one more fault or
-some time. ``notice``: nothing fails for it, and somebody should know.
+- ``critical``: requests are refused or data is lost now.
+- ``warning``: that will happen after one more fault or some time.
+- ``notice``: nothing fails, but an operator should know.
 """
 
 from cluster_core.server.diagnostics.facts import (

@@ -1,4 +1,6 @@
-"""Backups, restores and pins. Every reader sees these: they name no target."""
+"""Diagnostic rules for backups, restores and pins. Every reader sees them, so they name no
+target.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,9 @@ __all__ = ["backups", "pin_old", "restore"]
 
 LATE_INTERVALS: Final = 3
 LATE_S: Final = 900
-"""A schedule is late after so many of its intervals and so long: a full backup takes its time."""
+"""A schedule is late after ``LATE_INTERVALS`` intervals plus this time, to allow for a full
+backup.
+"""
 PIN_OLD_S: Final = 2 * 86_400
 
 

@@ -1,4 +1,4 @@
-"""Damaged stores and their repair."""
+"""Diagnostic rules for damaged stores and their repair."""
 
 from __future__ import annotations
 

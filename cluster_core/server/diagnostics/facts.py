@@ -1,4 +1,4 @@
-"""What the rules look at, and what they say."""
+"""Input and output types of the diagnostic rules: facts and issues."""
 
 from __future__ import annotations
 
@@ -80,43 +80,43 @@ Code = Literal[
 
 
 class Issue(msgspec.Struct, kw_only=True, frozen=True):
-    """Something that is wrong, and where."""
+    """A problem of the cluster, its remedy, and the servers, partitions or indexes it affects."""
 
     code: Code
     severity: Severity
     summary: str
-    """What is so, in a sentence."""
+    """The problem, in one sentence."""
     action: str
-    """What to do about it, in a sentence."""
+    """The remedy, in one sentence."""
     command: str
-    """Does it, or shows more. What it cannot know stands there in capitals."""
+    """A command that applies the remedy or shows more. Placeholders are in capitals."""
     nodes: list[NodeName] = []
     partitions: list[int] = []
     indexes: list[str] = []
-    """As ``Person.email``."""
+    """Index names, such as ``Person.email``."""
 
 
 class Certificate(msgspec.Struct, array_like=True, frozen=True):
-    """Of a node, for clients and peers."""
+    """The state of the TLS certificate that a server presents to clients and peers."""
 
     left_s: int
-    """Until it ends."""
+    """Seconds until it expires."""
     is_refused: bool = False
-    """There is a newer one that is no good."""
+    """True if a newer certificate was supplied but is unusable."""
 
 
 class Surroundings(msgspec.Struct, array_like=True):
-    """What the program around a node knows of it."""
+    """Host facts: what only the embedding program knows about a server. Also named HostFacts."""
 
     lacks: list[str] = []
-    """What it should have where other machines reach it, each in some words."""
+    """Short descriptions of the protections missing from a server that other machines can reach."""
     keys_bypassed: bool = False
-    """Whoever reaches it can pose as a peer, who is asked for no API key."""
+    """True if any client can pose as a peer, and so bypass API keys."""
     certificate: Certificate | None = None
 
 
 class Report(msgspec.Struct, array_like=True, frozen=True):
-    """What a node says of itself to one that asks for everybody's."""
+    """One server's report to the server that collects the facts."""
 
     version: str
     wall_ms: int
@@ -124,13 +124,13 @@ class Report(msgspec.Struct, array_like=True, frozen=True):
     disk_free_bytes: int
     reserve_bytes: int
     sync_ms: float
-    """What a sync of its disk takes, typically."""
+    """The typical duration of a disk sync."""
     unheard: list[NodeId]
-    """Members that it does not hear."""
+    """Members that this server does not hear."""
     strayed_ms: int
-    """How far its timestamps are ahead of all clocks, where that is too much."""
+    """How far its timestamps are ahead of all wall clocks, if that exceeds the tolerance."""
     lag_ms: dict[NodeId, float]
-    """Of those who follow what it leads."""
+    """The replication lag of the followers of the groups that it leads."""
     surroundings: Surroundings
     failing_tasks: list[TaskStatus] = []
     damage: DamageStatus | None = None
@@ -144,36 +144,36 @@ class PartitionFacts(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Facts:
-    """A cluster as one node sees it, and what the others have told it."""
+    """One server's view of the cluster, with the reports of its peers."""
 
     own: NodeId
     trouble: str | None = None
-    """Why it has not joined; then there is nothing else."""
+    """Why the server has not joined. If set, there are no facts about the cluster."""
     entrance: str = "HOST:PORT"
-    """Where it answers a node that is to join: maybe not where clients do."""
+    """The address at which new servers join, which may differ from the client address."""
     members: Sequence[ListedMember] = ()
     leader: NodeId | None = None
-    """Of the meta group."""
+    """The leader of the meta group."""
     replication_factor: int = 3
     clock_offset_ms_max: int = 500
     partitions: Sequence[PartitionFacts] = ()
     under_replicated: Collection[int] = ()
-    """Partitions, for any reason."""
+    """Partitions that are under-replicated for any reason."""
     too_few_voters: Collection[int] = ()
     """Partitions that have fewer voters than the replication factor and the members allow."""
     disks: Mapping[NodeId, str] = field(default_factory=dict)
     """ok, full or failed."""
     damage: Sequence[DamageStatus] = ()
     differing: Mapping[NodeId, Collection[int]] = field(default_factory=dict)
-    """Groups whose replica there differs from the others."""
+    """For each server, the groups whose replica there failed the consistency check."""
     reports: Mapping[NodeId, Report] = field(default_factory=dict)
-    """Of those who answered in time."""
+    """The reports of the servers that responded in time."""
     clocks: Mapping[NodeId, tuple[int, int]] = field(default_factory=dict)
-    """By how many ms, at least and at most, each wall clock is ahead of this node's."""
+    """Lower and upper bounds, in ms, on how far each wall clock is ahead of this server's."""
     timekeepers: Collection[NodeId] = ()
-    """Whose clocks are right, by a majority."""
+    """The servers whose clocks define the correct time, by majority."""
     rebalancing: RebalancingStatus | None = None
-    """None where nobody could say."""
+    """None if the meta group's leader did not respond."""
     indexes: Sequence[IndexStatus] = ()
     backups: Sequence[BackupJobStatus] = ()
     pins: Sequence[PinStatus] = ()
@@ -183,7 +183,7 @@ class Facts:
 
     @property
     def serving(self) -> list[ListedMember]:
-        """The members that are to be there."""
+        """The members that should be serving."""
         return [one for one in self.members if one.state in ("active", "draining")]
 
     def is_damaged(self, node: NodeId) -> bool:
@@ -197,6 +197,6 @@ class Facts:
         return report is not None and any(task.is_fatal for task in report.failing_tasks)
 
     def is_there(self, node: NodeId) -> bool:
-        """Whether its replicas take part."""
+        """Return whether the replicas on ``node`` take part in their groups."""
         heard = any(one.member_id == node and one.heard == "active" for one in self.serving)
         return heard and self.disks.get(node) != "failed"

@@ -1,4 +1,4 @@
-"""Clocks and disks."""
+"""Diagnostic rules for clocks and disks."""
 
 from __future__ import annotations
 
@@ -20,15 +20,17 @@ __all__ = [
 ]
 
 FREE_SHARE_MIN: Final = 0.1
-"""Of what the store has and what is free. Less, and a compaction may fill the disk."""
+"""Minimum free share of the store's size plus free space. Below it a compaction may fill the
+disk.
+"""
 RESERVES_FREE_MIN: Final = 4
-"""Room for so many reserves (``StorageConfig.reserve_bytes``): writes are refused at a half."""
+"""Minimum free space in multiples of ``StorageConfig.reserve_bytes``. Writes are refused at 0.5."""
 SLOW_SYNC_MS: Final = 100.0
-"""A write waits for it. A hard disk takes some 10 ms, an SSD less than 2."""
+"""Every write waits for a sync. A hard disk takes about 10 ms, an SSD less than 2 ms."""
 
 
 def clock_wrong(facts: Facts) -> Iterator[Issue]:
-    """By what is certain: an answer that took long may have been given at any time meanwhile."""
+    """Report only certain offsets: a peer may have read its clock at any time in the round trip."""
     judges = [facts.clocks[node] for node in facts.timekeepers if node in facts.clocks]
     if not judges:
         return

@@ -1,4 +1,4 @@
-"""What stands around the nodes: keys, certificates, versions of the program."""
+"""Diagnostic rules for hosts: security settings, certificates and program versions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster_core.server.diagnostics.wording import duration, listed
 __all__ = ["certificates", "insecure", "keys_bypassed", "versions_differ"]
 
 EXPIRES_SOON_S: Final = 14 * 24 * 3600
-"""Before a certificate ends: time for a holiday."""
+"""Warn this long before a certificate expires, enough to outlast an operator's holiday."""
 
 
 def insecure(facts: Facts) -> Iterator[Issue]:

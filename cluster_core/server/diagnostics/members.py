@@ -1,4 +1,4 @@
-"""Who is there, and who hears whom."""
+"""Diagnostic rules for leaders, member liveness and connectivity."""
 
 from __future__ import annotations
 

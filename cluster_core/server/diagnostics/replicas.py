@@ -1,4 +1,4 @@
-"""Replicas that are missing, differ, or cannot move; and indexes that do not get ready."""
+"""Diagnostic rules for missing, diverged or unmovable replicas, and for conflicted indexes."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ __all__ = [
 ]
 
 BEHIND_MS: Final = 15_000.0
-"""A copy that lacks what was written so long ago does not catch up by itself soon."""
+"""A replica that lags this much is unlikely to catch up soon by itself."""
 
 
 def copy_missing(facts: Facts) -> Iterator[Issue]:
-    """Of a partition that has more than one or two: else ``nothing_may_fail`` says so anyway."""
+    """Covers partitions with more than two voters; ``nothing_may_fail`` covers the others."""
     lacking = [
         one
         for one in facts.partitions
@@ -74,7 +74,7 @@ def under_replicated(facts: Facts) -> Iterator[Issue]:
 
 
 def _spare_voters(facts: Facts, partition: PartitionFacts) -> int:
-    """How many more may be lost."""
+    """Return how many more voters the partition can lose and keep its quorum."""
     return sum(map(facts.is_there, partition.voters)) - (len(partition.voters) // 2 + 1)
 
 

@@ -1,4 +1,4 @@
-"""All rules, in order."""
+"""The registry of diagnostic rules, and their evaluation."""
 
 from __future__ import annotations
 
@@ -52,11 +52,11 @@ _RULES: Final[tuple[Callable[[Facts], Iterator[Issue]], ...]] = (
     replicas.rebalancing_paused,
     host.versions_differ,
 )
-"""Of one severity in this order: causes before what follows from them."""
+"""Issues of equal severity appear in this order: causes before their effects."""
 
 
 def issues_in(facts: Facts) -> list[Issue]:
-    """All that is wrong, the worst first."""
+    """Return all issues, most severe first."""
     if facts.trouble is not None:
         return [*damage.store_damaged(facts)] or [_not_joined(facts.own, facts.trouble)]
     found = [issue for rule in _RULES for issue in rule(facts)]

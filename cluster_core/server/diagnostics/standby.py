@@ -1,5 +1,4 @@
-"""A cluster that follows, is followed, or was replaced. Every reader sees these: they name no
-address."""
+"""Diagnostic rules for standby replication. Every reader sees them, so they name no address."""
 
 from __future__ import annotations
 
@@ -13,9 +12,9 @@ from cluster_core.server.diagnostics.wording import duration
 __all__ = ["follower_silent", "standby_state"]
 
 BEHIND_MS: Final = 60_000
-"""It usually is less than a second."""
+"""The normal lag of a standby is below a second."""
 SILENT_S: Final = 300
-"""A follower moves its pin twice a minute."""
+"""A standby advances its pin twice a minute."""
 
 
 def standby_state(facts: Facts) -> Iterator[Issue]:
@@ -86,7 +85,7 @@ def _age(follow: FollowStatus) -> str:
 
 
 def follower_silent(facts: Facts) -> Iterator[Issue]:
-    """One that is fenced, or follows, has the pin of a time that is over."""
+    """Skip a cluster that is fenced or a standby: its pins date from its time as primary."""
     if facts.follow is not None and facts.follow.state != "open":
         return
     for pin in facts.pins:

@@ -1,4 +1,4 @@
-"""Background tasks that failed."""
+"""Diagnostic rule for failed background tasks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands and words that several rules have."""
+"""Commands and phrases that several diagnostic rules share."""
 
 from __future__ import annotations
 
@@ -11,14 +11,16 @@ __all__ = ["another_node", "counted", "duration", "less_at", "listed"]
 
 
 def another_node(facts: Facts) -> str:
-    """Starts one that joins."""
+    """Return the command that starts another server and joins it to the cluster."""
     return f"kotoba-cluster --node-id=NAME --address=HOST:PORT --peers={facts.entrance}"
 
 
 def less_at(facts: Facts, name: NodeName) -> str:
-    """Moves data away from a node. Where there are no more nodes than copies, each has all."""
+    """Return a command that moves data off a server. If there are no more voters than replicas,
+    each holds all data, and only another server helps.
+    """
     shares = {one.node_id: one.virtual_nodes for one in facts.serving if one.role == "voter"}
-    if name not in shares:  # a witness has a copy of everything, and who was lost has no share
+    if name not in shares:  # a witness holds all data, and a lost member has no share
         return "kotoba members"
     if len(shares) <= facts.replication_factor:
         return another_node(facts)
@@ -26,7 +28,7 @@ def less_at(facts: Facts, name: NodeName) -> str:
 
 
 def counted(some: Sequence[PartitionFacts], verb: str = " is| are") -> str:
-    """``partition 7 is``, ``3 partitions are``."""
+    """Return a phrase like ``partition 7 is`` or ``3 partitions are``."""
     one, _, several = verb.partition("|")
     if len(some) == 1:
         return f"partition {some[0].partition}{one}"
@@ -38,7 +40,7 @@ def listed(some: Sequence[str], word: str = "and") -> str:
 
 
 def duration(seconds: float) -> str:
-    """About how long, in one unit."""
+    """Format a duration roughly, in one unit."""
     for unit, size in (("days", 86_400), ("hours", 3_600), ("minutes", 60)):
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"
