@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from cluster_core.common.config import LimitConfig
-from cluster_core.cypher.binder.queries import check_statement
+from cluster_core.cypher.binder.queries import bind_statement
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError
 from cluster_core.cypher.explain import explained
 from cluster_core.cypher.functions import FunctionContext
@@ -44,7 +44,7 @@ _CHARACTERS_PER_PAIR: Final = 8
 """The optimizer's time for one pair of pattern nodes, expressed in characters."""
 _THREAD: Final = ThreadPoolExecutor(1, "cypher")
 """A single thread, so the event loop keeps half of the interpreter under any load."""
-_REMEMBERED_CHARACTERS_MAX: Final = 1 << 18
+_CACHED_CHARACTERS_MAX: Final = 1 << 18
 """Total text length of the cached programs. They take about a hundred bytes per character."""
 _CHARACTERS_MIN: Final = 250
 """The least size that a cached program is counted with."""
@@ -55,9 +55,9 @@ async def prepare(text: str, limits: LimitConfig) -> Program:
     program = _programs.find(text, limits)
     if program is None:
         if len(text) > STATEMENT_CHARACTERS_MAX:
-            sentence = f"a statement has at most {STATEMENT_CHARACTERS_MAX} characters"
-            raise TooLarge(f"{sentence}: send data as parameters", limit=STATEMENT_CHARACTERS_MAX)
-        program = await _beside_the_loop_if_long(len(text), partial(_program, text, limits))
+            message = f"a statement has at most {STATEMENT_CHARACTERS_MAX} characters"
+            raise TooLarge(f"{message}: send data as parameters", limit=STATEMENT_CHARACTERS_MAX)
+        program = await _in_thread_if_long(len(text), partial(_program, text, limits))
         if isinstance(program, _QueryProgram):
             _programs.keep(program)
     return program
@@ -70,7 +70,7 @@ def _program(text: str, limits: LimitConfig) -> _QueryProgram | SchemaProgram:
     return SchemaProgram(statement.body, statement.mode)
 
 
-async def _beside_the_loop_if_long(characters: int, work: Callable[[], T]) -> T:
+async def _in_thread_if_long(characters: int, work: Callable[[], T]) -> T:
     if characters <= LONG_CHARACTERS:
         return work()
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work)
@@ -83,21 +83,21 @@ class _QueryProgram:
         self.text = text
         self.limits = limits
         self._mode = mode
-        self._query, self._findings = check_statement(query)
-        self._labels, self._types = sorted(self._findings.labels), sorted(self._findings.types)
+        self._query, self._info = bind_statement(query)
+        self._labels, self._types = sorted(self._info.labels), sorted(self._info.types)
         self._planned: tuple[GraphStatistics | None, Plan] | None = None
         self.access: Access = "write" if self._query.writes and mode != "explain" else "read"
-        self.in_transactions = self._findings.writes_in_transactions > 0 and mode != "explain"
+        self.in_transactions = self._info.writes_in_transactions > 0 and mode != "explain"
 
     @property
     def is_current(self) -> bool:
-        return all(PROCEDURES.get(it.name) is it for it in self._findings.procedures)
+        return all(PROCEDURES.get(it.name) is it for it in self._info.procedures)
 
     async def run(
         self,
         store: Store,
         parameters: Mapping[str, Datum],
-        world: FunctionContext,
+        function_context: FunctionContext,
         governor: ResourceGovernor,
     ) -> Table:
         columns = list(self._query.columns)
@@ -111,25 +111,27 @@ class _QueryProgram:
             )
         self._require(parameters)
         plan = await self._plan(store)
-        with closing(ExecutionContext(store, parameters, world, governor, self.limits)) as run:
+        with closing(
+            ExecutionContext(store, parameters, function_context, governor, self.limits)
+        ) as run:
             return await self._execute(plan, run, columns)
 
     async def _execute(self, plan: Plan, run: ExecutionContext, columns: list[str]) -> Table:
         run.profile = {} if self._mode == "profile" else None
-        answer = ResultBuffer(
+        result = ResultBuffer(
             run, list(self._query.columns.values()), may_be_cut=self.access == "read"
         )
         async with aclosing(flow(plan.pipeline, run, [[None] * plan.width])) as batches:
             async for batch in batches:
-                if columns and not await answer.add(batch):
+                if columns and not await result.add(batch):
                     break
         steps = None
         if run.profile is not None:
-            steps = explained(plan.pipeline, columns, run.profile, len(answer.rows))
-        return Table(columns=columns, rows=answer.rows, bound=answer.bound, plan=steps)
+            steps = explained(plan.pipeline, columns, run.profile, len(result.rows))
+        return Table(columns=columns, rows=result.rows, bound=result.bound, plan=steps)
 
     def _require(self, parameters: Mapping[str, Datum]) -> None:
-        for name, offset in self._findings.parameters.items():
+        for name, offset in self._info.parameters.items():
             if name not in parameters:
                 raise CypherError(
                     "ParameterMissing",
@@ -142,17 +144,17 @@ class _QueryProgram:
     async def _plan(self, store: Store) -> Plan:
         """Return the plan. It depends only on the text and the statistics, not on earlier runs."""
         graph_stats = None
-        if self._findings.has_choices or self._mode != "run":
+        if self._info.has_choices or self._mode != "run":
             graph_stats = await store.graph_stats(self._labels, self._types)
         planned = self._planned
         if planned is None or planned[0] != graph_stats:
-            work = partial(plan_statement, self._query, self._findings, self.text, graph_stats)
-            characters = len(self.text) + _CHARACTERS_PER_PAIR * self._findings.pairs
-            planned = self._planned = graph_stats, await _beside_the_loop_if_long(characters, work)
+            work = partial(plan_statement, self._query, self._info, self.text, graph_stats)
+            characters = len(self.text) + _CHARACTERS_PER_PAIR * self._info.pairs
+            planned = self._planned = graph_stats, await _in_thread_if_long(characters, work)
         return planned[1]
 
 
-class _Programs:
+class _ProgramCache:
     """LRU cache of programs, keyed by statement text."""
 
     def __init__(self) -> None:
@@ -170,8 +172,8 @@ class _Programs:
         if program.text not in self._by_text:
             self._characters += max(len(program.text), _CHARACTERS_MIN)
         self._by_text[program.text] = program
-        while self._characters > _REMEMBERED_CHARACTERS_MAX and len(self._by_text) > 1:
+        while self._characters > _CACHED_CHARACTERS_MAX and len(self._by_text) > 1:
             self._characters -= max(len(self._by_text.popitem(last=False)[0]), _CHARACTERS_MIN)
 
 
-_programs: Final = _Programs()
+_programs: Final = _ProgramCache()

@@ -60,12 +60,12 @@ class CypherError(InvalidRequest):
         self,
         type: ErrorType,
         reason: str,
-        sentence: str,
+        message: str,
         *,
         phase: Phase = RUNTIME,
         offset: int | None = None,
     ) -> None:
-        super().__init__(sentence, cypher={"type": type, "phase": phase, "detail": reason})
+        super().__init__(message, cypher={"type": type, "phase": phase, "detail": reason})
         self.type: Final = type
         self.reason: Final = reason
         self.phase: Final = phase
@@ -94,8 +94,8 @@ class StillConnected(CypherError):
     title = HasEdges.title
 
     def __init__(self) -> None:
-        sentence = "a node that still has relationships cannot be deleted: use DETACH DELETE"
-        super().__init__("ConstraintVerificationFailed", "DeleteConnectedNode", sentence)
+        message = "a node that still has relationships cannot be deleted: use DETACH DELETE"
+        super().__init__("ConstraintVerificationFailed", "DeleteConnectedNode", message)
 
 
 SchemaFault = Literal[
@@ -135,21 +135,21 @@ class StatementTimedOut(OutcomeUnknown):
     """A statement that writes timed out before any commit was attempted, so it had no effect."""
 
 
-def syntax_error(reason: str, sentence: str, offset: int | None = None) -> CypherError:
+def syntax_error(reason: str, message: str, offset: int | None = None) -> CypherError:
     """Build a compile-time error, found from the text alone."""
-    return CypherError("SyntaxError", reason, sentence, phase=COMPILE_TIME, offset=offset)
+    return CypherError("SyntaxError", reason, message, phase=COMPILE_TIME, offset=offset)
 
 
-def type_error(sentence: str, reason: str = "InvalidArgumentType") -> CypherError:
+def type_error(message: str, reason: str = "InvalidArgumentType") -> CypherError:
     """Build the error for an operand or argument of the wrong type."""
-    return CypherError("TypeError", reason, sentence)
+    return CypherError("TypeError", reason, message)
 
 
-def argument_error(sentence: str, reason: str = "InvalidArgumentValue") -> CypherError:
+def argument_error(message: str, reason: str = "InvalidArgumentValue") -> CypherError:
     """Build the error for an argument that has the right type but an invalid value."""
-    return CypherError("ArgumentError", reason, sentence)
+    return CypherError("ArgumentError", reason, message)
 
 
-def arithmetic_error(sentence: str, reason: str = "IntegerOverflow") -> CypherError:
+def arithmetic_error(message: str, reason: str = "IntegerOverflow") -> CypherError:
     """Build the error for a calculation without a result, such as an overflow."""
-    return CypherError("ArithmeticError", reason, sentence)
+    return CypherError("ArithmeticError", reason, message)

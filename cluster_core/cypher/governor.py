@@ -20,7 +20,7 @@ from typing import Final
 from cluster_core.common.config import LimitConfig
 from cluster_core.errors import Overloaded
 
-__all__ = ["CLAIM_BYTES", "ResourceGovernor", "Turns"]
+__all__ = ["CLAIM_BYTES", "FairScheduler", "ResourceGovernor"]
 
 TURN_WORK: Final = 20_000
 """The work budget of one event-loop iteration. A unit of work is about a microsecond."""
@@ -32,7 +32,7 @@ LARGEST_AT_ONCE: Final = 4
 """The shared memory budget, as a multiple of the limit for one statement."""
 
 
-class Turns:
+class FairScheduler:
     """Limits the work of all statements per event-loop iteration, and resumes them in order."""
 
     def __init__(self) -> None:
@@ -70,7 +70,7 @@ class Turns:
 class ResourceGovernor:
     """The scheduler and the memory budget that all statements on a server share."""
 
-    turns: Turns = field(default_factory=Turns)
+    scheduler: FairScheduler = field(default_factory=FairScheduler)
     claimed_bytes: int = 0
 
     def claim(self, size_bytes: int, limits: LimitConfig) -> None:

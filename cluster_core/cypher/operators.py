@@ -104,8 +104,8 @@ def item_of(value: Datum, index: Datum) -> Datum:
     if not isinstance(value, dict | Element | Temporal):
         raise type_error(f"{kind_of(value)} has no items")
     if type(index) is not str:
-        sentence = f"a key is a string, not {kind_of(index)}"
-        raise type_error(sentence, "MapElementAccessByNonString")
+        message = f"a key is a string, not {kind_of(index)}"
+        raise type_error(message, "MapElementAccessByNonString")
     return property_of(value, index)
 
 
@@ -127,5 +127,5 @@ def stored(value: Datum) -> Value:
     items = value if type(value) is list else [value]
     unfit = next(item for item in items if type(item) is list or problem_of(item))
     what = str(unfit) if type(unfit) is float else str(kind_of(unfit))
-    sentence = f"a property cannot hold {what}{' in a list' if unfit is not value else ''}"
-    raise type_error(sentence, "InvalidPropertyType")
+    message = f"a property cannot hold {what}{' in a list' if unfit is not value else ''}"
+    raise type_error(message, "InvalidPropertyType")

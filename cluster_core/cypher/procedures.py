@@ -107,8 +107,8 @@ async def _await_indexes(store: Store, _seconds: int | None = None) -> Records:
         indexes = await store.indexes()
         for index in indexes:
             if index.state == "conflicted":
-                sentence = f"the index {name_of(index)} is not ready: nodes have duplicate values"
-                raise CypherError("ConstraintVerificationFailed", "NotUnique", sentence)
+                message = f"the index {name_of(index)} is not ready: nodes have duplicate values"
+                raise CypherError("ConstraintVerificationFailed", "NotUnique", message)
         if not any(index.state == "building" for index in indexes):
             return []
         await asyncio.sleep(_AWAIT_POLL_S)

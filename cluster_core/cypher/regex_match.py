@@ -39,8 +39,8 @@ def matches(text: str, pattern: str, charge: Callable[[int], None]) -> bool:
     raw = text.encode(errors="replace")
     steps = len(raw) * compiled.programsize
     if steps > STEPS_MAX:
-        sentence = "this string is too long for this regular expression: use a simpler one"
-        raise TooLarge(sentence, limit=STEPS_MAX)
+        message = "this string is too long for this regular expression: use a simpler one"
+        raise TooLarge(message, limit=STEPS_MAX)
     charge(3 + steps // 100)
     if not text and translation.anchors.line_start is not None:
         return _matches_empty_text(translation.for_empty_text())
@@ -60,8 +60,8 @@ def _translated(pattern: str) -> tuple[Translation, Any] | str:
     """Compile a pattern, or return why it is refused: that is cached too, since many rows may
     meet it before the error is raised."""
     if len(pattern) > PATTERN_LENGTH_MAX:
-        sentence = f"a regular expression may have {PATTERN_LENGTH_MAX} characters"
-        raise TooLarge(sentence, limit=PATTERN_LENGTH_MAX)
+        message = f"a regular expression may have {PATTERN_LENGTH_MAX} characters"
+        raise TooLarge(message, limit=PATTERN_LENGTH_MAX)
     try:
         translation = translate(pattern)
         return translation, _compiled(translation.pattern)

@@ -31,7 +31,7 @@ class SchemaProgram:
         self,
         store: Store,
         parameters: Mapping[str, Datum],
-        world: FunctionContext,
+        function_context: FunctionContext,
         governor: ResourceGovernor,
     ) -> Table:
         command = self._command

@@ -60,7 +60,7 @@ class Program(Protocol):
         self,
         store: Store,
         parameters: Mapping[str, Datum],
-        world: FunctionContext,
+        function_context: FunctionContext,
         governor: ResourceGovernor,
     ) -> Table:
         """Execute the statement. The caller cancels it on timeout.

@@ -71,8 +71,8 @@ class Element:
         return self.properties
 
     def _gone(self) -> CypherError:
-        sentence = f"this {type(self).__name__.lower()} was deleted earlier in the statement"
-        return CypherError("EntityNotFound", "DeletedEntityAccess", sentence)
+        message = f"this {type(self).__name__.lower()} was deleted earlier in the statement"
+        return CypherError("EntityNotFound", "DeletedEntityAccess", message)
 
 
 class Node(Element):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cluster_core.cypher.binder import bound_tree
-from cluster_core.cypher.binder.expressions import check, check_condition
+from cluster_core.cypher.binder.expressions import bind, bind_condition
 from cluster_core.cypher.binder.scopes import Scope, suggestion
 from cluster_core.cypher.binder.type_inference import require
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError, syntax_error
@@ -12,38 +12,38 @@ from cluster_core.cypher.parser.expressions import Expression, Parameter, Variab
 from cluster_core.cypher.parser.unsupported import advice_on
 from cluster_core.cypher.procedures import PROCEDURES, Procedure
 
-__all__ = ["check_call"]
+__all__ = ["bind_call"]
 
 
-def check_call(
+def bind_call(
     call: CallProcedure, scope: Scope, *, alone: bool, procedure: Procedure | None = None
 ) -> bound_tree.CallProcedure:
     """A call that is ``alone`` is the whole statement, and may omit arguments and ``YIELD``."""
     if procedure is None:
-        scope.findings.procedures.append(procedure := _procedure(call))
+        scope.info.procedures.append(procedure := _procedure(call))
     arguments = _arguments(call, procedure, scope, alone=alone)
     if call.yields == "*" and not alone:
-        sentence = "YIELD * is for a CALL that stands alone: name what is wanted"
-        raise syntax_error("UnexpectedSyntax", sentence, call.start)
+        message = "YIELD * is for a CALL that stands alone: name what is wanted"
+        raise syntax_error("UnexpectedSyntax", message, call.start)
     outputs = list(procedure.gives)
     wanted = [(name, Variable(name)) for name in outputs if alone]
     yields = []
     for name, variable in call.yields if isinstance(call.yields, list) else wanted:
         if name not in outputs:
-            sentence = f"{procedure.name}() yields {', '.join(outputs) or 'nothing'}, not `{name}`"
-            raise syntax_error("UndefinedVariable", sentence, variable.start)
+            message = f"{procedure.name}() yields {', '.join(outputs) or 'nothing'}, not `{name}`"
+            raise syntax_error("UndefinedVariable", message, variable.start)
         yields.append((scope.declare(variable, procedure.gives[name]), outputs.index(name)))
-    where = None if call.where is None else check_condition(call.where, scope)
-    scope.findings.writes += procedure.writes
+    where = None if call.where is None else bind_condition(call.where, scope)
+    scope.info.writes += procedure.writes
     return bound_tree.CallProcedure(procedure, arguments, yields, where, call.optional)
 
 
 def _procedure(call: CallProcedure) -> Procedure:
     if call.name not in PROCEDURES:
         hint = advice_on(call.name) or suggestion(call.name, list(PROCEDURES))
-        sentence = f"there is no procedure {call.name}(){hint}"
+        message = f"there is no procedure {call.name}(){hint}"
         raise CypherError(
-            "ProcedureError", "ProcedureNotFound", sentence, phase=COMPILE_TIME, offset=call.start
+            "ProcedureError", "ProcedureNotFound", message, phase=COMPILE_TIME, offset=call.start
         )
     return PROCEDURES[call.name]
 
@@ -57,13 +57,13 @@ def _arguments(
     )
     if given is None:
         if needed and not alone:
-            sentence = "beside other clauses a procedure has its arguments in parentheses"
-            raise syntax_error("InvalidArgumentPassingMode", sentence, call.start)
+            message = "beside other clauses a procedure has its arguments in parentheses"
+            raise syntax_error("InvalidArgumentPassingMode", message, call.start)
         given = [Parameter(name, start=call.start) for name in needed]
     if not len(needed) <= len(given) <= len(procedure.takes):
-        sentence = f"the arguments do not fit {procedure.signature}"
-        raise syntax_error("InvalidNumberOfArguments", sentence, call.start)
+        message = f"the arguments do not fit {procedure.signature}"
+        raise syntax_error("InvalidNumberOfArguments", message, call.start)
     return [
-        require(check(argument, scope), kind, scope.findings, f"{procedure.name}()")
+        require(bind(argument, scope), kind, scope.info, f"{procedure.name}()")
         for argument, kind in zip(given, procedure.accepted, strict=False)
     ]

@@ -16,57 +16,57 @@ from cluster_core.cypher.parser.token_stream import NESTING_MAX, too_deep
 from cluster_core.cypher.parser.unsupported import advice_on
 from cluster_core.cypher.values import Kind
 
-__all__ = ["check", "check_condition", "conjuncts", "is_aggregate", "is_random", "slots_of"]
+__all__ = ["bind", "bind_condition", "conjuncts", "is_aggregate", "is_random", "slots_of"]
 
 Lift = Callable[[Call], Expression]
 """Receives each aggregate call and returns its replacement. Without one, aggregates are errors."""
 
 
-def check(expression: Expression, scope: Scope, lift: Lift | None = None) -> Expression:
-    findings = scope.findings
-    findings.depth += 1
-    if findings.depth > NESTING_MAX:
+def bind(expression: Expression, scope: Scope, lift: Lift | None = None) -> Expression:
+    info = scope.info
+    info.depth += 1
+    if info.depth > NESTING_MAX:
         raise too_deep(expression.start)
-    checked = _checked(expression, scope, lift)
-    findings.depth -= 1
-    return checked
+    bound = _bound(expression, scope, lift)
+    info.depth -= 1
+    return bound
 
 
-def check_condition(expression: Expression, scope: Scope, lift: Lift | None = None) -> Expression:
+def bind_condition(expression: Expression, scope: Scope, lift: Lift | None = None) -> Expression:
     """Bind a boolean expression. Only in this position is a bare pattern allowed."""
     if isinstance(expression, expressions.PatternPredicate):
-        return scope.findings.nested(expression, scope)
-    return require(check(expression, scope, lift), Kind.BOOLEAN, scope.findings, "a condition")
+        return scope.info.nested(expression, scope)
+    return require(bind(expression, scope, lift), Kind.BOOLEAN, scope.info, "a condition")
 
 
-def _checked(expression: Expression, scope: Scope, lift: Lift | None) -> Expression:
+def _bound(expression: Expression, scope: Scope, lift: Lift | None) -> Expression:
     match expression:
         case expressions.Constant():
             return expression
         case Variable():
             return scope.use(expression)
         case expressions.Parameter():
-            scope.findings.parameters.setdefault(expression.name, expression.start)
+            scope.info.parameters.setdefault(expression.name, expression.start)
             return expression
         case expressions.Connective() | expressions.Unary("NOT"):
-            return expression.rebuilt(lambda part: check_condition(part, scope, lift))
+            return expression.rebuilt(lambda part: bind_condition(part, scope, lift))
         case Call():
             return _call(expression, scope, lift)
         case expressions.Case(None):
             conditions = set(map(id, expression.conditions))
             return expression.rebuilt(
-                lambda it: (check_condition if id(it) in conditions else check)(it, scope, lift)
+                lambda it: (bind_condition if id(it) in conditions else bind)(it, scope, lift)
             )
         case expressions.Comprehension() | expressions.Quantifier() | expressions.Reduce():
             return _loop(expression, scope, lift)
         case Subquery() | expressions.PatternComprehension() | expressions.ShortestPath():
-            return scope.findings.nested(expression, scope)
+            return scope.info.nested(expression, scope)
         case expressions.PatternPredicate():
-            sentence = "a pattern is no value: write EXISTS { … }, COUNT { … } or [pattern | …]"
-            raise syntax_error("UnexpectedSyntax", sentence, expression.start)
-    checked = expression.rebuilt(lambda part: check(part, scope, lift))
-    check_operands(checked, scope.findings)
-    return checked
+            message = "a pattern is no value: write EXISTS { … }, COUNT { … } or [pattern | …]"
+            raise syntax_error("UnexpectedSyntax", message, expression.start)
+    bound = expression.rebuilt(lambda part: bind(part, scope, lift))
+    check_operands(bound, scope.info)
+    return bound
 
 
 def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
@@ -79,22 +79,22 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
             "UnknownFunction", f"there is no function {call.name}(){hint}", call.start
         )
     if call.distinct:
-        sentence = f"DISTINCT is for aggregates, and {function.name}() is none"
-        raise syntax_error("InvalidAggregation", sentence, call.start)
+        message = f"DISTINCT is for aggregates, and {function.name}() is none"
+        raise syntax_error("InvalidAggregation", message, call.start)
     return _with_arguments(call, function, scope, lift)
 
 
 def _aggregate(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     if lift is None:
-        sentence = f"{call.name}() cannot stand here: compute it in a WITH before"
-        raise syntax_error("InvalidAggregation", sentence, call.start)
+        message = f"{call.name}() cannot stand here: compute it in a WITH before"
+        raise syntax_error("InvalidAggregation", message, call.start)
     if call.name == "count" and not call.arguments and not call.distinct:
         return lift(call)
-    checked = _with_arguments(call, AGGREGATES[call.name], scope, _refuse_inner)
-    if is_random(checked):
-        sentence = "what is aggregated cannot be random: compute it in a WITH before"
-        raise syntax_error("NonConstantExpression", sentence, call.start)
-    return lift(checked)
+    bound = _with_arguments(call, AGGREGATES[call.name], scope, _refuse_inner)
+    if is_random(bound):
+        message = "what is aggregated cannot be random: compute it in a WITH before"
+        raise syntax_error("NonConstantExpression", message, call.start)
+    return lift(bound)
 
 
 def _refuse_inner(call: Call) -> Expression:
@@ -107,12 +107,12 @@ def _with_arguments(call: Call, signature: Signature, scope: Scope, lift: Lift |
         least = most - signature.optional
         count = f"{least} or more" if signature.variadic else f"{least} to {most}"
         count = str(most) if least == most and not signature.variadic else count
-        sentence = f"{signature.name}() takes {count} argument(s), not {len(call.arguments)}"
-        raise syntax_error("InvalidNumberOfArguments", sentence, call.start)
-    checked = call.rebuilt(lambda argument: check(argument, scope, lift))
-    for index, argument in enumerate(checked.arguments):
-        require(argument, signature.kind_at(index), scope.findings, f"{signature.name}()")
-    return checked
+        message = f"{signature.name}() takes {count} argument(s), not {len(call.arguments)}"
+        raise syntax_error("InvalidNumberOfArguments", message, call.start)
+    bound = call.rebuilt(lambda argument: bind(argument, scope, lift))
+    for index, argument in enumerate(bound.arguments):
+        require(argument, signature.kind_at(index), scope.info, f"{signature.name}()")
+    return bound
 
 
 def _loop(
@@ -120,22 +120,22 @@ def _loop(
     scope: Scope,
     lift: Lift | None,
 ) -> Expression:
-    source = require(check(loop.source, scope, lift), Kind.LIST, scope.findings, "IN")
+    source = require(bind(loop.source, scope, lift), Kind.LIST, scope.info, "IN")
     inner = scope.inner()
     loop = replace(
         loop,
         source=source,
-        variable=_local(loop.variable, item_kind(source, scope.findings), inner),
+        variable=_local(loop.variable, item_kind(source, scope.info), inner),
     )
     if isinstance(loop, expressions.Reduce):
-        loop.initial = check(loop.initial, scope, lift)
+        loop.initial = bind(loop.initial, scope, lift)
         loop.accumulator = _local(loop.accumulator, Kind.ANY, inner)
-        loop.step = check(loop.step, inner)
+        loop.step = bind(loop.step, inner)
         return loop
     if loop.condition is not None:
-        loop.condition = check_condition(loop.condition, inner)
+        loop.condition = bind_condition(loop.condition, inner)
     if isinstance(loop, expressions.Comprehension) and loop.result is not None:
-        loop.result = check(loop.result, inner)
+        loop.result = bind(loop.result, inner)
     return loop
 
 

@@ -12,7 +12,7 @@ from cluster_core.cypher.binder.bound_tree import (
     NewNode,
     NewRelationship,
 )
-from cluster_core.cypher.binder.expressions import check, check_condition, conjuncts, slots_of
+from cluster_core.cypher.binder.expressions import bind, bind_condition, conjuncts, slots_of
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.errors import syntax_error
 from cluster_core.cypher.parser import expressions
@@ -26,55 +26,55 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.values import Kind
 
-__all__ = ["PATTERN_NODES_MAX", "check_creation", "check_graph", "check_merge"]
+__all__ = ["PATTERN_NODES_MAX", "bind_creation", "bind_graph", "bind_merge"]
 
 PATTERN_NODES_MAX: Final = 100
 """Node patterns in one matching clause. A statement may have five clauses of this size."""
 _PAIRS_MAX: Final = 5 * PATTERN_NODES_MAX**2
 
 
-def check_graph(patterns: list[PathPattern], where: Expression | None, scope: Scope) -> Graph:
+def bind_graph(patterns: list[PathPattern], where: Expression | None, scope: Scope) -> Graph:
     """Build the query graph of ``patterns``, and add its new variables to ``scope``."""
-    return _GraphChecker(scope).check(patterns, where)
+    return _GraphBinder(scope).bind(patterns, where)
 
 
-class _GraphChecker:
+class _GraphBinder:
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
-        self.findings = scope.findings
+        self.info = scope.info
         self.graph = Graph()
         self.elements: list[tuple[ElementPattern, int, Link | None]] = []
         self.relationship_names: set[str] = set()
 
-    def check(self, patterns: list[PathPattern], where: Expression | None) -> Graph:
+    def bind(self, patterns: list[PathPattern], where: Expression | None) -> Graph:
         nodes = sum(len(pattern.nodes) for pattern in patterns)
-        self.findings.graphs += 1
-        self.findings.pairs += nodes**2
-        if nodes > PATTERN_NODES_MAX or self.findings.pairs > _PAIRS_MAX:
-            sentence = f"too much to plan: search for at most {PATTERN_NODES_MAX} nodes at a time"
-            raise syntax_error("PatternTooLarge", sentence, patterns[0].start)
-        first = len(self.findings.names)
+        self.info.graphs += 1
+        self.info.pairs += nodes**2
+        if nodes > PATTERN_NODES_MAX or self.info.pairs > _PAIRS_MAX:
+            message = f"too much to plan: search for at most {PATTERN_NODES_MAX} nodes at a time"
+            raise syntax_error("PatternTooLarge", message, patterns[0].start)
+        first = len(self.info.names)
         for pattern in patterns:
             self._path(pattern)
         graph = self.graph
-        graph.declares = set(range(first, len(self.findings.names)))
+        graph.declares = set(range(first, len(self.info.names)))
         # Predicates are bound last, because a property may refer to a later element.
         for element, slot, link in self.elements:
             self._conditions(element, slot, link)
         if where is not None:
-            conditions = conjuncts(check_condition(where, self.scope))
+            conditions = conjuncts(bind_condition(where, self.scope))
             graph.conditions += conditions
             graph.post_filters = _post_filters(graph, conditions)
         for condition in graph.conditions:
             if isinstance(condition, expressions.HasLabels):
-                self.findings.labels.update(condition.labels.names("all") or ())
-        self.findings.has_choices |= self.findings.graphs > 1 or not _has_one_beginning(graph)
+                self.info.labels.update(condition.labels.names("all") or ())
+        self.info.has_choices |= self.info.graphs > 1 or not _has_one_access_path(graph)
         return graph
 
     def _path(self, pattern: PathPattern) -> None:
         if pattern.shortest and len(pattern.relationships) != 1:
-            sentence = "a shortest path is between two nodes: shortestPath((a)-[*]-(b))"
-            raise syntax_error("InvalidRelationshipPattern", sentence, pattern.start)
+            message = "a shortest path is between two nodes: shortestPath((a)-[*]-(b))"
+            raise syntax_error("InvalidRelationshipPattern", message, pattern.start)
         first = left = self._node(pattern.nodes[0])
         links = []
         for relationship, node in zip(pattern.relationships, pattern.nodes[1:], strict=True):
@@ -101,14 +101,14 @@ class _GraphChecker:
         )
         if variable := relationship.variable:
             if variable.name in self.relationship_names:
-                sentence = f"`{variable.name}` is here twice, but no relationship is walked twice"
-                raise syntax_error("RelationshipUniquenessViolation", sentence, variable.start)
+                message = f"`{variable.name}` is here twice, but no relationship is walked twice"
+                raise syntax_error("RelationshipUniquenessViolation", message, variable.start)
             self.relationship_names.add(variable.name)
         names = relationship.labels.names("any") if relationship.labels else None
         types = tuple(dict.fromkeys(names)) if names else None
-        self.findings.types.update(types or ())
+        self.info.types.update(types or ())
         link = Link(slot, left, left, relationship.direction, types, relationship.length)
-        link.clause = self.findings.graphs
+        link.clause = self.info.graphs
         self.graph.links.append(link)
         self.elements.append((relationship, slot, link))
         return link
@@ -117,7 +117,7 @@ class _GraphChecker:
         scope = self.scope
         if link is not None and link.length is not None:  # the name means each relationship here
             scope = scope.inner()
-            slot = self.findings.slot(Kind.RELATIONSHIP)
+            slot = self.info.slot(Kind.RELATIONSHIP)
             if element.variable is not None:
                 scope.own[element.variable.name] = slot
         conditions = _equalities(element, slot, scope)
@@ -126,7 +126,7 @@ class _GraphChecker:
                 0, expressions.HasLabels(Slot(slot), element.labels, start=element.start)
             )
         if element.where is not None:
-            conditions += conjuncts(check_condition(element.where, scope))
+            conditions += conjuncts(bind_condition(element.where, scope))
         if link is not None and link.length is not None:
             link.each = [(slot, condition) for condition in conditions]
         else:
@@ -140,7 +140,7 @@ def _post_filters(graph: Graph, where: list[Expression]) -> list[Expression]:
     return [it for it in where if selected & slots_of(it)] if selected else []
 
 
-def _has_one_beginning(graph: Graph) -> bool:
+def _has_one_access_path(graph: Graph) -> bool:
     """Return True for a single node or one hop from a CID: statistics cannot improve that plan."""
     if len(graph.nodes) == 1 and not graph.links:
         return all(
@@ -165,9 +165,9 @@ def _slot_of(element: ElementPattern, kind: Kind, scope: Scope) -> int:
     if variable is None or scope.find(variable.name) is None:
         return scope.declare(variable, kind)
     slot = scope.use(variable).index
-    if not (found := scope.findings.kinds[slot]) & kind:
-        sentence = f"`{variable.name}` is {found}, and cannot be {kind} here"
-        raise syntax_error("VariableTypeConflict", sentence, variable.start)
+    if not (found := scope.info.kinds[slot]) & kind:
+        message = f"`{variable.name}` is {found}, and cannot be {kind} here"
+        raise syntax_error("VariableTypeConflict", message, variable.start)
     return slot
 
 
@@ -176,20 +176,20 @@ def _equalities(element: ElementPattern, slot: int, scope: Scope) -> list[Expres
     if properties is None:
         return []
     if not isinstance(properties, expressions.MapOf):
-        sentence = "a parameter cannot stand for all properties here: write {name: $map.name}"
-        raise syntax_error("InvalidParameterUse", sentence, properties.start)
+        message = "a parameter cannot stand for all properties here: write {name: $map.name}"
+        raise syntax_error("InvalidParameterUse", message, properties.start)
     return [
         expressions.Binary(
-            "=", expressions.Property(Slot(slot), key), check(value, scope), start=value.start
+            "=", expressions.Property(Slot(slot), key), bind(value, scope), start=value.start
         )
         for key, value in zip(properties.keys, properties.values, strict=True)
     ]
 
 
-def check_creation(patterns: list[PathPattern], scope: Scope) -> Create:
+def bind_creation(patterns: list[PathPattern], scope: Scope) -> Create:
     create = Create([], [])
     for pattern in patterns:
-        _refuse_what_is_not_made(pattern, scope, merging=False)
+        _require_creatable(pattern, scope, merging=False)
         nodes = [_created_node(node, scope, create) for node in pattern.nodes]
         links = []
         for index, relationship in enumerate(pattern.relationships):
@@ -204,15 +204,15 @@ def check_creation(patterns: list[PathPattern], scope: Scope) -> Create:
     return create
 
 
-def check_merge(pattern: PathPattern, scope: Scope) -> tuple[Graph, Create]:
+def bind_merge(pattern: PathPattern, scope: Scope) -> tuple[Graph, Create]:
     """Return the graph to match and the elements to create. Both bind the same slots."""
-    _refuse_what_is_not_made(pattern, scope, merging=True)
-    before = Scope(scope.findings, scope.own, scope.outer)
-    checker = _GraphChecker(scope)
-    graph = checker.check([pattern], None)
+    _require_creatable(pattern, scope, merging=True)
+    before = Scope(scope.info, scope.own, scope.outer)
+    binder = _GraphBinder(scope)
+    graph = binder.bind([pattern], None)
     create = Create([], graph.paths)
     nodes: list[int] = []
-    for node, slot, link in checker.elements:
+    for node, slot, link in binder.elements:
         if link is None:
             if slot in graph.declares and slot not in nodes:
                 create.elements.append(NewNode(slot, _labels(node), _properties(node, before)))
@@ -225,25 +225,25 @@ def check_merge(pattern: PathPattern, scope: Scope) -> tuple[Graph, Create]:
     return graph, create
 
 
-def _refuse_what_is_not_made(pattern: PathPattern, scope: Scope, *, merging: bool) -> None:
+def _require_creatable(pattern: PathPattern, scope: Scope, *, merging: bool) -> None:
     if not pattern.relationships and (variable := pattern.nodes[0].variable):
         scope.refuse_if_bound(variable)
     conditions = [it.where for it in (*pattern.nodes, *pattern.relationships) if it.where]
     if pattern.shortest or conditions:
-        sentence = "WHERE and shortest paths are for patterns that are matched, not made"
-        raise syntax_error("UnexpectedSyntax", sentence, pattern.start)
+        message = "WHERE and shortest paths are for patterns that are matched, not made"
+        raise syntax_error("UnexpectedSyntax", message, pattern.start)
     for it in pattern.relationships:
         if it.variable is not None:
             scope.refuse_if_bound(it.variable)
         if it.length is not None:
-            sentence = "a relationship that is made has no variable length"
-            raise syntax_error("CreatingVarLength", sentence, it.start)
+            message = "a relationship that is made has no variable length"
+            raise syntax_error("CreatingVarLength", message, it.start)
         if it.labels is None or len(it.labels.names("any") or ()) != 1:
-            sentence = "a relationship that is made has exactly one type, as in -[:KNOWS]->"
-            raise syntax_error("NoSingleRelationshipType", sentence, it.start)
+            message = "a relationship that is made has exactly one type, as in -[:KNOWS]->"
+            raise syntax_error("NoSingleRelationshipType", message, it.start)
         if it.direction == "both" and not merging:
-            sentence = "a relationship that is made has one direction: -[…]-> or <-[…]-"
-            raise syntax_error("RequiresDirectedRelationship", sentence, it.start)
+            message = "a relationship that is made has one direction: -[…]-> or <-[…]-"
+            raise syntax_error("RequiresDirectedRelationship", message, it.start)
 
 
 def _created_node(node: NodePattern, scope: Scope, create: Create) -> int:
@@ -271,10 +271,10 @@ def _new_relationship(
 def _labels(element: ElementPattern) -> list[str]:
     names = [] if element.labels is None else element.labels.names("all")
     if names is None:
-        sentence = "name the labels of what is made, as in (:A:B)"
-        raise syntax_error("UnexpectedSyntax", sentence, element.start)
+        message = "name the labels of what is made, as in (:A:B)"
+        raise syntax_error("UnexpectedSyntax", message, element.start)
     return names
 
 
 def _properties(element: ElementPattern, scope: Scope) -> Expression | None:
-    return None if element.properties is None else check(element.properties, scope)
+    return None if element.properties is None else bind(element.properties, scope)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster_core.cypher.binder import bound_tree
-from cluster_core.cypher.binder.expressions import check, check_condition, is_aggregate, slots_of
+from cluster_core.cypher.binder.expressions import bind, bind_condition, is_aggregate, slots_of
 from cluster_core.cypher.binder.scopes import Scope
 from cluster_core.cypher.binder.type_inference import kind, require
 from cluster_core.cypher.errors import CypherError, syntax_error
@@ -20,125 +20,129 @@ from cluster_core.cypher.parser.expressions import (
 )
 from cluster_core.cypher.values import Kind
 
-__all__ = ["check_amount", "check_projection"]
+__all__ = ["bind_projection", "bind_row_count"]
 
 MENTIONS_MAX: Final = 50_000
 """Variable references in a statement. The token limit does not bound them, since ``*`` expands."""
 
 
-def check_projection(clause: Projection, scope: Scope) -> tuple[bound_tree.Projection, Scope]:
+def bind_projection(clause: Projection, scope: Scope) -> tuple[bound_tree.Projection, Scope]:
     """Return the bound projection and the next scope, whose variables are the columns in order."""
-    checker = _ProjectionChecker(clause, scope)
-    return checker.check(), Scope(scope.findings, checker.columns, scope.outer)
+    binder = _ProjectionBinder(clause, scope)
+    return binder.bind(), Scope(scope.info, binder.columns, scope.outer)
 
 
-def check_amount(amount: Expression | None, scope: Scope, who: str) -> Expression | None:
+def bind_row_count(amount: Expression | None, scope: Scope, consumer: str) -> Expression | None:
     """Bind a row count, such as that of ``SKIP`` or ``LIMIT``."""
     if amount is None:
         return None
-    amount = check(amount, scope)
+    amount = bind(amount, scope)
     if slots_of(amount):
-        sentence = f"{who} is one for all rows, and so cannot use a variable"
-        raise syntax_error("NonConstantExpression", sentence, amount.start)
+        message = f"{consumer} is one for all rows, and so cannot use a variable"
+        raise syntax_error("NonConstantExpression", message, amount.start)
     if isinstance(amount, Constant) and type(amount.value) is int and amount.value < 0:
-        raise syntax_error("NegativeIntegerArgument", f"{who} cannot be negative", amount.start)
-    return require(amount, Kind.INTEGER, scope.findings, who)
+        raise syntax_error(
+            "NegativeIntegerArgument", f"{consumer} cannot be negative", amount.start
+        )
+    return require(amount, Kind.INTEGER, scope.info, consumer)
 
 
-class _ProjectionChecker:
+class _ProjectionBinder:
     def __init__(self, clause: Projection, scope: Scope) -> None:
         self.clause = clause
         self.scope = scope
-        self.findings = scope.findings
+        self.info = scope.info
         self.items = _items(clause, scope)
-        self.checked = bound_tree.Projection(distinct=clause.distinct)
+        self.bound = bound_tree.Projection(distinct=clause.distinct)
         self.columns: dict[str, int] = {}
         self.computed: dict[str, int] = {}
         """The slots of keys and aggregates, by the ``repr`` of their expressions."""
-        self.whole: list[tuple[Expression, int]] = []
+        self.consumerle: list[tuple[Expression, int]] = []
         """Items that aggregate or declare variables, which can only be recognized by their
         syntax.
         """
 
-    def check(self) -> bound_tree.Projection:
-        clause, result = self.clause, self.checked
+    def bind(self) -> bound_tree.Projection:
+        clause, result = self.clause, self.bound
         slots = {
             item.name: self._key(item) for item in self.items if not is_aggregate(item.expression)
         }
         for item in self.items:
             self.columns[item.name] = slots[item.name] if item.name in slots else self._result(item)
-        both = Scope(self.findings, self.scope.own | self.columns, self.scope.outer)
+        both = Scope(self.info, self.scope.own | self.columns, self.scope.outer)
         result.order = [
             SortKey(self._sort_key(key.expression, both), key.descending) for key in clause.order
         ]
-        self.findings.has_choices |= bool(clause.order and clause.limit)
-        result.skip = check_amount(clause.skip, both, "SKIP")
-        result.limit = check_amount(clause.limit, both, "LIMIT")
+        self.info.has_choices |= bool(clause.order and clause.limit)
+        result.skip = bind_row_count(clause.skip, both, "SKIP")
+        result.limit = bind_row_count(clause.limit, both, "LIMIT")
         if clause.where is not None:
-            result.where = self._behind(check_condition(clause.where, both), aggregates=False)
+            result.where = self._after_projection(
+                bind_condition(clause.where, both), aggregates=False
+            )
         for item in self.items:
             if not item.named and not clause.final:
-                sentence = "an expression in WITH needs a name: add AS …"
-                raise syntax_error("NoExpressionAlias", sentence, item.start)
+                message = "an expression in WITH needs a name: add AS …"
+                raise syntax_error("NoExpressionAlias", message, item.start)
         return result
 
     def _key(self, item: Item) -> int:
-        slots_before = len(self.findings.names)
-        value = check(item.expression, self.scope)
-        has_variables = len(self.findings.names) > slots_before
+        slots_before = len(self.info.names)
+        value = bind(item.expression, self.scope)
+        has_variables = len(self.info.names) > slots_before
         slot = self._slot_for(value, item.name)
-        self.checked.values.append((slot, value))
+        self.bound.values.append((slot, value))
         if not isinstance(value, Slot):
             self.computed[repr(value)] = slot
         if has_variables:
-            self.whole.append((item.expression, slot))
+            self.consumerle.append((item.expression, slot))
         return slot
 
     def _result(self, item: Item) -> int:
-        value = self._replaced(check(item.expression, self.scope, self._lift), only_simple=True)
+        value = self._replaced(bind(item.expression, self.scope, self._lift), only_simple=True)
         if stray := self._dropped(value):
             raise self._ambiguous(stray)
         slot = self._slot_for(value, item.name)
-        self.whole.append((item.expression, slot))
-        self.checked.results.append((slot, value))
-        self.findings.names[slot] = item.name
+        self.consumerle.append((item.expression, slot))
+        self.bound.results.append((slot, value))
+        self.info.names[slot] = item.name
         return slot
 
     def _slot_for(self, value: Expression, name: str) -> int:
         if isinstance(value, Slot):
             return value.index
-        return self.findings.slot(kind(value, self.findings), name)
+        return self.info.slot(kind(value, self.info), name)
 
     def _lift(self, call: Call) -> Expression:
         if (text := repr(call)) not in self.computed:
-            self.computed[text] = self.findings.slot(kind(call, self.findings))
-            self.checked.aggregates.append((self.computed[text], call))
+            self.computed[text] = self.info.slot(kind(call, self.info))
+            self.bound.aggregates.append((self.computed[text], call))
         return Slot(self.computed[text], start=call.start)
 
     def _find(self, call: Call) -> Expression:
         """Resolve an aggregate in ``ORDER BY``, which must also occur in a column."""
         if (slot := self.computed.get(repr(call))) is not None:
             return Slot(slot, start=call.start)
-        if self.checked.aggregates and (stray := self._dropped(call)):
+        if self.bound.aggregates and (stray := self._dropped(call)):
             raise self._undefined(stray)
-        sentence = "ORDER BY can use only the aggregates that are among the columns"
-        raise syntax_error("InvalidAggregation", sentence, call.start)
+        message = "ORDER BY can use only the aggregates that are among the columns"
+        raise syntax_error("InvalidAggregation", message, call.start)
 
     def _sort_key(self, expression: Expression, both: Scope) -> Expression:
-        for item, slot in self.whole:
+        for item, slot in self.consumerle:
             if item == expression:
                 return Slot(slot)
-        return self._behind(
-            check(expression, both, self._find), aggregates=is_aggregate(expression)
+        return self._after_projection(
+            bind(expression, both, self._find), aggregates=is_aggregate(expression)
         )
 
-    def _behind(self, value: Expression, *, aggregates: bool) -> Expression:
+    def _after_projection(self, value: Expression, *, aggregates: bool) -> Expression:
         """Restrict ``value`` to the projected columns if there is ``DISTINCT`` or an aggregate."""
-        if not (self.checked.distinct or self.checked.aggregates):
+        if not (self.bound.distinct or self.bound.aggregates):
             return value
         value = self._replaced(value, only_simple=aggregates)
         if stray := self._dropped(value):
-            in_keys = any(stray.index in slots_of(key) for _, key in self.checked.values)
+            in_keys = any(stray.index in slots_of(key) for _, key in self.bound.values)
             raise self._ambiguous(stray) if aggregates and in_keys else self._undefined(stray)
         return value
 
@@ -152,23 +156,23 @@ class _ProjectionChecker:
 
     def _dropped(self, value: Expression) -> Slot | None:
         """Return a variable in ``value`` that precedes the projection and is not a grouping key."""
-        dropped = set(self.scope.own.values()).difference(slot for slot, _ in self.checked.values)
+        dropped = set(self.scope.own.values()).difference(slot for slot, _ in self.bound.values)
         if self.scope.outer is not None:
             dropped.difference_update(self.scope.outer.visible().values())
         slots = (it for it in value.walk() if isinstance(it, Slot) and it.index in dropped)
         return next(slots, None)
 
     def _ambiguous(self, slot: Slot) -> CypherError:
-        sentence = (
-            f"`{self.findings.names[slot.index]}` stands beside an aggregate, but the rows are "
+        message = (
+            f"`{self.info.names[slot.index]}` stands beside an aggregate, but the rows are "
             "not grouped by it: make it a column of its own, or aggregate in a WITH before"
         )
-        return syntax_error("AmbiguousAggregationExpression", sentence, slot.start)
+        return syntax_error("AmbiguousAggregationExpression", message, slot.start)
 
     def _undefined(self, slot: Slot) -> CypherError:
-        name = self.findings.names[slot.index]
-        sentence = f"`{name}` is not defined: after DISTINCT or an aggregate only the columns are"
-        return syntax_error("UndefinedVariable", sentence, slot.start)
+        name = self.info.names[slot.index]
+        message = f"`{name}` is not defined: after DISTINCT or an aggregate only the columns are"
+        return syntax_error("UndefinedVariable", message, slot.start)
 
 
 def _items(clause: Projection, scope: Scope) -> list[Item]:
@@ -177,15 +181,15 @@ def _items(clause: Projection, scope: Scope) -> list[Item]:
         names = scope.own if scope.own or not clause.final else scope.visible()
         if not names and clause.final and not items:
             raise syntax_error("NoVariablesInScope", "RETURN * finds no variable", clause.start)
-        if len(scope.findings.uses) + len(names) > MENTIONS_MAX:
-            sentence = f"with all that `*` stands for, at most {MENTIONS_MAX} variables are named"
-            raise syntax_error("TooManyVariables", f"{sentence}: name those you need", clause.start)
+        if len(scope.info.uses) + len(names) > MENTIONS_MAX:
+            message = f"with all that `*` stands for, at most {MENTIONS_MAX} variables are named"
+            raise syntax_error("TooManyVariables", f"{message}: name those you need", clause.start)
         named = {item.name for item in items}
         items[:0] = [Item(Variable(name), name, True) for name in sorted(names.keys() - named)]
     seen: set[str] = set()
     for item in items:
         if item.name in seen:
-            sentence = f"two columns are called `{item.name}`: rename one with AS"
-            raise syntax_error("ColumnNameConflict", sentence, item.start)
+            message = f"two columns are called `{item.name}`: rename one with AS"
+            raise syntax_error("ColumnNameConflict", message, item.start)
         seen.add(item.name)
     return items

@@ -6,11 +6,11 @@ from dataclasses import replace
 from typing import Final, Literal
 
 from cluster_core.cypher.binder import bound_tree
-from cluster_core.cypher.binder.calls import check_call
-from cluster_core.cypher.binder.expressions import check, is_aggregate
-from cluster_core.cypher.binder.patterns import check_creation, check_graph, check_merge
-from cluster_core.cypher.binder.projections import check_amount, check_projection
-from cluster_core.cypher.binder.scopes import Findings, Scope
+from cluster_core.cypher.binder.calls import bind_call
+from cluster_core.cypher.binder.expressions import bind, is_aggregate
+from cluster_core.cypher.binder.patterns import bind_creation, bind_graph, bind_merge
+from cluster_core.cypher.binder.projections import bind_projection, bind_row_count
+from cluster_core.cypher.binder.scopes import Scope, StatementInfo
 from cluster_core.cypher.binder.type_inference import item_kind, require
 from cluster_core.cypher.errors import CypherError, syntax_error
 from cluster_core.cypher.parser import clauses as tree
@@ -20,50 +20,50 @@ from cluster_core.cypher.parser.token_stream import SUBQUERY_NESTING
 from cluster_core.cypher.procedures import SHOWN
 from cluster_core.cypher.values import Kind
 
-__all__ = ["check_statement"]
+__all__ = ["bind_statement"]
 
 Place = Literal["statement", "call", "expression"]
 
 _WRITING: Final = (tree.Create, tree.Merge, tree.Update, tree.Delete, tree.Foreach)
 
 
-def check_statement(query: tree.Query) -> tuple[bound_tree.Query, Findings]:
+def bind_statement(query: tree.Query) -> tuple[bound_tree.Query, StatementInfo]:
     """Bind a statement. Raises the first error as a CypherError with its offset."""
-    findings = Findings(_nested)
-    result = _query(query, Scope(findings), "statement")
-    if 0 < findings.writes_in_transactions < findings.writes:
+    info = StatementInfo(_nested)
+    result = _query(query, Scope(info), "statement")
+    if 0 < info.writes_in_transactions < info.writes:
         raise _misplaced("beside CALL { … } IN TRANSACTIONS nothing else can write", query)
-    return result, findings
+    return result, info
 
 
 def _query(
     query: tree.Query, scope: Scope, place: Place, importable: Scope | None = None
 ) -> bound_tree.Query:
     """``importable`` is the scope that a leading ``WITH`` of a branch can import from."""
-    findings = scope.findings
-    writes_before = findings.writes
+    info = scope.info
+    writes_before = info.writes
     branches = []
     for clauses in query.branches:
         first = clauses[0]
         imports = importable is not None and isinstance(first, tree.Projection) and not first.final
         own = importable.visible() if importable is not None and imports else None
-        branches.append(_Branch(Scope(findings, own, scope.outer), place, clauses))
+        branches.append(_Branch(Scope(info, own, scope.outer), place, clauses))
     columns = branches[0].columns
     for branch, clauses in zip(branches, query.branches, strict=True):
         if branch.columns.keys() != columns.keys():
-            sentence = "all parts of a UNION must return columns of the same names"
-            raise syntax_error("DifferentColumnsInUnion", sentence, clauses[-1].start)
+            message = "all parts of a UNION must return columns of the same names"
+            raise syntax_error("DifferentColumnsInUnion", message, clauses[-1].start)
     if len(branches) > 1 or place == "call":
-        columns = _common_columns(branches, findings)
-    writes = findings.writes > writes_before
+        columns = _common_columns(branches, info)
+    writes = info.writes > writes_before
     return bound_tree.Query([it.clauses for it in branches], query.distinct, columns, writes)
 
 
-def _common_columns(branches: list[_Branch], findings: Findings) -> dict[str, int]:
+def _common_columns(branches: list[_Branch], info: StatementInfo) -> dict[str, int]:
     columns = {}
     for name in branches[0].columns:
-        kinds = {findings.kinds[branch.columns[name]] for branch in branches}
-        columns[name] = findings.slot(kinds.pop() if len(kinds) == 1 else Kind.ANY, name)
+        kinds = {info.kinds[branch.columns[name]] for branch in branches}
+        columns[name] = info.slot(kinds.pop() if len(kinds) == 1 else Kind.ANY, name)
     for branch in branches:
         copies: list[bound_tree.Assignment]
         copies = [(slot, Slot(branch.columns[name])) for name, slot in columns.items()]
@@ -76,7 +76,7 @@ class _Branch:
 
     def __init__(self, scope: Scope, place: Place, clauses: list[tree.Clause]) -> None:
         self.scope = scope
-        self.findings = scope.findings
+        self.info = scope.info
         self.place = place
         self.alone = place == "statement" and len(clauses) == 1
         self.columns: dict[str, int] = {}
@@ -109,51 +109,51 @@ class _Branch:
         scope = self.scope
         match clause:
             case tree.Match():
-                graph = check_graph(clause.patterns, clause.where, scope)
+                graph = bind_graph(clause.patterns, clause.where, scope)
                 return bound_tree.Match(graph, clause.optional)
             case tree.Unwind():
-                source = check(clause.source, scope)
-                slot = scope.declare(clause.variable, item_kind(source, self.findings))
+                source = bind(clause.source, scope)
+                slot = scope.declare(clause.variable, item_kind(source, self.info))
                 return bound_tree.Unwind(source, slot)
             case tree.Projection():
                 return self._projection(clause)
             case tree.CallSubquery():
                 return self._subquery(clause)
             case tree.CallProcedure():
-                return check_call(clause, scope, alone=self.alone)
+                return bind_call(clause, scope, alone=self.alone)
             case tree.Show():
                 call = tree.CallProcedure(clause.subject, [], "*", None)
-                return check_call(call, scope, alone=True, procedure=SHOWN[clause.subject])
+                return bind_call(call, scope, alone=True, procedure=SHOWN[clause.subject])
         return _writing(clause, scope)
 
     def _projection(self, clause: tree.Projection) -> bound_tree.Clause:
-        projection, self.scope = check_projection(clause, self.scope)
+        projection, self.scope = bind_projection(clause, self.scope)
         if clause.final:
             self.columns = self.scope.own
             for item in clause.items:
                 if self.place == "call" and not item.named:
-                    sentence = "what a subquery returns needs a name: add AS …"
-                    raise syntax_error("NoExpressionAlias", sentence, item.start)
+                    message = "what a subquery returns needs a name: add AS …"
+                    raise syntax_error("NoExpressionAlias", message, item.start)
         return projection
 
     def _subquery(self, call: tree.CallSubquery) -> bound_tree.Clause:
-        scope, findings = self.scope, self.findings
-        rows = check_amount(call.rows_per_transaction, scope, "IN TRANSACTIONS")
+        scope, info = self.scope, self.info
+        rows = bind_row_count(call.rows_per_transaction, scope, "IN TRANSACTIONS")
         if rows is not None and self.place != "statement":
             raise _misplaced("IN TRANSACTIONS cannot be inside a subquery", call)
-        writes_before = findings.writes
-        findings.depth += SUBQUERY_NESTING
+        writes_before = info.writes
+        info.depth += SUBQUERY_NESTING
         if call.imports is None:
-            query = _query(call.query, Scope(findings), "call", importable=scope)
+            query = _query(call.query, Scope(info), "call", importable=scope)
         else:
             imported = scope
             if call.imports != "*":
-                imported = Scope(findings, {it.name: scope.use(it).index for it in call.imports})
+                imported = Scope(info, {it.name: scope.use(it).index for it in call.imports})
             query = _query(call.query, imported.inner(), "call")
-        findings.depth -= SUBQUERY_NESTING
+        info.depth -= SUBQUERY_NESTING
         if rows is not None:
-            findings.writes += 1
-            findings.writes_in_transactions += findings.writes - writes_before
+            info.writes += 1
+            info.writes_in_transactions += info.writes - writes_before
         for name, slot in query.columns.items():
             scope.refuse_if_bound(Variable(name, start=call.query.branches[0][-1].start))
             scope.own[name] = slot
@@ -174,17 +174,17 @@ def _ends(clause: tree.Clause) -> bool:
     return isinstance(clause, tree.Finish) or (isinstance(clause, tree.Projection) and clause.final)
 
 
-def _misplaced(sentence: str, where: Placed) -> CypherError:
-    return syntax_error("InvalidClauseComposition", sentence, where.start)
+def _misplaced(message: str, where: Placed) -> CypherError:
+    return syntax_error("InvalidClauseComposition", message, where.start)
 
 
 def _writing(clause: tree.Clause, scope: Scope) -> bound_tree.Clause:
-    scope.findings.writes += 1
+    scope.info.writes += 1
     match clause:
         case tree.Create():
-            return check_creation(clause.patterns, scope)
+            return bind_creation(clause.patterns, scope)
         case tree.Merge():
-            graph, create = check_merge(clause.pattern, scope)
+            graph, create = bind_merge(clause.pattern, scope)
             on_create, on_match = (
                 _changes(clause.on_create, scope),
                 _changes(clause.on_match, scope),
@@ -195,9 +195,9 @@ def _writing(clause: tree.Clause, scope: Scope) -> bound_tree.Clause:
         case tree.Delete():
             return bound_tree.Delete([_deleted(it, scope) for it in clause.targets], clause.detach)
         case tree.Foreach():
-            source = require(check(clause.source, scope), Kind.LIST, scope.findings, "FOREACH")
+            source = require(bind(clause.source, scope), Kind.LIST, scope.info, "FOREACH")
             inner = scope.inner()
-            slot = inner.shadow(clause.variable, item_kind(source, scope.findings))
+            slot = inner.shadow(clause.variable, item_kind(source, scope.info))
             return bound_tree.Foreach(source, slot, [_writing(it, inner) for it in clause.clauses])
     raise _misplaced("in FOREACH there are only clauses that write: use UNWIND", clause)
 
@@ -207,13 +207,13 @@ def _changes(changes: list[tree.Change], scope: Scope) -> list[tree.Change]:
 
 
 def _change(change: tree.Change, scope: Scope) -> tree.Change:
-    findings = scope.findings
+    info = scope.info
     wanted = Kind.NODE if isinstance(change, tree.SetLabels) else Kind.ELEMENT
-    change = replace(change, subject=require(check(change.subject, scope), wanted, findings, "SET"))
+    change = replace(change, subject=require(bind(change.subject, scope), wanted, info, "SET"))
     if isinstance(change, tree.SetProperty):
-        change.key, change.value = check(change.key, scope), check(change.value, scope)
+        change.key, change.value = bind(change.key, scope), bind(change.value, scope)
     elif isinstance(change, tree.SetProperties):
-        change.value = require(check(change.value, scope), Kind.MAP | Kind.ELEMENT, findings, "SET")
+        change.value = require(bind(change.value, scope), Kind.MAP | Kind.ELEMENT, info, "SET")
     return change
 
 
@@ -223,21 +223,21 @@ def _deleted(target: Expression, scope: Scope) -> Expression:
     wanted = Kind.ELEMENT | Kind.PATH
     if not isinstance(target, expressions.Binary):
         wanted |= Kind.LIST
-    return require(check(target, scope), wanted, scope.findings, "DELETE")
+    return require(bind(target, scope), wanted, scope.info, "DELETE")
 
 
 def _nested(expression: Expression, scope: Scope) -> Expression:
-    findings = scope.findings
-    first_slot, first_use = len(findings.names), len(findings.uses)
+    info = scope.info
+    first_slot, first_use = len(info.names), len(info.uses)
     kind, query = _as_query(expression, scope)
-    findings.depth += SUBQUERY_NESTING
+    info.depth += SUBQUERY_NESTING
     inner = _query(query, scope.inner(), "expression")
-    findings.depth -= SUBQUERY_NESTING
+    info.depth -= SUBQUERY_NESTING
     if inner.writes:
         raise _misplaced("a subquery in an expression cannot write: use CALL { … }", expression)
     if kind == "COLLECT" and len(inner.columns) != 1:
         raise _misplaced("COLLECT { … } ends with the RETURN of one column", expression)
-    outside = sorted({slot for slot in findings.uses[first_use:] if slot < first_slot})
+    outside = sorted({slot for slot in info.uses[first_use:] if slot < first_slot})
     imports: list[Expression] = [Slot(slot, start=expression.start) for slot in outside]
     return bound_tree.Nested(kind, inner, imports, start=expression.start, end=expression.end)
 
@@ -254,8 +254,8 @@ def _as_query(expression: Expression, scope: Scope) -> tuple[str, tree.Query]:
             return "EXISTS", tree.Query([[tree.Match([pattern], None)]])
         case expressions.PatternComprehension(pattern, condition, result):
             if is_aggregate(result):
-                sentence = "an aggregate cannot stand in a comprehension"
-                raise syntax_error("InvalidAggregation", sentence, result.start)
+                message = "an aggregate cannot stand in a comprehension"
+                raise syntax_error("InvalidAggregation", message, result.start)
             return "COLLECT", _returning(tree.Match([pattern], condition), result)
     assert isinstance(expression, expressions.ShortestPath)
     path = Variable("")  # cannot clash with a user's variable

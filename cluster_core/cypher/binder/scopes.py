@@ -12,13 +12,13 @@ from cluster_core.cypher.parser.expressions import Expression, Slot, Variable
 from cluster_core.cypher.procedures import Procedure
 from cluster_core.cypher.values import Kind
 
-__all__ = ["Findings", "Scope", "suggestion"]
+__all__ = ["Scope", "StatementInfo", "suggestion"]
 
 _SUGGESTED_LENGTH_MAX: Final = 50
 
 
 @dataclass(slots=True)
-class Findings:
+class StatementInfo:
     """Facts about the whole statement, collected during binding and used by the planner."""
 
     nested: Callable[[Expression, Scope], Expression]
@@ -54,21 +54,21 @@ class Findings:
 class Scope:
     """Maps the variable names that are visible at one point of a statement to their slots."""
 
-    __slots__ = ("findings", "outer", "own")
+    __slots__ = ("info", "outer", "own")
 
     def __init__(
         self,
-        findings: Findings,
+        info: StatementInfo,
         own: Mapping[str, int] | None = None,
         outer: Scope | None = None,
     ) -> None:
-        self.findings = findings
+        self.info = info
         self.own = dict(own or {})
         self.outer = outer
         """The scope around a subquery or comprehension. An inner ``WITH`` does not hide it."""
 
     def inner(self) -> Scope:
-        return Scope(self.findings, outer=self)
+        return Scope(self.info, outer=self)
 
     def visible(self) -> dict[str, int]:
         return self.own if self.outer is None else self.outer.visible() | self.own
@@ -83,26 +83,26 @@ class Scope:
         index = self.find(variable.name)
         if index is None:
             hint = suggestion(variable.name, list(self.visible()))
-            sentence = f"`{variable.name}` is not defined{hint}"
-            raise syntax_error("UndefinedVariable", sentence, variable.start)
-        self.findings.uses.append(index)
+            message = f"`{variable.name}` is not defined{hint}"
+            raise syntax_error("UndefinedVariable", message, variable.start)
+        self.info.uses.append(index)
         return Slot(index, start=variable.start, end=variable.end)
 
     def shadow(self, variable: Variable, kind: Kind) -> int:
         """Declare a variable, even if its name is already bound."""
-        slot = self.own[variable.name] = self.findings.slot(kind, variable.name)
+        slot = self.own[variable.name] = self.info.slot(kind, variable.name)
         return slot
 
     def declare(self, variable: Variable | None, kind: Kind) -> int:
         if variable is None:
-            return self.findings.slot(kind)
+            return self.info.slot(kind)
         self.refuse_if_bound(variable)
         return self.shadow(variable, kind)
 
     def refuse_if_bound(self, variable: Variable) -> None:
         if self.find(variable.name) is not None:
-            sentence = f"`{variable.name}` is defined already, and cannot be made anew here"
-            raise syntax_error("VariableAlreadyBound", sentence, variable.start)
+            message = f"`{variable.name}` is defined already, and cannot be made anew here"
+            raise syntax_error("VariableAlreadyBound", message, variable.start)
 
 
 def suggestion(name: str, known: list[str]) -> str:

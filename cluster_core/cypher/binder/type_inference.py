@@ -11,7 +11,7 @@ from operator import or_
 from typing import Final
 
 from cluster_core.cypher.binder.bound_tree import Nested
-from cluster_core.cypher.binder.scopes import Findings
+from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.errors import COMPILE_TIME, CypherError, syntax_error
 from cluster_core.cypher.functions import AGGREGATES, FUNCTIONS
 from cluster_core.cypher.parser import expressions
@@ -54,11 +54,11 @@ _ALWAYS: Final[dict[type, Kind]] = {
 }
 
 
-def kind(expression: Expression, findings: Findings) -> Kind:
+def kind(expression: Expression, info: StatementInfo) -> Kind:
     """Return the possible types of a bound expression."""
     match expression:
         case expressions.Slot():
-            return findings.kinds[expression.index]
+            return info.kinds[expression.index]
         case expressions.Constant():
             return kind_of(expression.value)
         case expressions.Binary() | expressions.Unary():
@@ -70,23 +70,23 @@ def kind(expression: Expression, findings: Findings) -> Kind:
     return _ALWAYS.get(type(expression), Kind.ANY)
 
 
-def item_kind(items: Expression, findings: Findings) -> Kind:
+def item_kind(items: Expression, info: StatementInfo) -> Kind:
     if isinstance(items, expressions.ListOf) and items.items:
-        return reduce(or_, (kind(item, findings) for item in items.items))
+        return reduce(or_, (kind(item, info) for item in items.items))
     return Kind.ANY
 
 
-def require(expression: Expression, wanted: Kind, findings: Findings, who: str) -> Expression:
-    if wanted is not Kind.ANY and not (found := kind(expression, findings)) & wanted:
-        sentence = f"{who} takes {wanted}, not {found}"
-        raise syntax_error("InvalidArgumentType", sentence, expression.start)
+def require(expression: Expression, wanted: Kind, info: StatementInfo, consumer: str) -> Expression:
+    if wanted is not Kind.ANY and not (found := kind(expression, info)) & wanted:
+        message = f"{consumer} takes {wanted}, not {found}"
+        raise syntax_error("InvalidArgumentType", message, expression.start)
     return expression
 
 
-def check_operands(expression: Expression, findings: Findings) -> None:
+def check_operands(expression: Expression, info: StatementInfo) -> None:
     match expression:
         case expressions.Property(subject):
-            found = kind(subject, findings)
+            found = kind(subject, info)
             if not found & _WITH_KEYS:
                 raise CypherError(
                     "SyntaxError" if found is Kind.PATH else "TypeError",
@@ -96,11 +96,11 @@ def check_operands(expression: Expression, findings: Findings) -> None:
                     offset=subject.start,
                 )
         case expressions.Binary(operator, left, right) if operator in _OPERANDS:
-            require(left, _OPERANDS[operator][0], findings, operator)
-            require(right, _OPERANDS[operator][1], findings, operator)
+            require(left, _OPERANDS[operator][0], info, operator)
+            require(right, _OPERANDS[operator][1], info, operator)
         case expressions.Unary("-" | "+" as operator, operand):
-            require(operand, _SCALABLE, findings, operator)
+            require(operand, _SCALABLE, info, operator)
         case expressions.HasLabels(subject):
-            require(subject, Kind.ELEMENT, findings, "a test for labels")
+            require(subject, Kind.ELEMENT, info, "a test for labels")
         case expressions.MapProjection(subject):
-            require(subject, Kind.ELEMENT | Kind.MAP, findings, "a map projection")
+            require(subject, Kind.ELEMENT | Kind.MAP, info, "a map projection")

@@ -63,8 +63,8 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
 
     def each(items: list[Datum]) -> list[Datum]:
         if len(items) > _ITEMS_MAX:
-            sentence = f"{name}List() takes {_ITEMS_MAX} items: write [x IN list | {name}OrNull(x)]"
-            raise TooLarge(sentence, limit=_ITEMS_MAX)
+            message = f"{name}List() takes {_ITEMS_MAX} items: write [x IN list | {name}OrNull(x)]"
+            raise TooLarge(message, limit=_ITEMS_MAX)
         return bounded(list(map(or_null, items)))
 
     yield strict

@@ -17,34 +17,34 @@ def _properties(value: Element | dict[str, Datum]) -> dict[str, Datum]:
     return value.current_properties() if isinstance(value, Element) else value
 
 
-def _cid(world: FunctionContext, element: Element) -> str:
-    return cid_text(world.digest_of(element))
+def _cid(context: FunctionContext, element: Element) -> str:
+    return cid_text(context.digest_of(element))
 
 
-def _id(world: FunctionContext, element: Element) -> str | int:
-    if not world.integer_ids:
-        return _cid(world, element)
+def _id(context: FunctionContext, element: Element) -> str | int:
+    if not context.integer_ids:
+        return _cid(context, element)
     home = element.source if isinstance(element, Relationship) else element
-    return integer_id(_name(world, element), _name(world, home))
+    return integer_id(_name(context, element), _name(context, home))
 
 
-def _name(world: FunctionContext, element: Element) -> Name:
+def _name(context: FunctionContext, element: Element) -> Name:
     """A stored element needs no read; a new one has only a temporary id until it gets its CID."""
-    return element.id if len(element.id) == ID_BYTES else world.digest_of(element)
+    return element.id if len(element.id) == ID_BYTES else context.digest_of(element)
 
 
 _KEYED: Final = Kind.ELEMENT | Kind.MAP
 
 TABLE: Final = (
     Function(
-        "elementId", (Kind.ELEMENT,), Kind.STRING, body=_cid, needs_world=True, reads_records=True
+        "elementId", (Kind.ELEMENT,), Kind.STRING, body=_cid, needs_context=True, reads_records=True
     ),
     Function(
         "id",
         (Kind.ELEMENT,),
         Kind.STRING | Kind.INTEGER,
         body=_id,
-        needs_world=True,
+        needs_context=True,
         reads_records=True,
     ),
     Function(

@@ -53,8 +53,8 @@ class Signature:
         return self.takes[min(index, len(self.takes) - 1)]
 
     def refusal(self, index: int, value: Datum) -> CypherError:
-        sentence = f"{self.name}() takes {self.kind_at(index)}, not {kind_of(value)}"
-        return type_error(sentence, "InvalidArgumentValue")
+        message = f"{self.name}() takes {self.kind_at(index)}, not {kind_of(value)}"
+        return type_error(message, "InvalidArgumentValue")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,7 +63,7 @@ class Function(Signature):
     """The implementation. It receives only arguments of the accepted types."""
     takes_null: bool = False
     """If False, the result is null when any argument is null."""
-    needs_world: bool = False
+    needs_context: bool = False
     """The body takes a :class:`FunctionContext` before ``takes``, so its result is not constant."""
     random: bool = False
     """Two calls in one statement can return different values."""
@@ -73,7 +73,7 @@ class Function(Signature):
     @cached_property
     def call(self) -> Callable[..., Datum]:
         """The body with argument checks: ``call(*arguments)`` or ``call(context, *arguments)``."""
-        body, takes_null, first = self.body, self.takes_null, int(self.needs_world)
+        body, takes_null, first = self.body, self.takes_null, int(self.needs_context)
         if self.variadic:
             assert takes_null
             assert self.takes == (Kind.ANY,)

@@ -55,8 +55,8 @@ def _split(text: str, by: str | list[Datum]) -> list[str]:
 
 def _split_by_any(text: str, delimiters: list[Datum]) -> list[str]:
     if not all(type(each) is str and 0 < len(each) <= FEW_MAX for each in delimiters):
-        sentence = f"delimiters in a list are strings of 1 to {FEW_MAX} characters"
-        raise type_error(sentence, "InvalidArgumentValue")
+        message = f"delimiters in a list are strings of 1 to {FEW_MAX} characters"
+        raise type_error(message, "InvalidArgumentValue")
     require_room(len(text) * max(sum(map(len, delimiters)), ITEM_BYTES))  # bounds the work too
     return re.split("|".join(map(re.escape, delimiters)), text) if delimiters else [text]
 
@@ -65,8 +65,8 @@ def _trimming(strip: Callable[[str, str | None], str]) -> Callable[..., str]:
     return lambda text, of=None: strip(text, of and _few(of, "characters"))
 
 
-def _random_uuid(world: FunctionContext) -> str:
-    return str(UUID(bytes=world.random.randbytes(16), version=4))
+def _random_uuid(context: FunctionContext) -> str:
+    return str(UUID(bytes=context.random.randbytes(16), version=4))
 
 
 _S: Final = Kind.STRING
@@ -93,5 +93,5 @@ TABLE: Final = (
     Function("substring", (_S, Kind.INTEGER, Kind.INTEGER), _S, optional=1, body=_substring),
     Function("replace", (_S, _S, _S), _S, body=_replace),
     Function("split", (_S, _S | Kind.LIST), Kind.LIST, body=_split),
-    Function("randomUUID", (), _S, body=_random_uuid, needs_world=True, random=True),
+    Function("randomUUID", (), _S, body=_random_uuid, needs_context=True, random=True),
 )

@@ -25,7 +25,7 @@ def _function(
     make: Callable[..., Datum],
     *,
     optional: int = 0,
-    needs_world: bool = False,
+    needs_context: bool = False,
 ) -> Function:
     def body(*arguments: Datum) -> Datum:
         try:
@@ -33,12 +33,12 @@ def _function(
         except ValueError as error:
             raise argument_error(f"{name}(): {error}") from None
 
-    return Function(name, takes, gives, optional, body=body, needs_world=needs_world)
+    return Function(name, takes, gives, optional, body=body, needs_context=needs_context)
 
 
 def _of_instants(name: str) -> Iterator[Function]:
-    def make(world: FunctionContext, source: Datum = None) -> Datum:
-        now_ns = world.now_ms * _MILLISECOND_NS
+    def make(context: FunctionContext, source: Datum = None) -> Datum:
+        now_ns = context.now_ms * _MILLISECOND_NS
         if source is None:
             return constructors.now(name, now_ns)
         if type(source) is str:
@@ -47,22 +47,24 @@ def _of_instants(name: str) -> Iterator[Function]:
             name, source, now_ns
         )
 
-    def now(world: FunctionContext, zone: str = "Z") -> Instant:
-        return constructors.now(name, world.now_ms * _MILLISECOND_NS, zone_from_text(zone))
+    def now(context: FunctionContext, zone: str = "Z") -> Instant:
+        return constructors.now(name, context.now_ms * _MILLISECOND_NS, zone_from_text(zone))
 
     def truncate(
-        world: FunctionContext, unit: str, value: Datum = None, fields: Datum = None
+        context: FunctionContext, unit: str, value: Datum = None, fields: Datum = None
     ) -> Instant:
-        now_ns = world.now_ms * _MILLISECOND_NS
+        now_ns = context.now_ms * _MILLISECOND_NS
         return constructors.truncated(name, unit, value or zoned(now_ns, 0), fields or {}, now_ns)
 
     gives = KINDS[TEMPORAL_TYPES[name]]
     sources = Kind.STRING | Kind.MAP | Kind.INSTANT
-    yield _function(name, (sources,), gives, make, optional=1, needs_world=True)
+    yield _function(name, (sources,), gives, make, optional=1, needs_context=True)
     for clock in ("transaction", "statement", "realtime"):
-        yield _function(f"{name}.{clock}", (Kind.STRING,), gives, now, optional=1, needs_world=True)
+        yield _function(
+            f"{name}.{clock}", (Kind.STRING,), gives, now, optional=1, needs_context=True
+        )
     takes = (Kind.STRING, Kind.INSTANT, Kind.MAP)
-    yield _function(f"{name}.truncate", takes, gives, truncate, optional=2, needs_world=True)
+    yield _function(f"{name}.truncate", takes, gives, truncate, optional=2, needs_context=True)
 
 
 def _duration(source: Datum) -> Datum:
@@ -96,5 +98,7 @@ TABLE: Final = (
     _function("duration.inMonths", _TWO, Kind.DURATION, arithmetic.in_months),
     _function("duration.inDays", _TWO, Kind.DURATION, arithmetic.in_days),
     _function("duration.inSeconds", _TWO, Kind.DURATION, arithmetic.in_seconds),
-    Function("timestamp", (), Kind.INTEGER, body=lambda world: world.now_ms, needs_world=True),
+    Function(
+        "timestamp", (), Kind.INTEGER, body=lambda context: context.now_ms, needs_context=True
+    ),
 )

@@ -97,8 +97,8 @@ def _unescaped(body: str, start: int) -> str:
         # Two escapes may form a surrogate pair.
         return _ESCAPE.sub(_escaped, body).encode("utf-16", "surrogatepass").decode("utf-16")
     except ValueError:
-        sentence = "a \\u in this string is not followed by the hexadecimal digits of a character"
-        raise syntax_error("InvalidUnicodeLiteral", sentence, start) from None
+        message = "a \\u in this string is not followed by the hexadecimal digits of a character"
+        raise syntax_error("InvalidUnicodeLiteral", message, start) from None
 
 
 def _escaped(found: re.Match[str]) -> str:

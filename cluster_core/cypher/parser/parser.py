@@ -65,8 +65,8 @@ class _Parser(ExpressionParser):
         while self.accept("UNION"):
             distinct = self.accept("DISTINCT") or not self.accept("ALL")
             if len(query.branches) > 1 and distinct != query.distinct:
-                sentence = "UNION and UNION ALL do not mix: put one of them into CALL { … }"
-                raise self.refusal(sentence, "InvalidClauseComposition")
+                message = "UNION and UNION ALL do not mix: put one of them into CALL { … }"
+                raise self.refusal(message, "InvalidClauseComposition")
             query.distinct = distinct
             query.branches.append(self._clauses())
         return self.placed(query, start)
@@ -77,7 +77,7 @@ class _Parser(ExpressionParser):
             start = self.token.start
             clauses.append(self.placed(read(self), start))
             if isinstance(clauses[-1], tree.Show):
-                clauses += self._behind_show()
+                clauses += self._after_show()
         if self.key in _UNSUPPORTED:
             raise self.unsupported(_UNSUPPORTED[self.key])
         if not clauses:
@@ -235,7 +235,7 @@ class _Parser(ExpressionParser):
         self.take()
         return tree.Show(shown(self))
 
-    def _behind_show(self) -> list[Clause]:
+    def _after_show(self) -> list[Clause]:
         """Parse what follows ``SHOW``. ``YIELD`` acts as ``WITH``, and ``RETURN *`` is implied."""
         start = self.token.start
         if self.key == "YIELD":
@@ -257,8 +257,8 @@ def _assignment(target: Expression, value: Expression) -> Change:
         return tree.SetProperty(target.subject, Constant(target.key), value)
     if isinstance(target, Subscript):
         return tree.SetProperty(target.subject, target.index, value)
-    sentence = "expected a property, as n.name, or labels, as n:Person"
-    raise syntax_error("UnexpectedSyntax", sentence, target.start)
+    message = "expected a property, as n.name, or labels, as n:Person"
+    raise syntax_error("UnexpectedSyntax", message, target.start)
 
 
 _CLAUSES: Final[dict[str, Callable[[_Parser], Clause]]] = {

@@ -27,8 +27,8 @@ P = TypeVar("P", bound=Placed)
 
 
 def too_deep(offset: int) -> CypherError:
-    sentence = f"this is nested too deeply: at most {NESTING_MAX} levels; name a part with WITH"
-    return syntax_error("NestedTooDeeply", sentence, offset)
+    message = f"this is nested too deeply: at most {NESTING_MAX} levels; name a part with WITH"
+    return syntax_error("NestedTooDeeply", message, offset)
 
 
 class TokenStream:
@@ -115,11 +115,11 @@ class TokenStream:
         advice = advice_at(self.keys, self.position)
         return self.refusal(f"expected {wanted}, but found {found}{advice}")
 
-    def refusal(self, sentence: str, reason: str = "UnexpectedSyntax") -> CypherError:
-        return syntax_error(reason, sentence, self.token.start)
+    def refusal(self, message: str, reason: str = "UnexpectedSyntax") -> CypherError:
+        return syntax_error(reason, message, self.token.start)
 
-    def unsupported(self, sentence: str) -> CypherError:
-        return self.refusal(sentence, "UnsupportedFeature")
+    def unsupported(self, message: str) -> CypherError:
+        return self.refusal(message, "UnsupportedFeature")
 
 
 def _closing(keys: list[str]) -> dict[int, int]:

@@ -12,14 +12,14 @@ from cluster_core.cypher.planner.conditions import Compared
 from cluster_core.cypher.store import Cardinality, GraphStatistics, Index, Of
 from cluster_core.scan.plan import Comparison
 
-__all__ = ["LIST_ITEMS", "ROWS_MAX", "SHARE_UNKNOWN", "Estimates"]
+__all__ = ["DEFAULT_SELECTIVITY", "LIST_ITEMS", "ROWS_MAX", "Estimates"]
 
-SHARE_UNKNOWN: Final = 0.5
+DEFAULT_SELECTIVITY: Final = 0.5
 """The selectivity of a predicate about which nothing is known."""
 LIST_ITEMS: Final = 10
 ROWS_MAX: Final = 1e18
-_SHARES: Final = {"starts_with": 0.05, "contains": 0.1, "exists": 0.9}
-_SHARE_OF_RANGE: Final = 0.3
+_SELECTIVITIES: Final = {"starts_with": 0.05, "contains": 0.1, "exists": 0.9}
+_RANGE_SELECTIVITY: Final = 0.3
 _HOPS_MAX: Final = 6
 """Longer variable-length patterns are estimated as if they had this length."""
 _WITHOUT_GRAPH_STATS: Final = 1_000.0
@@ -31,30 +31,30 @@ class Estimates:
     def __init__(self, graph_stats: GraphStatistics | None) -> None:
         self._graph_stats = graph_stats or GraphStatistics({}, {}, ())
 
-    def _population(self, of: Of, labels: Iterable[str]) -> Cardinality | None:
+    def _cardinality(self, of: Of, labels: Iterable[str]) -> Cardinality | None:
         """Return the statistics of the rarest label, or of all elements if none is known."""
         known = self._graph_stats.nodes if of == "nodes" else self._graph_stats.edges
         found = [known[label] for label in labels if label in known]
         return min(found, key=lambda it: it.count) if found else known.get(None)
 
     def count(self, of: Of, labels: Iterable[str] = ()) -> float:
-        population = self._population(of, labels)
-        return _WITHOUT_GRAPH_STATS if population is None else max(population.count, 1.0)
+        cardinality = self._cardinality(of, labels)
+        return _WITHOUT_GRAPH_STATS if cardinality is None else max(cardinality.count, 1.0)
 
-    def share(self, of: Of, labels: Iterable[str], compared: Compared) -> float:
+    def selectivity(self, of: Of, labels: Iterable[str], compared: Compared) -> float:
         """Estimate the fraction of the elements with ``labels`` that satisfy ``compared``."""
-        population, value = self._population(of, labels), compared.value
+        cardinality, value = self._cardinality(of, labels), compared.value
         count = self.count(of, labels)
         if compared.operator in ("eq", "in"):
-            each = 1.0 if population is None else population.per_value(compared.property)
+            each = 1.0 if cardinality is None else cardinality.per_value(compared.property)
             if compared.operator == "in":
                 each *= len(value.items) if isinstance(value, ListOf) else LIST_ITEMS
             guess = each / count
         else:
-            guess = _SHARES.get(compared.operator, _SHARE_OF_RANGE)
+            guess = _SELECTIVITIES.get(compared.operator, _RANGE_SELECTIVITY)
         literal = value.value if isinstance(value, Constant) else None
-        if population is not None and compared.operator != "in" and _is_plain(literal, compared):
-            seen = population.matching(Comparison(compared.property, compared.operator, literal))
+        if cardinality is not None and compared.operator != "in" and _is_plain(literal, compared):
+            seen = cardinality.matching(Comparison(compared.property, compared.operator, literal))
             guess = seen / count or guess / 100
         return min(max(guess, 0.5 / count), 1.0)
 
@@ -74,7 +74,7 @@ class Estimates:
         ordered = (index for index in self._graph_stats.indexes if not index.unique)
         return any(index.label in labels and index.properties == (name,) for index in ordered)
 
-    def share_with(self, labels: Iterable[str]) -> float:
+    def label_selectivity(self, labels: Iterable[str]) -> float:
         """Estimate the fraction of relationship ends that have ``labels``.
 
         It may be 1, or as low as the fraction among all nodes. This is the geometric mean of both.
@@ -83,7 +83,7 @@ class Estimates:
 
     def ends(self, labels: Iterable[str]) -> float:
         """Estimate over how many nodes relationships are spread if one end has ``labels``."""
-        return self.count("nodes", labels) / self.share_with(labels)
+        return self.count("nodes", labels) / self.label_selectivity(labels)
 
     def relationships(self, link: Link) -> float:
         kinds = [(name,) for name in link.types] if link.types else [()]

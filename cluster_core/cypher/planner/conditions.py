@@ -97,7 +97,7 @@ class Pattern:
         self.links = [replace(link, each=list(link.each)) for link in graph.links]
         self.conditions: list[Condition] = []
         self.facts: defaultdict[int, Facts] = defaultdict(Facts)
-        self.on_the_way: set[Condition] = set()
+        self.pushed_into_expand: set[Condition] = set()
         """Node predicates pushed into an expansion. They remain as filters for zero-length
         paths.
         """
@@ -175,7 +175,7 @@ class Pattern:
         if of_nodes:  # the slot holds the relationship first, then each of its ends
             ends: list[Expression] = [Call(name, [Slot(own)]) for name in ("startnode", "endnode")]
             link.each.append((own, replace(expression, source=expressions.ListOf(ends))))
-            self.on_the_way.add(self.add(expression))
+            self.pushed_into_expand.add(self.add(expression))
             return True
         holds = expression.condition
         link.each.append(

@@ -12,7 +12,12 @@ from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple
 
 from cluster_core.cypher.binder.bound_tree import Link
-from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, SHARE_UNKNOWN, Estimates
+from cluster_core.cypher.planner.cardinality import (
+    DEFAULT_SELECTIVITY,
+    LIST_ITEMS,
+    ROWS_MAX,
+    Estimates,
+)
 from cluster_core.cypher.planner.conditions import Compared, Condition, Identified, Pattern
 from cluster_core.cypher.runtime.context import BATCH
 from cluster_core.cypher.store import Index, Of
@@ -28,7 +33,7 @@ _NODE: Final = 4.0
 _ROW: Final = 2.0
 _ROW_LATER: Final = 10.0
 """The expected cost of one row in later moves."""
-_BEGINNINGS_MAX: Final = 4
+_FIRST_MOVES_MAX: Final = 4
 
 
 class Find(NamedTuple):
@@ -75,7 +80,7 @@ class _Optimizer:
         self.seeks = seeks
         self.declares = pattern.graph.declares
         self.links = {link.slot: link for link in pattern.links}
-        self.shares = self._shares()
+        self.selectivities = self._selectivities()
         self.conditions_on: dict[int, list[Condition]] = {}
         for condition in pattern.conditions:
             for slot in sorted(condition.needs):
@@ -90,24 +95,24 @@ class _Optimizer:
     def _of(self, slot: int) -> Of:
         return "edges" if slot in self.links else "nodes"
 
-    def _shares(self) -> dict[Condition, float]:
+    def _selectivities(self) -> dict[Condition, float]:
         """Estimate each predicate's selectivity. Labels are counted when a node is reached."""
-        shares: dict[Condition, float] = {}
+        selectivities: dict[Condition, float] = {}
         for slot, facts in list(self.pattern.facts.items()):
             of, labels = self._of(slot), self._labels(slot)
-            shares |= dict.fromkeys(facts.labels.values(), 1.0)
+            selectivities |= dict.fromkeys(facts.labels.values(), 1.0)
             for it in facts.compared:
-                share = self.estimates.share(of, labels, it)
-                shares[it.condition] = min(share, shares.get(it.condition, 1.0))
+                selectivity = self.estimates.selectivity(of, labels, it)
+                selectivities[it.condition] = min(selectivity, selectivities.get(it.condition, 1.0))
             for each in facts.identified:
                 count = LIST_ITEMS if each.several else 1
-                shares[each.condition] = min(count / self.estimates.count(of, labels), 1.0)
-        return shares
+                selectivities[each.condition] = min(count / self.estimates.count(of, labels), 1.0)
+        return selectivities
 
     def best(self, rows: float) -> list[Move]:
         unbound = self.declares - {path.slot for path in self.pattern.graph.paths}
-        first = sorted(self._moves(unbound, self.pattern.links, rows), key=_promise)
-        orders = [self._from(move, set(unbound)) for move in first[:_BEGINNINGS_MAX]]
+        first = sorted(self._moves(unbound, self.pattern.links, rows), key=_greedy_score)
+        orders = [self._from(move, set(unbound)) for move in first[:_FIRST_MOVES_MAX]]
         return min(orders, key=lambda order: sum(move.cost for move in order), default=[])
 
     def _from(self, first: Move, unbound: set[int]) -> list[Move]:
@@ -118,7 +123,7 @@ class _Optimizer:
             order.append(move)
             unbound -= move.binds
             links = [link for link in links if link is not move.what.link]
-            move = min(self._moves(unbound, links, move.rows), key=_promise, default=None)
+            move = min(self._moves(unbound, links, move.rows), key=_greedy_score, default=None)
         return order
 
     def _moves(self, unbound: set[int], links: list[Link], rows: float) -> list[Move]:
@@ -179,7 +184,7 @@ class _Optimizer:
         index = self.estimates.index(labels, compared)
         each = count
         for condition in dict.fromkeys(it.condition for it in compared):
-            each *= self.shares[condition]
+            each *= self.selectivities[condition]
         if index is not None and index.unique:
             each, cost = min(each, 1.0), (rows if seeks else 1) * _LOOK_UP
         else:
@@ -205,13 +210,17 @@ class _Optimizer:
         for slot in sorted(binds):
             if slot in arrived and slot in self.conditions_on:
                 cost += found * _RECORD
-                rows *= 1.0 if slot in self.links else self.estimates.share_with(self._labels(slot))
+                rows *= (
+                    1.0
+                    if slot in self.links
+                    else self.estimates.label_selectivity(self._labels(slot))
+                )
             for condition in self.conditions_on.get(slot, ()):
                 if condition not in counted and condition.needs & unbound <= binds:
                     counted.add(condition)
-                    rows *= self.shares.get(condition, SHARE_UNKNOWN)
+                    rows *= self.selectivities.get(condition, DEFAULT_SELECTIVITY)
         return Move(what, binds, cost, found, rows)
 
 
-def _promise(move: Move) -> float:
+def _greedy_score(move: Move) -> float:
     return move.cost + move.rows * _ROW_LATER

@@ -47,16 +47,16 @@ class Supply(NamedTuple):
 
 
 def plan_graph(
-    graph: Graph, draft: PlanBuilder, demand: Demand, *, merging: bool = False
+    graph: Graph, builder: PlanBuilder, demand: Demand, *, merging: bool = False
 ) -> Supply:
-    return _GraphPlanner(graph, draft, demand).plan(merging)
+    return _GraphPlanner(graph, builder, demand).plan(merging)
 
 
 class _GraphPlanner:
-    def __init__(self, graph: Graph, draft: PlanBuilder, demand: Demand) -> None:
-        self.draft = draft
+    def __init__(self, graph: Graph, builder: PlanBuilder, demand: Demand) -> None:
+        self.builder = builder
         self.demand = demand
-        self.wording = draft.statement.wording
+        self.formatter = builder.statement.formatter
         self.pattern = Pattern(graph)
         self.unbound = set(graph.declares)
         self.pending = self.pattern.conditions
@@ -69,22 +69,22 @@ class _GraphPlanner:
         """Set while rows may carry a deferred error (:class:`PatternFilter`)."""
 
     def plan(self, merging: bool) -> Supply:
-        draft = self.draft
+        builder = self.builder
         if self._count_in_store():
             return self.supply
-        moves = best_order(self.pattern, draft.statement.estimates, draft.rows, seeks=merging)
-        self._settle(draft.rows)
+        moves = best_order(self.pattern, builder.statement.estimates, builder.rows, seeks=merging)
+        self._settle(builder.rows)
         for move in moves:
-            draft.rows = move.found
+            builder.rows = move.found
             if isinstance(move.what, Find):
                 self._find(move.what)
             else:
                 self._follow(move.what, last=move is moves[-1])
             self.unbound -= move.binds
             self._settle(move.rows)
-        self._filter(self.pending, draft)
+        self._filter(self.pending, builder)
         if self.error_slot is not None:
-            draft.add(
+            builder.add(
                 "Filter", "deferred errors", partial(PatternFilter, [], self.error_slot, True)
             )
         return self.supply
@@ -93,7 +93,7 @@ class _GraphPlanner:
 
     def _is_demanded(self, slot: int) -> bool:
         slots = self.demand.slots
-        return self.draft.statement.uses[slot] > 0 if slots is None else slot in slots
+        return self.builder.statement.uses[slot] > 0 if slots is None else slot in slots
 
     def _is_wanted(self, slot: int) -> bool:
         return (
@@ -102,7 +102,7 @@ class _GraphPlanner:
             or any(slot in it.needs for it in self.pending)
         )
 
-    def _is_looked_at(self, link: Link) -> bool:
+    def _needs_relationships(self, link: Link) -> bool:
         """Return True if the link's relationships are needed, if only for uniqueness checks."""
         later = (it for it in self.pattern.links if it is not link and it not in self.walked)
         return (
@@ -116,11 +116,11 @@ class _GraphPlanner:
     def _settle(self, rows: float) -> None:
         """Add the filters and paths whose slots are now bound."""
         self._filter_ready(rows)
-        if self._make_paths(self.draft):
+        if self._make_paths(self.builder):
             self._filter_ready()
 
     def _filter_ready(self, rows: float | None = None) -> None:
-        draft, ready = self.draft, self._take_ready()
+        builder, ready = self.builder, self._take_ready()
         fallible = [it for it in ready if it.may_fail]
         last = (
             not self.pending
@@ -128,16 +128,16 @@ class _GraphPlanner:
             and self.unbound.isdisjoint(self.pattern.graph.nodes)
         )
         if not fallible or (last and len(ready) == 1):
-            self._filter(ready, draft, rows)
+            self._filter(ready, builder, rows)
             return
         safe = [it.expression for it in ready if not it.may_fail]
-        evaluators = [conjunction(safe, draft)] if safe else []
-        evaluators += [conjunction([it.expression], draft) for it in fallible]
-        slot = draft.statement.slot() if self.error_slot is None else self.error_slot
+        evaluators = [conjunction(safe, builder)] if safe else []
+        evaluators += [conjunction([it.expression], builder) for it in fallible]
+        slot = builder.statement.slot() if self.error_slot is None else self.error_slot
         self.error_slot = None if last else slot
-        draft.rows = draft.rows / 2 if rows is None else rows
-        details = self.wording.all_of((it.expression for it in ready), " AND ")
-        draft.add("Filter", details, partial(PatternFilter, evaluators, slot, last))
+        builder.rows = builder.rows / 2 if rows is None else rows
+        details = self.formatter.all_of((it.expression for it in ready), " AND ")
+        builder.add("Filter", details, partial(PatternFilter, evaluators, slot, last))
 
     def _take_ready(self) -> list[Condition]:
         ready = [it for it in self.pending if not it.random and it.needs.isdisjoint(self.unbound)]
@@ -149,20 +149,20 @@ class _GraphPlanner:
         self.pending = [it for it in self.pending if it not in dropped]
 
     def _filter(
-        self, conditions: list[Condition], draft: PlanBuilder, rows: float | None = None
+        self, conditions: list[Condition], builder: PlanBuilder, rows: float | None = None
     ) -> None:
         if conditions:
-            draft.rows = draft.rows / 2 if rows is None else rows
+            builder.rows = builder.rows / 2 if rows is None else rows
             expressions = [condition.expression for condition in conditions]
-            stage = partial(Filter, conjunction(expressions, draft))
-            draft.add("Filter", self.wording.all_of(expressions, " AND "), stage)
+            stage = partial(Filter, conjunction(expressions, builder))
+            builder.add("Filter", self.formatter.all_of(expressions, " AND "), stage)
 
-    def _make_paths(self, draft: PlanBuilder) -> list[NamedPath]:
+    def _make_paths(self, builder: PlanBuilder) -> list[NamedPath]:
         ready = [path for path in self.paths if self.unbound.isdisjoint((path.first, *path.links))]
         if ready:
             slots = [path.slot for path in ready]
-            details = ", ".join(self.wording.named(slots))
-            draft.add("Path", details, partial(expand.MakePaths, ready), binds=slots)
+            details = ", ".join(self.formatter.named(slots))
+            builder.add("Path", details, partial(expand.MakePaths, ready), binds=slots)
             self.paths = [path for path in self.paths if path not in ready]
             self.unbound.difference_update(slots)
         return ready
@@ -193,34 +193,36 @@ class _GraphPlanner:
             return False
         find = Find(slot, links[0] if links else None, "scan", labels, compared, None, None)
         expressions = [it.condition.expression for it in compared]
-        condition = conjunction(expressions, self.draft) if expressions else None
-        self.supply = Supply(True, times := self.draft.statement.slot())
-        stage = partial(scans.CountScan, slot, self._sought(find), condition, times)
-        self.draft.add("CountInStore", self._details(find), stage)
+        condition = conjunction(expressions, self.builder) if expressions else None
+        self.supply = Supply(True, times := self.builder.statement.slot())
+        stage = partial(scans.CountScan, slot, self._scan_spec(find), condition, times)
+        self.builder.add("CountInStore", self._details(find), stage)
         return True
 
     def _find(self, find: Find) -> None:
-        draft, slot, facts = self.draft, find.slot, self.pattern.facts[find.slot]
+        builder, slot, facts = self.builder, find.slot, self.pattern.facts[find.slot]
         noun = "Relationship" if find.link else "Node"
         if find.identified is not None:
             it = find.identified
-            cids = evaluator_of(it.value, draft)
+            cids = evaluator_of(it.value, builder)
             stage = partial(scans.ByCid, slot, _of(find), cids, it.several, it.by_id)
-            draft.add(f"{noun}ByCid", self.wording.of(it.condition.expression), stage, binds=[slot])
+            builder.add(
+                f"{noun}ByCid", self.formatter.of(it.condition.expression), stage, binds=[slot]
+            )
             self._drop([it.condition])
         elif (order := self._order_of(find)) is not None:
-            self.supply = Supply(presorted=(flag := draft.statement.slot()))
+            self.supply = Supply(presorted=(flag := builder.statement.slot()))
             scan = partial(
-                scans.OrderedScan, slot, self._sought(find), self._first, False, order, flag
+                scans.OrderedScan, slot, self._scan_spec(find), self._first, False, order, flag
             )
             details = f"{self._details(find)} BY {order.property}{' DESC' * order.descending}"
-            draft.add("NodeIndexScanInOrder", details, scan, binds=[slot])
+            builder.add("NodeIndexScanInOrder", details, scan, binds=[slot])
             self._drop(list(facts.labels.values()))
         else:
             name = "Join" if find.how == "seek" else "Scan"
             if find.by_index is not None:
                 name = "UniqueIndexSeek" if find.by_index.unique else "IndexSeek"
-            draft.add(noun + name, self._details(find), self._search(find), binds=[slot])
+            builder.add(noun + name, self._details(find), self._search(find), binds=[slot])
             self._drop([] if find.link else list(facts.labels.values()))
         if find.link is not None:
             self.unbound.discard(slot)
@@ -229,13 +231,13 @@ class _GraphPlanner:
     def _search(self, find: Find) -> partial[Any]:
         if find.how == "seek":
             names = tuple(it.property for it in find.compared)
-            values = [evaluator_of(it.value, self.draft) for it in find.compared if it.value]
+            values = [evaluator_of(it.value, self.builder) for it in find.compared if it.value]
             return partial(scans.Seek, find.slot, find.labels, names, values)
         first = BATCH if self.demand.order else self._first
         row_by_row = find.by_index is not None and any(
             it.needs and it.property in find.by_index.properties for it in find.compared
         )
-        return partial(scans.Scan, find.slot, self._sought(find), first, row_by_row)
+        return partial(scans.Scan, find.slot, self._scan_spec(find), first, row_by_row)
 
     @property
     def _first(self) -> int:
@@ -243,37 +245,39 @@ class _GraphPlanner:
 
     def _order_of(self, find: Find) -> OrderBy | None:
         """Return the demanded order if ``find`` is the whole first pattern and an index has it."""
-        graph, estimates = self.pattern.graph, self.draft.statement.estimates
-        if self.demand.order is None or self.draft.operators or graph.nodes != [find.slot]:
+        graph, estimates = self.pattern.graph, self.builder.statement.estimates
+        if self.demand.order is None or self.builder.operators or graph.nodes != [find.slot]:
             return None
         slot, order = self.demand.order
         better = find.by_index is not None and find.by_index.properties != (order.property,)
         fits = slot == find.slot and find.how == "scan" and not graph.links and not better
         return order if fits and estimates.is_indexed(find.labels, order.property) else None
 
-    def _sought(self, find: Find) -> scans.ScanSpec:
+    def _scan_spec(self, find: Find) -> scans.ScanSpec:
         pushed = [
             scans.Pushed(
-                it.property, it.operator, optional_evaluator(it.value, self.draft), bool(it.needs)
+                it.property, it.operator, optional_evaluator(it.value, self.builder), bool(it.needs)
             )
             for it in find.compared[:_PUSHED_MAX]
         ]
         return scans.ScanSpec(_of(find), find.labels, pushed)
 
     def _details(self, find: Find) -> str:
-        details = ":".join((self.wording.name(find.slot), *find.labels))
-        conditions = self.wording.all_of((it.condition.expression for it in find.compared), " AND ")
+        details = ":".join((self.formatter.name(find.slot), *find.labels))
+        conditions = self.formatter.all_of(
+            (it.condition.expression for it in find.compared), " AND "
+        )
         return f"{details} WHERE {conditions}" if conditions else details
 
     # Expansions
 
-    def _way(self, follow: Follow, *, each: bool = True) -> HopSpec:
+    def _hop_spec(self, follow: Follow, *, each: bool = True) -> HopSpec:
         link, backwards = follow
         near, far = (link.right, link.left) if backwards else (link.left, link.right)
         conditions = []
         for slot, condition in link.each:
             if each and self.unbound.isdisjoint(slots_of(condition)):
-                conditions.append((slot, evaluator_of(condition, self.draft)))
+                conditions.append((slot, evaluator_of(condition, self.builder)))
             else:
                 whole = tree.Quantifier("all", Slot(slot), Slot(link.slot), condition)
                 self.pending.append(Condition(whole, slots_of(whole) & self.pattern.graph.declares))
@@ -282,7 +286,7 @@ class _GraphPlanner:
             far,
             OPPOSITE[link.direction] if backwards else link.direction,
             link.types,
-            link.slot if self._is_looked_at(link) else None,
+            link.slot if self._needs_relationships(link) else None,
             tuple(other.slot for other in self.walked if _overlap(link, other)),
             far not in self.unbound,
             backwards,
@@ -295,11 +299,11 @@ class _GraphPlanner:
     def _add(self, name: str, follow: Follow, stage: partial[Any]) -> None:
         link = follow.link
         binds = [slot for slot in (link.left, link.slot, link.right) if slot in self.unbound]
-        details = self.wording.link(link, backwards=follow.backwards)
-        self.draft.add(name, details, stage, binds=dict.fromkeys(binds))
+        details = self.formatter.link(link, backwards=follow.backwards)
+        self.builder.add(name, details, stage, binds=dict.fromkeys(binds))
 
     def _ends(self, follow: Follow) -> None:
-        way = replace(self._way(follow, each=False), slot=follow.link.slot)
+        way = replace(self._hop_spec(follow, each=False), slot=follow.link.slot)
         is_list = follow.link.length is not None
         self._add("Ends", follow, partial(expand.Ends, way, way.near not in self.unbound, is_list))
 
@@ -311,34 +315,36 @@ class _GraphPlanner:
             self._shortest(follow)
         elif link.length is not None:
             self._trails(follow, last)
-        elif (way := self._way(follow)).closes:
+        elif (way := self._hop_spec(follow)).closes:
             self._add(
                 "ExpandInto",
                 follow,
-                partial(expand.Connect, replace(way, slot=link.slot), self.draft.statement.writes),
+                partial(
+                    expand.Connect, replace(way, slot=link.slot), self.builder.statement.writes
+                ),
             )
-        elif self.demand.counted and last and self._nobody_looks(way):
-            self.supply = Supply(True, times := self.draft.statement.slot())
+        elif self.demand.counted and last and self._is_unreferenced(way):
+            self.supply = Supply(True, times := self.builder.statement.slot())
             self._add("CountRelationships", follow, partial(expand.Degree, way, times))
-        elif self.demand.counted_node == way.far and last and self._nobody_looks(way):
+        elif self.demand.counted_node == way.far and last and self._is_unreferenced(way):
             self.supply = Supply(as_set=True)
             stage = partial(expand.FarEnds, way, not self.demand.slots, self.error_slot)
             self._add("CountEnds", follow, stage)
         else:
             self._add("Expand", follow, partial(expand.Expand, way))
 
-    def _nobody_looks(self, way: HopSpec) -> bool:
+    def _is_unreferenced(self, way: HopSpec) -> bool:
         return way.slot is None and not (self.pending or self.paths or self._is_demanded(way.far))
 
     def _trails(self, follow: Follow, last: bool) -> None:
-        way = self._way(follow)
+        way = self._hop_spec(follow)
         by_ends = self.demand.distinct and way.slot is None and not (way.others or way.each)
         if not by_ends or way.least > 1 or way.most == 0 or any(it.random for it in self.pending):
             self._add("Trails", follow, partial(Trails, way))
             return
         unequal = [it for it in self.pending if _says_unequal(it, way.near, way.far)]
         self._drop(unequal)
-        as_set = self.demand.counted_node == way.far and last and self._nobody_looks(way)
+        as_set = self.demand.counted_node == way.far and last and self._is_unreferenced(way)
         self.supply = self.supply._replace(as_set=as_set and not way.closes)
         name = "CountReach" if self.supply.as_set else "Reach"
         self._add(name, follow, partial(Reach, way, bool(unequal), self.supply.as_set))
@@ -346,14 +352,14 @@ class _GraphPlanner:
     def _shortest(self, follow: Follow) -> None:
         """Conditions on the path are part of the search, except the post-filters of a selector."""
         link = follow.link
-        way = replace(self._way(follow), slot=link.slot)
+        way = replace(self._hop_spec(follow), slot=link.slot)
         paths = [path for path in self.paths if path.links == [link.slot]]
         unknown = self.unbound - {link.slot, *(path.slot for path in paths)}
         conditions = [it for it in self.pending if it.needs.isdisjoint(unknown) and not it.random]
-        test = PlanBuilder(self.draft.statement, self.draft.rows)
-        outside = self.pattern.on_the_way | self.pattern.post_filters
+        test = PlanBuilder(self.builder.statement, self.builder.rows)
+        outside = self.pattern.pushed_into_expand | self.pattern.post_filters
         if conditions := [it for it in conditions if it not in outside]:
-            test = self.draft.branch()
+            test = self.builder.branch()
             self._drop(conditions)
             test.add("Path", "", partial(expand.MakePaths, paths))
             self._filter(conditions, test)

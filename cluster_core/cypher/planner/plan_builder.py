@@ -20,7 +20,7 @@ __all__ = ["Demand", "PlanBuilder", "Statement"]
 
 @dataclass(slots=True)
 class Statement:
-    wording: ExplainFormatter
+    formatter: ExplainFormatter
     estimates: Estimates
     uses: Counter[int]
     """The number of references to each slot."""
@@ -66,7 +66,7 @@ class PlanBuilder:
     def add(
         self, name: str, details: str, stage: partial[Any], *, binds: Iterable[int] = ()
     ) -> None:
-        variables = self.statement.wording.named(binds)
+        variables = self.statement.formatter.named(binds)
         kind = cast("type[Stage]", stage.func)
         self.operators.append(
             Operator(name, details, kind, stage, self.rows, variables, self.inner)
@@ -75,9 +75,9 @@ class PlanBuilder:
 
     def branch(self) -> PlanBuilder:
         """Start a subplan of the next operator."""
-        draft = PlanBuilder(self.statement, self.rows)
-        self.inner.append(draft.operators)
-        return draft
+        builder = PlanBuilder(self.statement, self.rows)
+        self.inner.append(builder.operators)
+        return builder
 
     def subplan(self, *, together: bool = True) -> Subplan:
         by_row = all(operator.stage.by_row for operator in self.operators)

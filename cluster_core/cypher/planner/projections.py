@@ -10,7 +10,7 @@ from cluster_core.cypher.binder.bound_tree import Assignment, Graph, Projection
 from cluster_core.cypher.binder.expressions import is_random, slots_of
 from cluster_core.cypher.functions import AGGREGATES
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, Property, Slot
-from cluster_core.cypher.planner.cardinality import SHARE_UNKNOWN
+from cluster_core.cypher.planner.cardinality import DEFAULT_SELECTIVITY
 from cluster_core.cypher.planner.expressions import evaluator_of
 from cluster_core.cypher.planner.ids import is_id
 from cluster_core.cypher.planner.patterns import Supply
@@ -75,87 +75,93 @@ def _guess(amount: Expression) -> int:
     return value if isinstance(value, int) else _LIMIT_UNKNOWN
 
 
-def plan_projection(projection: Projection, draft: PlanBuilder, supply: Supply) -> None:
-    wording = draft.statement.wording
-    aliases = draft.statement.id_aliases
+def plan_projection(projection: Projection, builder: PlanBuilder, supply: Supply) -> None:
+    formatter = builder.statement.formatter
+    aliases = builder.statement.id_aliases
     for slot, value in (*projection.values, *projection.results):
         if is_id(value, aliases):
             aliases.add(slot)
     if projection.aggregates:
-        _group(projection, draft, supply)
-        _project(projection.results, draft)
+        _group(projection, builder, supply)
+        _project(projection.results, builder)
     else:
-        _project(projection.values, draft)
+        _project(projection.values, builder)
         if projection.distinct:  # groups are distinct already
             slots = [slot for slot, _ in projection.values]
-            draft.rows *= SHARE_UNKNOWN if draft.rows > 1 else 1
-            draft.add(
-                "Distinct", ", ".join(map(wording.name, slots)), partial(rows.Distinct, slots)
+            builder.rows *= DEFAULT_SELECTIVITY if builder.rows > 1 else 1
+            builder.add(
+                "Distinct", ", ".join(map(formatter.name, slots)), partial(rows.Distinct, slots)
             )
-    _window(projection, draft, supply)
-    plan_filter(projection.where, draft)
+    _window(projection, builder, supply)
+    plan_filter(projection.where, builder)
 
 
-def plan_filter(condition: Expression | None, draft: PlanBuilder) -> None:
+def plan_filter(condition: Expression | None, builder: PlanBuilder) -> None:
     if condition is not None:
-        stage = partial(rows.Filter, evaluator_of(condition, draft))
-        draft.rows *= SHARE_UNKNOWN
-        draft.add("Filter", draft.statement.wording.of(condition), stage)
+        stage = partial(rows.Filter, evaluator_of(condition, builder))
+        builder.rows *= DEFAULT_SELECTIVITY
+        builder.add("Filter", builder.statement.formatter.of(condition), stage)
 
 
-def _project(values: list[Assignment], draft: PlanBuilder) -> None:
+def _project(values: list[Assignment], builder: PlanBuilder) -> None:
     values = [(slot, value) for slot, value in values if value != Slot(slot)]
     if values:
-        evaluators = [(slot, evaluator_of(value, draft)) for slot, value in values]
-        details = draft.statement.wording.all_of(value for _, value in values)
-        draft.add("Project", details, partial(rows.Project, evaluators), binds=dict(values))
+        evaluators = [(slot, evaluator_of(value, builder)) for slot, value in values]
+        details = builder.statement.formatter.all_of(value for _, value in values)
+        builder.add("Project", details, partial(rows.Project, evaluators), binds=dict(values))
 
 
-def _group(projection: Projection, draft: PlanBuilder, supply: Supply) -> None:
-    keys = [(slot, evaluator_of(value, draft)) for slot, value in projection.values]
+def _group(projection: Projection, builder: PlanBuilder, supply: Supply) -> None:
+    keys = [(slot, evaluator_of(value, builder)) for slot, value in projection.values]
     aggregations = [
-        (slot, _aggregation(call, draft, supply)) for slot, call in projection.aggregates
+        (slot, _aggregation(call, builder, supply)) for slot, call in projection.aggregates
     ]
-    wording = draft.statement.wording
-    details = wording.all_of(call for _, call in projection.aggregates)
-    details += f" BY {wording.all_of(key for _, key in projection.values)}" if keys else ""
-    draft.rows = math.sqrt(draft.rows) if keys else 1.0
+    formatter = builder.statement.formatter
+    details = formatter.all_of(call for _, call in projection.aggregates)
+    details += f" BY {formatter.all_of(key for _, key in projection.values)}" if keys else ""
+    builder.rows = math.sqrt(builder.rows) if keys else 1.0
     stage = partial(aggregation.Group, keys, aggregations)
-    draft.add("Aggregate", details, stage, binds=[slot for slot, _ in (*keys, *aggregations)])
+    builder.add("Aggregate", details, stage, binds=[slot for slot, _ in (*keys, *aggregations)])
 
 
-def _aggregation(call: Call, draft: PlanBuilder, supply: Supply) -> aggregation.Aggregation:
+def _aggregation(call: Call, builder: PlanBuilder, supply: Supply) -> aggregation.Aggregation:
     if supply.counted or not call.arguments:
-        return aggregation.Tally(supply.times)
+        return aggregation.RowCount(supply.times)
     if supply.as_set:
         assert isinstance(call.arguments[0], Slot)
         return aggregation.Union(call.arguments[0].index)
-    arguments = [evaluator_of(argument, draft) for argument in call.arguments]
+    arguments = [evaluator_of(argument, builder) for argument in call.arguments]
     return aggregation.AggregateCall(AGGREGATES[call.name], arguments, call.distinct, call.start)
 
 
-def _window(projection: Projection, draft: PlanBuilder, supply: Supply) -> None:
-    wording = draft.statement.wording
+def _window(projection: Projection, builder: PlanBuilder, supply: Supply) -> None:
+    formatter = builder.statement.formatter
     skip, limit = (
-        amount_of(projection.skip, "SKIP", draft),
-        amount_of(projection.limit, "LIMIT", draft),
+        amount_of(projection.skip, "SKIP", builder),
+        amount_of(projection.limit, "LIMIT", builder),
     )
-    details = [f"{wording.of(it.expression)}{' DESC' * it.descending}" for it in projection.order]
+    details = [f"{formatter.of(it.expression)}{' DESC' * it.descending}" for it in projection.order]
     words = [", ".join(details)] if details else []
     for word, amount in (("SKIP", projection.skip), ("LIMIT", projection.limit)):
-        words += [] if amount is None else [f"{word} {wording.of(amount)}"]
+        words += [] if amount is None else [f"{word} {formatter.of(amount)}"]
     if projection.limit is not None:
-        draft.rows = min(draft.rows, _guess(projection.limit))
+        builder.rows = min(builder.rows, _guess(projection.limit))
     if projection.order:
-        keys = [(evaluator_of(it.expression, draft), it.descending) for it in projection.order]
-        draft.add(
+        keys = [(evaluator_of(it.expression, builder), it.descending) for it in projection.order]
+        builder.add(
             "Top" if limit else "Sort",
             " ".join(words),
             partial(rows.Sort, keys, skip, limit, supply.presorted),
         )
     elif skip or limit:
-        draft.add("Limit" if limit else "Skip", " ".join(words), partial(rows.Window, skip, limit))
+        builder.add(
+            "Limit" if limit else "Skip", " ".join(words), partial(rows.Window, skip, limit)
+        )
 
 
-def amount_of(amount: Expression | None, who: str, draft: PlanBuilder) -> rows.Amount | None:
-    return None if amount is None else rows.Amount(evaluator_of(amount, draft), who, amount.start)
+def amount_of(amount: Expression | None, consumer: str, builder: PlanBuilder) -> rows.Amount | None:
+    return (
+        None
+        if amount is None
+        else rows.Amount(evaluator_of(amount, builder), consumer, amount.start)
+    )

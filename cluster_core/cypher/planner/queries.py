@@ -10,7 +10,7 @@ from typing import Final
 
 from cluster_core.cypher.binder import bound_tree
 from cluster_core.cypher.binder.expressions import slots_of
-from cluster_core.cypher.binder.scopes import Findings
+from cluster_core.cypher.binder.scopes import StatementInfo
 from cluster_core.cypher.parser.clauses import Change
 from cluster_core.cypher.parser.expressions import Call, Constant, Expression, ListOf
 from cluster_core.cypher.planner.cardinality import LIST_ITEMS, ROWS_MAX, Estimates
@@ -32,9 +32,9 @@ from cluster_core.cypher.store import GraphStatistics
 
 __all__ = ["Plan", "plan_statement"]
 
-_ASKING: Final = (scans.Seek, expand.Connect)
-_REMEMBERED: Final = (*_ASKING, rows.Filter, rows.PatternFilter, rows.Project)
-_WITHOUT_END: Final = (scans.Scan, var_length.Trails, var_length.Reach)
+_CACHED_READS: Final = (scans.Seek, expand.Connect)
+_PREFETCHABLE: Final = (*_CACHED_READS, rows.Filter, rows.PatternFilter, rows.Project)
+_UNBOUNDED: Final = (scans.Scan, var_length.Trails, var_length.Reach)
 """Stages that may produce far more than the one row that ``EXISTS`` needs."""
 
 
@@ -46,152 +46,154 @@ class Plan:
 
 
 def plan_statement(
-    query: bound_tree.Query, findings: Findings, text: str, graph_stats: GraphStatistics | None
+    query: bound_tree.Query, info: StatementInfo, text: str, graph_stats: GraphStatistics | None
 ) -> Plan:
-    wording, uses = ExplainFormatter(text, findings.names), Counter(findings.uses)
-    width = len(findings.names)
-    draft = PlanBuilder(
-        Statement(wording, Estimates(graph_stats), uses, query.writes, width, _nested)
+    formatter, uses = ExplainFormatter(text, info.names), Counter(info.uses)
+    width = len(info.names)
+    builder = PlanBuilder(
+        Statement(formatter, Estimates(graph_stats), uses, query.writes, width, _nested)
     )
-    _query(query, draft)
-    return Plan(draft.operators, draft.statement.width)
+    _query(query, builder)
+    return Plan(builder.operators, builder.statement.width)
 
 
-def _query(query: bound_tree.Query, draft: PlanBuilder, demand: Demand | None = None) -> Supply:
+def _query(query: bound_tree.Query, builder: PlanBuilder, demand: Demand | None = None) -> Supply:
     """``demand`` applies to the last clause if that is a pattern."""
     if len(query.branches) == 1:
-        return _clauses(query.branches[0], draft, demand)
-    branches = [draft.branch() for _ in query.branches]
+        return _clauses(query.branches[0], builder, demand)
+    branches = [builder.branch() for _ in query.branches]
     for clauses, branch in zip(query.branches, branches, strict=True):
         _clauses(clauses, branch)
-    draft.rows = sum(branch.rows for branch in branches)
+    builder.rows = sum(branch.rows for branch in branches)
     stage = partial(calls.Union, [branch.operators for branch in branches])
-    draft.add("Union", "", stage, binds=query.columns.values())
+    builder.add("Union", "", stage, binds=query.columns.values())
     if query.distinct and query.columns:
         distinct = partial(rows.Distinct, list(query.columns.values()))
-        draft.add("Distinct", ", ".join(query.columns), distinct)
+        builder.add("Distinct", ", ".join(query.columns), distinct)
     return Supply()
 
 
 def _clauses(
-    clauses: list[bound_tree.Clause], draft: PlanBuilder, last: Demand | None = None
+    clauses: list[bound_tree.Clause], builder: PlanBuilder, last: Demand | None = None
 ) -> Supply:
     supply, clauses = Supply(), joined(clauses)
     for clause, following in zip(clauses, [*clauses[1:], None], strict=False):
         supplied, supply = supply, Supply()
         if isinstance(clause, bound_tree.Projection):
-            plan_projection(clause, draft, supplied)
+            plan_projection(clause, builder, supplied)
         elif not isinstance(clause, bound_tree.Match):
-            _clause(clause, draft)
+            _clause(clause, builder)
         elif clause.optional:
-            plan_graph(clause.graph, inner := draft.branch(), Demand())
-            _apply("Optional", inner, draft, optional=True)
+            plan_graph(clause.graph, inner := builder.branch(), Demand())
+            _apply("Optional", inner, builder, optional=True)
         elif isinstance(following, bound_tree.Projection):
-            supply = plan_graph(clause.graph, draft, demand_of(following, clause.graph))
+            supply = plan_graph(clause.graph, builder, demand_of(following, clause.graph))
         else:
-            supply = plan_graph(clause.graph, draft, last if last and not following else Demand())
-        draft.rows = min(draft.rows, ROWS_MAX)
+            supply = plan_graph(clause.graph, builder, last if last and not following else Demand())
+        builder.rows = min(builder.rows, ROWS_MAX)
     return supply
 
 
-def _clause(clause: bound_tree.Clause, draft: PlanBuilder) -> None:
-    wording = draft.statement.wording
+def _clause(clause: bound_tree.Clause, builder: PlanBuilder) -> None:
+    formatter = builder.statement.formatter
     match clause:
         case bound_tree.Unwind():
-            _unwind(clause.source, clause.slot, draft)
+            _unwind(clause.source, clause.slot, builder)
         case bound_tree.Create():
             made = [element.slot for element in clause.elements]
-            stage = partial(updates.Write, _creation(clause, draft, merging=False))
-            draft.add("Create", ", ".join(map(wording.name, made)), stage, binds=made)
+            stage = partial(updates.Write, _creation(clause, builder, merging=False))
+            builder.add("Create", ", ".join(map(formatter.name, made)), stage, binds=made)
         case bound_tree.Update():
-            details = wording.all_of(change.subject for change in clause.changes)
-            draft.add("Set", details, partial(updates.Write, _settings(clause.changes, draft)))
+            details = formatter.all_of(change.subject for change in clause.changes)
+            builder.add("Set", details, partial(updates.Write, _settings(clause.changes, builder)))
         case bound_tree.Delete():
-            targets = [evaluator_of(target, draft) for target in clause.targets]
+            targets = [evaluator_of(target, builder) for target in clause.targets]
             name, details = (
                 "DetachDelete" if clause.detach else "Delete",
-                wording.all_of(clause.targets),
+                formatter.all_of(clause.targets),
             )
-            draft.add(name, details, partial(updates.Delete, targets, clause.detach))
+            builder.add(name, details, partial(updates.Delete, targets, clause.detach))
         case bound_tree.Merge():
-            _merge(clause, draft)
+            _merge(clause, builder)
         case bound_tree.Foreach():
-            _foreach(clause, draft)
+            _foreach(clause, builder)
         case bound_tree.CallSubquery():
-            _subquery(clause, draft)
+            _subquery(clause, builder)
         case bound_tree.CallProcedure():
-            _procedure(clause, draft)
+            _procedure(clause, builder)
 
 
-def _unwind(source: Expression, slot: int, draft: PlanBuilder) -> None:
+def _unwind(source: Expression, slot: int, builder: PlanBuilder) -> None:
     evaluator: Evaluator
     if isinstance(source, Call) and source.name == "range":
-        evaluator = evaluators.Range(evaluator_of(ListOf(source.arguments), draft))
+        evaluator = evaluators.Range(evaluator_of(ListOf(source.arguments), builder))
     else:
-        evaluator = evaluator_of(source, draft)
-    draft.rows *= len(source.items) if isinstance(source, ListOf) else LIST_ITEMS
-    details = draft.statement.wording.of(source)
-    draft.add("Unwind", details, partial(rows.Unwind, evaluator, slot), binds=[slot])
+        evaluator = evaluator_of(source, builder)
+    builder.rows *= len(source.items) if isinstance(source, ListOf) else LIST_ITEMS
+    details = builder.statement.formatter.of(source)
+    builder.add("Unwind", details, partial(rows.Unwind, evaluator, slot), binds=[slot])
 
 
 def _apply(
-    name: str, inner: PlanBuilder, draft: PlanBuilder, *, optional: bool, returns: bool = True
+    name: str, inner: PlanBuilder, builder: PlanBuilder, *, optional: bool, returns: bool = True
 ) -> None:
     application = calls.Application(inner.subplan(), returns, optional)
-    draft.rows = max(inner.rows, draft.rows * optional) if returns else draft.rows
-    draft.add(name, "", partial(calls.Apply, application))
+    builder.rows = max(inner.rows, builder.rows * optional) if returns else builder.rows
+    builder.add(name, "", partial(calls.Apply, application))
 
 
-def _creation(create: bound_tree.Create, draft: PlanBuilder, *, merging: bool) -> updates.Creation:
-    elements = [(it, optional_evaluator(it.properties, draft)) for it in create.elements]
+def _creation(
+    create: bound_tree.Create, builder: PlanBuilder, *, merging: bool
+) -> updates.Creation:
+    elements = [(it, optional_evaluator(it.properties, builder)) for it in create.elements]
     return updates.Creation(elements, create.paths, merging)
 
 
-def _settings(changes: list[Change], draft: PlanBuilder) -> updates.Settings:
+def _settings(changes: list[Change], builder: PlanBuilder) -> updates.Settings:
     settings, slots = [], set()
     for change in changes:
         key, value = getattr(change, "key", None), getattr(change, "value", None)
         key_evaluator, value_evaluator = (
-            optional_evaluator(key, draft),
-            optional_evaluator(value, draft),
+            optional_evaluator(key, builder),
+            optional_evaluator(value, builder),
         )
-        subject = evaluator_of(change.subject, draft)
+        subject = evaluator_of(change.subject, builder)
         settings.append(updates.Setting(change, subject, key_evaluator, value_evaluator))
         slots |= slots_of(change.subject) | (set() if value is None else slots_of(value))
     return updates.Settings(updates.grouped(settings), sorted(slots))
 
 
-def _merge(merge: bound_tree.Merge, draft: PlanBuilder) -> None:
-    search = draft.branch()
+def _merge(merge: bound_tree.Merge, builder: PlanBuilder) -> None:
+    search = builder.branch()
     search.rows = 1.0
     plan_graph(merge.graph, search, Demand(), merging=True)
     stage = partial(
         updates.Merge,
         search.operators,
-        _foresight(search.operators),
-        _creation(merge.create, draft, merging=True),
-        _settings(merge.on_create, draft),
-        _settings(merge.on_match, draft),
+        _prefetch_plan(search.operators),
+        _creation(merge.create, builder, merging=True),
+        _settings(merge.on_create, builder),
+        _settings(merge.on_match, builder),
     )
     made = [element.slot for element in merge.create.elements]
-    draft.add("Merge", ", ".join(map(draft.statement.wording.name, made)), stage, binds=made)
+    builder.add("Merge", ", ".join(map(builder.statement.formatter.name, made)), stage, binds=made)
 
 
-def _foresight(pipeline: Pipeline) -> Pipeline:
+def _prefetch_plan(pipeline: Pipeline) -> Pipeline:
     """Return the prefix of ``pipeline`` whose reads the store caches.
 
     A pipeline that must run row by row can first run this prefix on a whole batch.
     """
-    beginning = list(takewhile(lambda operator: operator.stage in _REMEMBERED, pipeline))
+    beginning = list(takewhile(lambda operator: operator.stage in _PREFETCHABLE, pipeline))
     for operator in pipeline[len(beginning) :][:1]:
         if operator.stage is updates.Merge:
-            beginning += _foresight(operator.inner[0])
-    return beginning if any(operator.stage in _ASKING for operator in beginning) else []
+            beginning += _prefetch_plan(operator.inner[0])
+    return beginning if any(operator.stage in _CACHED_READS for operator in beginning) else []
 
 
-def _foreach(foreach: bound_tree.Foreach, draft: PlanBuilder) -> None:
+def _foreach(foreach: bound_tree.Foreach, builder: PlanBuilder) -> None:
     """A single clause runs row by row anyway. Several must all run for one item at a time."""
-    outer = draft.branch()
+    outer = builder.branch()
     _unwind(foreach.source, foreach.slot, outer)
     if len(foreach.clauses) == 1:
         _clauses(foreach.clauses, outer)
@@ -202,32 +204,34 @@ def _foreach(foreach: bound_tree.Foreach, draft: PlanBuilder) -> None:
             "",
             partial(
                 calls.ApplyWrites,
-                calls.Application(body.subplan(), False, False, _foresight(body.operators)),
+                calls.Application(body.subplan(), False, False, _prefetch_plan(body.operators)),
             ),
         )
-    draft.add("Foreach", "", partial(calls.ApplyWrites, calls.Application(outer.subplan(), False)))
+    builder.add(
+        "Foreach", "", partial(calls.ApplyWrites, calls.Application(outer.subplan(), False))
+    )
 
 
-def _subquery(call: bound_tree.CallSubquery, draft: PlanBuilder) -> None:
-    _query(call.query, inner := draft.branch())
+def _subquery(call: bound_tree.CallSubquery, builder: PlanBuilder) -> None:
+    _query(call.query, inner := builder.branch())
     returns = bool(call.query.columns)
-    size = amount_of(call.rows_per_transaction, "IN TRANSACTIONS", draft)
+    size = amount_of(call.rows_per_transaction, "IN TRANSACTIONS", builder)
     if size is None and not call.query.writes:
-        _apply("Apply", inner, draft, optional=call.optional, returns=returns)
+        _apply("Apply", inner, builder, optional=call.optional, returns=returns)
         return
     application = calls.Application(
-        inner.subplan(), returns, call.optional, _foresight(inner.operators)
+        inner.subplan(), returns, call.optional, _prefetch_plan(inner.operators)
     )
     if size is None:
-        draft.add("Apply", "", partial(calls.ApplyWrites, application))
+        builder.add("Apply", "", partial(calls.ApplyWrites, application))
     else:
-        draft.add("InTransactions", "", partial(calls.InTransactions, application, size))
+        builder.add("InTransactions", "", partial(calls.InTransactions, application, size))
 
 
-def _procedure(call: bound_tree.CallProcedure, draft: PlanBuilder) -> None:
+def _procedure(call: bound_tree.CallProcedure, builder: PlanBuilder) -> None:
     procedure = call.procedure
     wrapped = procedure.writes or (call.optional and bool(procedure.gives))
-    inner = draft.branch() if wrapped else draft
+    inner = builder.branch() if wrapped else builder
     arguments = [evaluator_of(argument, inner) for argument in call.arguments]
     inner.rows *= LIST_ITEMS if procedure.gives else 1
     stage = partial(calls.Call, procedure, arguments, call.yields)
@@ -235,13 +239,13 @@ def _procedure(call: bound_tree.CallProcedure, draft: PlanBuilder) -> None:
     plan_filter(call.where, inner)
     if procedure.writes:
         application = calls.Application(inner.subplan(), True, call.optional)
-        draft.add("Apply", "", partial(calls.ApplyWrites, application))
+        builder.add("Apply", "", partial(calls.ApplyWrites, application))
     elif wrapped:
-        _apply("Optional", inner, draft, optional=True)
+        _apply("Optional", inner, builder, optional=True)
 
 
-def _nested(nested: bound_tree.Nested, draft: PlanBuilder) -> Evaluator:
-    inner, query = draft.branch(), nested.query
+def _nested(nested: bound_tree.Nested, builder: PlanBuilder) -> Evaluator:
+    inner, query = builder.branch(), nested.query
     if nested.kind == "COUNT":
         supply = _query(query, inner, Demand(frozenset(), counted=True))
         return evaluators.Count(inner.subplan(), supply.times)
@@ -250,6 +254,6 @@ def _nested(nested: bound_tree.Nested, draft: PlanBuilder) -> Evaluator:
         (slot,) = query.columns.values()
         return evaluators.Collect(inner.subplan(), slot, nested.kind == "FIRST")
     _query(query, inner, Demand(frozenset(), distinct=True, first=1))
-    if not all(it.stage.by_row and it.stage not in _WITHOUT_END for it in inner.operators):
+    if not all(it.stage.by_row and it.stage not in _UNBOUNDED for it in inner.operators):
         inner.add("Limit", "LIMIT 1", partial(rows.Window, None, amount_of(Constant(1), "", inner)))
     return evaluators.Exists(inner.subplan())

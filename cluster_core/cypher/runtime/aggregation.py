@@ -14,7 +14,7 @@ from cluster_core.cypher.runtime.evaluators import Evaluator
 from cluster_core.cypher.runtime.pipeline import Batches, Stage
 from cluster_core.cypher.values import Datum
 
-__all__ = ["AggregateCall", "Aggregation", "Group", "Tally", "Union"]
+__all__ = ["AggregateCall", "Aggregation", "Group", "RowCount", "Union"]
 
 _GROUP_BYTES: Final = 300
 _MEMBER_BYTES: Final = 100
@@ -29,7 +29,7 @@ class AggregateCall(NamedTuple):
     start: int
 
 
-class Tally(NamedTuple):
+class RowCount(NamedTuple):
     """An aggregate that counts rows."""
 
     times: int | None = None
@@ -42,7 +42,7 @@ class Union(NamedTuple):
     slot: int
 
 
-Aggregation = AggregateCall | Tally | Union
+Aggregation = AggregateCall | RowCount | Union
 
 
 class _Group:
@@ -57,7 +57,7 @@ class _Group:
 
 @dataclass
 class Group(Stage):
-    gathers = True
+    is_blocking = True
     by_row = False
 
     keys: list[tuple[int, Evaluator]]
@@ -104,29 +104,29 @@ class Group(Stage):
         return group
 
     async def _fold(
-        self, place: int, folding: AggregateCall, groups: list[_Group], rows: Rows
+        self, place: int, call: AggregateCall, groups: list[_Group], rows: Rows
     ) -> None:
-        run, holds = self.run, folding.distinct or folding.function.holds_values
-        columns = [await argument.column(run, rows) for argument in folding.arguments]
+        run, holds = self.run, call.distinct or call.function.holds_values
+        columns = [await argument.column(run, rows) for argument in call.arguments]
         for group, values in zip(groups, zip(*columns, strict=True), strict=True):
             run.work += 1
             if run.work > PAUSE_AFTER:
                 await run.pause()
             if (value := values[0]) is None:
                 continue
-            if folding.distinct:
+            if call.distinct:
                 if (key := run.key_of((place, value))) in group.seen:
                     continue
                 group.seen.add(key)
             elif type(value) in BULKY:
-                (run.examine if folding.function.by_item else run.handle)(value)
+                (run.examine if call.function.by_item else run.handle)(value)
             if holds:
-                self.keep(run.held(value) + _MEMBER_BYTES * folding.distinct)
+                self.keep(run.held(value) + _MEMBER_BYTES * call.distinct)
             accumulator: Accumulator = group.states[place]
             try:
                 accumulator.add(*values)
             except CypherError as error:
-                raise error.at(folding.start) from None
+                raise error.at(call.start) from None
 
     async def _unite(self, place: int, slot: int, groups: list[_Group], rows: Rows) -> None:
         for group, row in zip(groups, rows, strict=True):
@@ -153,10 +153,10 @@ class Group(Stage):
 def _start(aggregation: Aggregation) -> Datum:
     if isinstance(aggregation, AggregateCall):
         return aggregation.function.start()
-    return 0 if isinstance(aggregation, Tally) else set()
+    return 0 if isinstance(aggregation, RowCount) else set()
 
 
 def _result(aggregation: Aggregation, state: Datum) -> Datum:
     if isinstance(aggregation, AggregateCall):
         return state.result()
-    return state if isinstance(aggregation, Tally) else len(state)
+    return state if isinstance(aggregation, RowCount) else len(state)

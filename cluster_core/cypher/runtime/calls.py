@@ -20,7 +20,7 @@ from cluster_core.cypher.runtime.pipeline import (
     Subplan,
     batched,
     flow,
-    foresee,
+    prefetch,
 )
 from cluster_core.cypher.runtime.rows import Amount
 from cluster_core.cypher.store import Store
@@ -38,10 +38,10 @@ class Application:
     returns: bool
     """If False, the input rows pass through unchanged."""
     optional: bool = False
-    foresight: Pipeline = ()
+    prefetch: Pipeline = ()
 
     async def apply(self, run: ExecutionContext, rows: Rows) -> Batches:
-        await foresee(self.foresight, run, rows)
+        await prefetch(self.prefetch, run, rows)
         tag = self.subplan.tag
         answered: set[int] = set()
         held: Rows = []
@@ -108,12 +108,15 @@ class InTransactions(ApplyWrites):
 
     async def _in(self, rows: Rows, store: Store) -> Rows:
         run = self.run
-        outer = run.store, run.world
-        run.store, run.world = store, replace(run.world, digest_of=store.digest_of)
+        outer = run.store, run.function_context
+        run.store, run.function_context = (
+            store,
+            replace(run.function_context, digest_of=store.digest_of),
+        )
         try:
             return await self.applied(await self._adopted(rows))
         finally:
-            run.store, run.world = outer
+            run.store, run.function_context = outer
 
     async def _adopted(self, rows: Rows) -> Rows:
         adopted: dict[int, Datum] = {}  # many rows may share one long list

@@ -26,7 +26,7 @@ _LIST_END: Final = 2**63 - 1
 _SHORT_LIST: Final = 16
 _TEMPORAL_WORK: Final = 30
 _HASHED: Final = frozenset((int, str, Node, Relationship))
-_AT_ONCE: Final = frozenset(("size", "head", "last", "isempty", "length", "coalesce"))
+_CONSTANT_TIME: Final = frozenset(("size", "head", "last", "isempty", "length", "coalesce"))
 """Functions that take constant time and build no large value."""
 
 
@@ -67,7 +67,7 @@ _UNARY: Final[dict[str, Callable[[Datum], Datum]]] = {
 
 def closure_of(expression: Expression, part: Parts) -> Closure:
     """Compile ``expression``. ``part`` returns the closures of its subexpressions."""
-    return _MAKERS[type(expression)](expression, part)
+    return _COMPILERS[type(expression)](expression, part)
 
 
 def reader_of(slot: int) -> Closure:
@@ -210,7 +210,7 @@ def _id_comparison(expression: IdComparison, part: Parts) -> Closure:
     def compared(row: Row, run: ExecutionContext) -> Datum:
         value = other(row, run)
         pair = [subject(row, run), value]
-        if not run.world.integer_ids:
+        if not run.function_context.integer_ids:
             try:
                 refuse_numbers(value if several and type(value) is list else (value,))
             except CypherError as error:
@@ -286,7 +286,7 @@ def _call(expression: expressions.Call, part: Parts) -> Closure:
     arguments, call = [part(argument) for argument in expression.arguments], function.call
     if expression.name == "coalesce":
         return _coalesce(arguments)
-    if expression.name in _AT_ONCE:
+    if expression.name in _CONSTANT_TIME:
         return _applied(call, arguments, start)
     count = ExecutionContext.examine if function.by_item else ExecutionContext.handle
     work = _TEMPORAL_WORK if function.gives in Kind.TEMPORAL else 2
@@ -297,7 +297,9 @@ def _call(expression: expressions.Call, part: Parts) -> Closure:
             if type(value) in BULKY:
                 count(run, value)
         try:
-            result = call(run.world, *values) if function.needs_world else call(*values)
+            result = (
+                call(run.function_context, *values) if function.needs_context else call(*values)
+            )
         except CypherError as error:
             raise error.at(start) from None
         run.work += work
@@ -362,7 +364,7 @@ def _label_test(labels: Labels | str) -> Callable[[tuple[str, ...]], bool]:
     return (lambda own: any(test(own) for test in tests)) if tests else bool
 
 
-_MAKERS: Final[dict[type, Callable[[Any, Parts], Closure]]] = {
+_COMPILERS: Final[dict[type, Callable[[Any, Parts], Closure]]] = {
     expressions.Constant: lambda it, part: _constant(it.value),
     expressions.Slot: lambda it, part: reader_of(it.index),
     expressions.Parameter: _parameter,

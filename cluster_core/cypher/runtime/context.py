@@ -63,14 +63,14 @@ class ExecutionContext:
         self,
         store: Store,
         parameters: Mapping[str, Datum],
-        world: FunctionContext,
+        function_context: FunctionContext,
         governor: ResourceGovernor,
         limits: LimitConfig,
     ) -> None:
         self.store = store
         self.parameters = parameters
-        self.world = world
-        self.turns = governor.turns
+        self.function_context = function_context
+        self.scheduler = governor.scheduler
         self.limits = limits
         self.work = 0
         """The work done since the last yield."""
@@ -78,7 +78,7 @@ class ExecutionContext:
         self.passing_bytes = 0
         self._governor = governor
         self._claimed_bytes = 0
-        self._held_unread: set[int] = set()
+        self._held_unloaded: set[int] = set()
         """The ``id()`` of retained elements that will grow when they are loaded."""
         self.profile: dict[object, ResourceUsage] | None = None
         self._lists: dict[object, _Seen] = {}
@@ -87,8 +87,8 @@ class ExecutionContext:
 
     async def pause(self) -> None:
         self.work = 0
-        self.turns.count(PAUSE_AFTER)
-        await self.turns.next()
+        self.scheduler.count(PAUSE_AFTER)
+        await self.scheduler.next()
 
     async def spend(self, work: int) -> None:
         self.work += work
@@ -112,9 +112,9 @@ class ExecutionContext:
         """Count work that is about to be done without yielding. Raises TooLarge."""
         self.work += work
         if self.work > UNPAUSED_MAX:
-            sentence = "one expression handles too much at a time: split it with WITH, or UNWIND"
-            raise TooLarge(sentence, limit=UNPAUSED_MAX)
-        self.turns.count(work)
+            message = "one expression handles too much at a time: split it with WITH, or UNWIND"
+            raise TooLarge(message, limit=UNPAUSED_MAX)
+        self.scheduler.count(work)
 
     def key_of(self, values: Iterable[Datum]) -> tuple[Hashable, ...]:
         """Return a key that is equal for rows that ``DISTINCT`` treats as duplicates."""
@@ -157,12 +157,12 @@ class ExecutionContext:
 
     async def load(self, values: Iterable[Datum]) -> None:
         """Load the unloaded elements among ``values``."""
-        unread = [it for it in values if isinstance(it, Element) and it.properties is None]
-        if unread:
-            await self.store.load(unread)
-        for element in unread if self._held_unread else ():
-            if id(element) in self._held_unread:
-                self._held_unread.remove(id(element))
+        unloaded = [it for it in values if isinstance(it, Element) and it.properties is None]
+        if unloaded:
+            await self.store.load(unloaded)
+        for element in unloaded if self._held_unloaded else ():
+            if id(element) in self._held_unloaded:
+                self._held_unloaded.remove(id(element))
                 self.take(kept=size_of(element) - _ELEMENT_BYTES)
                 await self.spend(3)
 
@@ -172,7 +172,7 @@ class ExecutionContext:
             return weight(value)
         size = self.handle(value)
         sample = list(islice(elements_in(value), BATCH))
-        self._held_unread.update(id(it) for it in sample if it.properties is None)
+        self._held_unloaded.update(id(it) for it in sample if it.properties is None)
         self.work += 2 * len(sample)
         # Extrapolate for a longer list: its producer has registered each element already.
         times = 1 if len(sample) < BATCH else size // (ITEM_BYTES * BATCH)

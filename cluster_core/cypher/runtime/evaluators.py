@@ -74,32 +74,32 @@ class Plain(Evaluator):
     async def column(self, run: ExecutionContext, rows: Rows) -> list[Datum]:
         closure, work, makes = self.closure, 1 + self.size // 4, self.makes
         values: list[Datum] = []
-        unread: dict[int, Element] = {}
-        if run.turns.is_used_up:
+        unloaded: dict[int, Element] = {}
+        if run.scheduler.is_used_up:
             await run.pause()
         for row in rows:
             try:
                 value = closure(row, run)
             except NotLoaded as missing:
-                value, unread[len(values)] = None, missing.element
+                value, unloaded[len(values)] = None, missing.element
             values.append(value)
             if makes and type(value) in BULKY:
                 run.take(passing=run.handle(value))
             run.work += work
             if run.work > PAUSE_AFTER:
                 await run.pause()
-        while unread:
-            unread = await self._again(run, rows, values, unread)
+        while unloaded:
+            unloaded = await self._again(run, rows, values, unloaded)
         return values
 
     async def _again(
-        self, run: ExecutionContext, rows: Rows, values: list[Datum], unread: dict[int, Element]
+        self, run: ExecutionContext, rows: Rows, values: list[Datum], unloaded: dict[int, Element]
     ) -> dict[int, Element]:
         """Load the missing elements and retry their rows. Return those that still miss one."""
-        await run.load(unread.values())
+        await run.load(unloaded.values())
         await run.spend(READ_WORK)
         still: dict[int, Element] = {}
-        for index, element in unread.items():
+        for index, element in unloaded.items():
             try:
                 value = values[index] = self.closure(rows[index], run)
             except NotLoaded as missing:

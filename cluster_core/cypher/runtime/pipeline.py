@@ -37,7 +37,7 @@ _STEP_WORK: Final = 3
 class Stage:
     """An operator with its state for one run."""
 
-    gathers: ClassVar[bool] = False
+    is_blocking: ClassVar[bool] = False
     by_row: ClassVar[bool] = True
     """The stage treats each row independently of the others."""
 
@@ -68,7 +68,7 @@ class Stage:
 class BlockingStage(Stage):
     """A stage that buffers all of its input before it produces output."""
 
-    gathers = True
+    is_blocking = True
     by_row = False
 
     rows: Rows = field(default_factory=list)
@@ -124,7 +124,7 @@ async def flow(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> Batches
         return
     seed, passing = rows[0].copy(), run.passing_bytes
     stages = {index: operator.open(run=run, seed=seed) for index, operator in enumerate(pipeline)}
-    unfinished = [index for index in reversed(stages) if stages[index].gathers]
+    unfinished = [index for index in reversed(stages) if stages[index].is_blocking]
     stack = [(0, stages[0].feed(rows), passing)]
     each_bytes, ended = row_bytes(seed), 0
     try:
@@ -184,7 +184,7 @@ async def _profiled(
     return batch
 
 
-async def foresee(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> None:
+async def prefetch(pipeline: Pipeline, run: ExecutionContext, rows: Rows) -> None:
     """Run ``pipeline`` and discard its output, so that the store caches its reads."""
     if pipeline and len(rows) > 1:
         profile, run.profile = run.profile, None

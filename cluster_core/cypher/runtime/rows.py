@@ -114,7 +114,7 @@ class Amount:
     """A row count, such as that of ``SKIP`` or ``LIMIT``."""
 
     evaluator: Evaluator
-    who: str
+    consumer: str
     start: int
 
     async def of(self, stage: Stage) -> int:
@@ -122,11 +122,14 @@ class Amount:
         if type(amount) is int and amount >= 0:
             return amount
         if type(amount) is int:
-            reason, sentence = "NegativeIntegerArgument", f"{self.who} cannot be negative"
+            reason, message = "NegativeIntegerArgument", f"{self.consumer} cannot be negative"
         else:
             found = "null" if amount is None else kind_of(amount)
-            reason, sentence = "InvalidArgumentType", f"{self.who} takes an integer, not {found}"
-        raise CypherError("SyntaxError", reason, sentence, offset=self.start)
+            reason, message = (
+                "InvalidArgumentType",
+                f"{self.consumer} takes an integer, not {found}",
+            )
+        raise CypherError("SyntaxError", reason, message, offset=self.start)
 
 
 @dataclass

@@ -27,7 +27,7 @@ _ALIKE: Final = frozenset((bool, int, float, str))
 _SORTED_ALIKE: Final = ({int, float}, {str}, {Date}, {DateTime}, {LocalDateTime})
 _PUSHED_BYTES_MAX: Final = 2 << 20
 """Size limit of pushed-down values, which every server receives. The rest is filtered here."""
-_SOUGHT_BYTES: Final = 512 << 10
+_SEEK_BYTES: Final = 512 << 10
 """Size of the values in one seek. Rows may share a large value, but each builds its own key."""
 
 
@@ -107,14 +107,14 @@ def paired(slot: int, found: Iterable[tuple[Row, Iterable[Datum]]]) -> Iterator[
 @dataclass
 class Scan(Stage):
     slot: int
-    sought: ScanSpec
+    spec: ScanSpec
     first: int
     row_by_row: bool
     """Run one index lookup per row, instead of one scan per batch."""
 
     async def feed(self, rows: Rows) -> Batches:
         for some in ([row] for row in rows) if self.row_by_row else [rows]:
-            search, _ = await self.sought.search(self.run, some)
+            search, _ = await self.spec.search(self.run, some)
             if search is None:
                 continue
             order = await self.order(search, some)
@@ -161,12 +161,12 @@ class CountScan(Stage):
     """Sets each row's multiplicity to the match count, pushed down if the search is exact."""
 
     slot: int
-    sought: ScanSpec
+    spec: ScanSpec
     condition: Evaluator | None
     times: int
 
     async def feed(self, rows: Rows) -> Batches:
-        search, exact = await self.sought.search(self.run, rows)
+        search, exact = await self.spec.search(self.run, rows)
         if search is None:
             return
         count = await (self.run.store.count(search) if exact else self._count(search, rows[0]))
@@ -213,7 +213,7 @@ class Seek(Stage):
                 asking.append((row, values))
                 asked_bytes += size
             await run.spend(1 + min(size, most) // ITEM_BYTES)
-            if asked_bytes >= _SOUGHT_BYTES:
+            if asked_bytes >= _SEEK_BYTES:
                 for batch in await self._found(asking):
                     yield batch
                 asking, asked_bytes = [], 0
@@ -257,7 +257,7 @@ class ByCid(Stage):
         if self.several and value is not None and type(value) is not list:
             raise type_error(f"IN looks into a list, not into {kind_of(value)}")
         values = (value or ()) if self.several else (value,)
-        takes_integers = self.by_id and self.run.world.integer_ids
+        takes_integers = self.by_id and self.run.function_context.integer_ids
         if self.by_id and not takes_integers:
             refuse_numbers(values)
         keys: dict[Digest | int, None] = {}

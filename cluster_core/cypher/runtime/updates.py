@@ -23,7 +23,7 @@ from cluster_core.cypher.runtime.pipeline import (
     Pipeline,
     batched,
     flow,
-    foresee,
+    prefetch,
 )
 from cluster_core.cypher.values import Datum, Element, Node, Path, kind_of
 from cluster_core.graph.values import Value
@@ -53,11 +53,11 @@ class Creation:
     ) -> Element:
         properties = _storable(run, given)
         if self.merging and any(map(_has_null, properties.values())):
-            sentence = (
+            message = (
                 "MERGE cannot match a property that is null, or a list that contains null: "
                 "set it with ON CREATE SET"
             )
-            raise CypherError("SemanticError", "MergeReadOwnWrites", sentence)
+            raise CypherError("SemanticError", "MergeReadOwnWrites", message)
         if isinstance(new, NewNode):
             return run.store.create_node(new.labels, properties)
         source, target = row[new.source], row[new.target]
@@ -184,13 +184,13 @@ class Delete(BlockingStage):
     detach: bool
 
     async def finish(self) -> Batches:
-        doomed: dict[Element, None] = {}
+        to_delete: dict[Element, None] = {}
         for batch in batched(self.rows):
             for target in self.targets:
                 for value in await target.column(self.run, batch):
                     await self.run.spend(self.run.handle(value) // 32)
-                    doomed.update(dict.fromkeys(_deletable(value)))
-        await self.run.store.delete(doomed, detach=self.detach)
+                    to_delete.update(dict.fromkeys(_deletable(value)))
+        await self.run.store.delete(to_delete, detach=self.detach)
         for batch in batched(self.rows):
             yield batch
 
@@ -207,7 +207,7 @@ class Merge(BlockingStage):
     """``MERGE``. It runs row by row, because each row must see what earlier rows created."""
 
     search: Pipeline
-    foresight: Pipeline
+    prefetch: Pipeline
     creation: Creation
     on_create: Settings
     on_match: Settings
@@ -215,7 +215,7 @@ class Merge(BlockingStage):
     async def finish(self) -> Batches:
         run, given, self.rows = self.run, self.rows, []
         for batch in batched(given):
-            await foresee(self.foresight, run, batch)
+            await prefetch(self.prefetch, run, batch)
             for row in batch:
                 passing = run.passing_bytes
                 if matches := await self._matches(row):

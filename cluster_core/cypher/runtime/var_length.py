@@ -20,7 +20,7 @@ from cluster_core.cypher.values import Node, Relationship
 from cluster_core.scan.plan import Direction
 
 _TRAILS_AT_A_TIME: Final = 256
-_REMEMBERED_HOPS_MAX: Final = 200_000
+_CACHED_HOPS_MAX: Final = 200_000
 _HOP_BYTES: Final = 170
 _TRAIL_BYTES: Final = 400
 
@@ -52,7 +52,7 @@ class TrailSearch(Stage):
 
     async def read(self, nodes: Iterable[EntityId], direction: Direction) -> None:
         """Ensure that the adjacency lists of ``nodes`` are cached."""
-        if self.known_hops > _REMEMBERED_HOPS_MAX:
+        if self.known_hops > _CACHED_HOPS_MAX:
             self.keep(-_HOP_BYTES * self.known_hops)
             self.known, self.known_hops = {}, 0
         known = self.known
@@ -161,7 +161,7 @@ class Reach(Stage):
     """
 
     way: HopSpec
-    without_beginning: bool
+    excludes_start: bool
     as_set: bool
     """Produce one row, with the set of all reachable ids in the far slot."""
 
@@ -200,7 +200,7 @@ class Reach(Stage):
             async with aclosing(store.expand(frontier, way.direction, way.types)) as pieces:
                 async for links in pieces:
                     before = len(seen)
-                    if not (returns or self.without_beginning or way.direction == "both"):
+                    if not (returns or self.excludes_start or way.direction == "both"):
                         returns = beginning in links.fars
                     if self.as_set and depth == way.most:
                         seen.update(links.fars)
@@ -212,7 +212,7 @@ class Reach(Stage):
                     self.keep(ID_BYTES_IN_SET * (len(seen) - before))
                     await self.run.spend(len(links.fars) // 10)
             frontier = following
-        if not self.without_beginning and (
+        if not self.excludes_start and (
             returns or (way.direction == "both" and await self._on_cycle(beginning))
         ):
             yield [beginning]

@@ -19,7 +19,7 @@ from cluster_core.graph.temporal import from_text
 from cluster_core.graph.values import INT_MAX, INT_MIN
 from tests.cluster_core.cypher.data import EDGES
 
-WORLD = FunctionContext(1_709_208_000_000, random.Random(0), lambda _: bytes(32))
+CONTEXT = FunctionContext(1_709_208_000_000, random.Random(0), lambda _: bytes(32))
 """Noon of 2024-02-29."""
 
 TIMES = [
@@ -45,7 +45,7 @@ VALUES = [*EDGES, *TIMES, *WORDS, 2, 12, b"", [], [1, 2], [1e308, math.inf], ["a
 
 def call(name: str, *arguments: Datum) -> Datum:
     function = FUNCTIONS[name.lower()]
-    return function.call(*([WORLD] if function.needs_world else []), *arguments)
+    return function.call(*([CONTEXT] if function.needs_context else []), *arguments)
 
 
 def aggregate(name: str, values: list[Datum], *others: Datum) -> Datum:

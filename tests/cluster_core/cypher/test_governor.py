@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cluster_core.common.config import ClusterConfig, LimitConfig
-from cluster_core.cypher.governor import TURN_WORK, Turns
+from cluster_core.cypher.governor import TURN_WORK, FairScheduler
 from cluster_core.cypher.runtime.context import ExecutionContext
 from cluster_core.errors import Overloaded
 from tests.cluster_core.single_node import single_node
@@ -38,13 +38,13 @@ async def test_heavy_pieces_of_many_statements_do_not_add_up(
 
 
 async def test_who_has_waited_longest_goes_first() -> None:
-    turns, order = Turns(), []
+    scheduler, order = FairScheduler(), []
 
     async def work(name: str) -> None:
         for _ in range(2):
-            await turns.next()
+            await scheduler.next()
             order.append(name)
-            turns.count(TURN_WORK + 1)
+            scheduler.count(TURN_WORK + 1)
 
     await asyncio.gather(*map(work, "abc"))
     assert order == [*"abcabc"]
