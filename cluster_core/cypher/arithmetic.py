@@ -40,7 +40,7 @@ def integer(value: int) -> int:
     """Return ``value``, or raise an overflow error if it needs more than 64 bits."""
     if INT_MIN <= value <= INT_MAX:
         return value
-    raise arithmetic_error("the result is beyond the 64 bits of an integer")
+    raise arithmetic_error("integer overflow: the result does not fit in 64 bits")
 
 
 def add(left: Datum, right: Datum) -> Datum:
@@ -154,7 +154,7 @@ def _no_result(symbol: str, *operands: Datum) -> Datum:
     if any(operand is None for operand in operands):
         return None
     kinds = " and ".join(str(kind_of(operand)) for operand in operands)
-    raise type_error(f"{symbol} is not for {kinds}")
+    raise type_error(f"{symbol} cannot be applied to {kinds}")
 
 
 def text_of(value: Datum) -> str:

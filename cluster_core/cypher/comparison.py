@@ -75,7 +75,7 @@ def is_in(value: Datum, items: Datum) -> bool | None:
     if items is None:
         return None
     if type(items) is not list:
-        raise type_error(f"IN looks into a list, not into {kind_of(items)}")
+        raise type_error(f"IN takes a list, not {kind_of(items)}")
     if value is None:
         return None if items else False
     kind = type(value)

@@ -55,7 +55,7 @@ async def prepare(text: str, limits: LimitConfig) -> Program:
     program = _programs.find(text, limits)
     if program is None:
         if len(text) > STATEMENT_CHARACTERS_MAX:
-            message = f"a statement has at most {STATEMENT_CHARACTERS_MAX} characters"
+            message = f"a statement may have at most {STATEMENT_CHARACTERS_MAX} characters"
             raise TooLarge(f"{message}: send data as parameters", limit=STATEMENT_CHARACTERS_MAX)
         program = await _in_thread_if_long(len(text), partial(_program, text, limits))
         if isinstance(program, _QueryProgram):

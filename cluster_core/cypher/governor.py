@@ -77,7 +77,7 @@ class ResourceGovernor:
         """Claim memory from the shared budget. Raises Overloaded if it does not fit."""
         bound, name = LARGEST_AT_ONCE * limits.cypher_memory_bytes_max, "cypher_memory_bytes_max"
         if self.claimed_bytes + size_bytes > bound:
-            detail = f"the statements at this node hold {LARGEST_AT_ONCE} times {name} together"
+            detail = f"the statements on this server together use {LARGEST_AT_ONCE} times {name}"
             raise Overloaded(detail, limit=bound, name=name)
         self.claimed_bytes += size_bytes
 

@@ -51,7 +51,7 @@ def truth(value: Datum) -> bool | None:
     """Return ``value`` if it is a boolean or null; otherwise raise a type error."""
     if value is None or type(value) is bool:
         return value
-    raise type_error(f"a condition is true, false or null, not {kind_of(value)}")
+    raise type_error(f"a condition must be a boolean, not {kind_of(value)}")
 
 
 def not_(value: Datum) -> bool | None:
@@ -99,12 +99,12 @@ def item_of(value: Datum, index: Datum) -> Datum:
         return None
     if type(value) is list:
         if type(index) is not int:
-            raise type_error(f"a list is indexed by an integer, not by {kind_of(index)}")
+            raise type_error(f"a list index must be an integer, not {kind_of(index)}")
         return value[index] if -len(value) <= index < len(value) else None
     if not isinstance(value, dict | Element | Temporal):
         raise type_error(f"{kind_of(value)} has no items")
     if type(index) is not str:
-        message = f"a key is a string, not {kind_of(index)}"
+        message = f"a key must be a string, not {kind_of(index)}"
         raise type_error(message, "MapElementAccessByNonString")
     return property_of(value, index)
 
@@ -114,9 +114,9 @@ def slice_of(value: Datum, begin: Datum, end: Datum) -> Datum:
     if value is None or begin is None or end is None:
         return None
     if type(value) is not list:
-        raise type_error(f"a list can be sliced, not {kind_of(value)}")
+        raise type_error(f"only a list can be sliced, not {kind_of(value)}")
     if type(begin) is not int or type(end) is not int:
-        raise type_error("a slice goes from an integer to an integer")
+        raise type_error("the bounds of a slice must be integers")
     return value[begin:end]
 
 

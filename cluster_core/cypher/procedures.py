@@ -161,28 +161,28 @@ _ON: Final = {
 }
 
 for _built_in in (
-    Procedure("db.labels", {}, {"label": _TEXT}, _labels, "The labels that some node has."),
+    Procedure("db.labels", {}, {"label": _TEXT}, _labels, "Lists the labels in use."),
     Procedure(
         "db.relationshipTypes",
         {},
         {"relationshipType": _TEXT},
         _types,
-        "The types that some relationship has.",
+        "Lists the relationship types in use.",
     ),
     Procedure(
         "db.propertyKeys",
         {},
         {"propertyKey": _TEXT},
         _property_keys,
-        "The names of properties, from a sample of each label and type.",
+        "Lists the property keys, from a sample of each label and type.",
     ),
-    Procedure("db.ping", {}, {"success": Kind.BOOLEAN}, _ping, "Answers."),
+    Procedure("db.ping", {}, {"success": Kind.BOOLEAN}, _ping, "Returns true."),
     Procedure(
         "db.awaitIndexes",
         {"timeOutSeconds": Kind.INTEGER},
         {},
         _await_indexes,
-        "Waits until all indexes are built, as long as the statement may take.",
+        "Waits until all indexes are built, up to the statement's timeout.",
         optional=1,
     ),
     Procedure(
@@ -190,7 +190,7 @@ for _built_in in (
         {},
         {"name": _TEXT, "versions": Kind.LIST, "edition": _TEXT},
         _components,
-        "The version of Neo4j whose dialect is spoken here.",
+        "Returns the Neo4j version whose Cypher dialect is supported.",
     ),
 ):
     register(_built_in)

@@ -60,7 +60,7 @@ def _translated(pattern: str) -> tuple[Translation, Any] | str:
     """Compile a pattern, or return why it is refused: that is cached too, since many rows may
     meet it before the error is raised."""
     if len(pattern) > PATTERN_LENGTH_MAX:
-        message = f"a regular expression may have {PATTERN_LENGTH_MAX} characters"
+        message = f"a regular expression may have at most {PATTERN_LENGTH_MAX} characters"
         raise TooLarge(message, limit=PATTERN_LENGTH_MAX)
     try:
         translation = translate(pattern)

@@ -48,7 +48,7 @@ def require_room(size_bytes: int) -> None:
     """Raise TooLarge if a value of this weight is not allowed. Call it before building one."""
     if size_bytes > VALUE_BYTES_MAX:
         raise TooLarge(
-            f"a value may have {VALUE_BYTES_MAX // ITEM_BYTES} items or {VALUE_BYTES_MAX} "
+            f"a value may have at most {VALUE_BYTES_MAX // ITEM_BYTES} items or {VALUE_BYTES_MAX} "
             "bytes: work on rows, not on one list or string",
             limit=VALUE_BYTES_MAX,
         )
@@ -123,7 +123,7 @@ def weight(value: Datum) -> int:
             return total
         level = [each for each in items if type(each) in _NESTING]
         total += _INNER_BYTES * len(level)
-    raise TooLarge(f"lists and maps may be nested {DEPTH_MAX} deep", limit=DEPTH_MAX)
+    raise TooLarge(f"lists and maps may be nested at most {DEPTH_MAX} deep", limit=DEPTH_MAX)
 
 
 def _contents(value: Datum) -> Iterable[Datum]:

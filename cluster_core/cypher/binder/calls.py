@@ -23,7 +23,7 @@ def bind_call(
         scope.info.procedures.append(procedure := _procedure(call))
     arguments = _arguments(call, procedure, scope, alone=alone)
     if call.yields == "*" and not alone:
-        message = "YIELD * is for a CALL that stands alone: name what is wanted"
+        message = "YIELD * is only allowed in a standalone CALL: list the columns"
         raise syntax_error("UnexpectedSyntax", message, call.start)
     outputs = list(procedure.gives)
     wanted = [(name, Variable(name)) for name in outputs if alone]
@@ -57,11 +57,11 @@ def _arguments(
     )
     if given is None:
         if needed and not alone:
-            message = "beside other clauses a procedure has its arguments in parentheses"
+            message = "a procedure call within a query needs its arguments in parentheses"
             raise syntax_error("InvalidArgumentPassingMode", message, call.start)
         given = [Parameter(name, start=call.start) for name in needed]
     if not len(needed) <= len(given) <= len(procedure.takes):
-        message = f"the arguments do not fit {procedure.signature}"
+        message = f"wrong number of arguments for {procedure.signature}"
         raise syntax_error("InvalidNumberOfArguments", message, call.start)
     return [
         require(bind(argument, scope), kind, scope.info, f"{procedure.name}()")

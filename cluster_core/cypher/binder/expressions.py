@@ -62,7 +62,7 @@ def _bound(expression: Expression, scope: Scope, lift: Lift | None) -> Expressio
         case Subquery() | expressions.PatternComprehension() | expressions.ShortestPath():
             return scope.info.nested(expression, scope)
         case expressions.PatternPredicate():
-            message = "a pattern is no value: write EXISTS { … }, COUNT { … } or [pattern | …]"
+            message = "a pattern is not a value: write EXISTS { … }, COUNT { … } or [pattern | …]"
             raise syntax_error("UnexpectedSyntax", message, expression.start)
     bound = expression.rebuilt(lambda part: bind(part, scope, lift))
     check_operands(bound, scope.info)
@@ -79,20 +79,20 @@ def _call(call: Call, scope: Scope, lift: Lift | None) -> Expression:
             "UnknownFunction", f"there is no function {call.name}(){hint}", call.start
         )
     if call.distinct:
-        message = f"DISTINCT is for aggregates, and {function.name}() is none"
+        message = f"DISTINCT needs an aggregate function, and {function.name}() is not one"
         raise syntax_error("InvalidAggregation", message, call.start)
     return _with_arguments(call, function, scope, lift)
 
 
 def _aggregate(call: Call, scope: Scope, lift: Lift | None) -> Expression:
     if lift is None:
-        message = f"{call.name}() cannot stand here: compute it in a WITH before"
+        message = f"{call.name}() is not allowed here: compute it in a preceding WITH"
         raise syntax_error("InvalidAggregation", message, call.start)
     if call.name == "count" and not call.arguments and not call.distinct:
         return lift(call)
     bound = _with_arguments(call, AGGREGATES[call.name], scope, _refuse_inner)
     if is_random(bound):
-        message = "what is aggregated cannot be random: compute it in a WITH before"
+        message = "an aggregate's argument cannot be random: compute it in a preceding WITH"
         raise syntax_error("NonConstantExpression", message, call.start)
     return lift(bound)
 

@@ -51,7 +51,7 @@ class _GraphBinder:
         self.info.graphs += 1
         self.info.pairs += nodes**2
         if nodes > PATTERN_NODES_MAX or self.info.pairs > _PAIRS_MAX:
-            message = f"too much to plan: search for at most {PATTERN_NODES_MAX} nodes at a time"
+            message = f"pattern too large: match at most {PATTERN_NODES_MAX} nodes at a time"
             raise syntax_error("PatternTooLarge", message, patterns[0].start)
         first = len(self.info.names)
         for pattern in patterns:
@@ -73,7 +73,7 @@ class _GraphBinder:
 
     def _path(self, pattern: PathPattern) -> None:
         if pattern.shortest and len(pattern.relationships) != 1:
-            message = "a shortest path is between two nodes: shortestPath((a)-[*]-(b))"
+            message = "a shortest path needs exactly two nodes: shortestPath((a)-[*]-(b))"
             raise syntax_error("InvalidRelationshipPattern", message, pattern.start)
         first = left = self._node(pattern.nodes[0])
         links = []
@@ -101,7 +101,7 @@ class _GraphBinder:
         )
         if variable := relationship.variable:
             if variable.name in self.relationship_names:
-                message = f"`{variable.name}` is here twice, but no relationship is walked twice"
+                message = f"`{variable.name}` is used twice, but a relationship matches only once"
                 raise syntax_error("RelationshipUniquenessViolation", message, variable.start)
             self.relationship_names.add(variable.name)
         names = relationship.labels.names("any") if relationship.labels else None
@@ -176,7 +176,7 @@ def _equalities(element: ElementPattern, slot: int, scope: Scope) -> list[Expres
     if properties is None:
         return []
     if not isinstance(properties, expressions.MapOf):
-        message = "a parameter cannot stand for all properties here: write {name: $map.name}"
+        message = "a parameter cannot be used as the property map here: write {name: $map.name}"
         raise syntax_error("InvalidParameterUse", message, properties.start)
     return [
         expressions.Binary(
@@ -230,19 +230,19 @@ def _require_creatable(pattern: PathPattern, scope: Scope, *, merging: bool) -> 
         scope.refuse_if_bound(variable)
     conditions = [it.where for it in (*pattern.nodes, *pattern.relationships) if it.where]
     if pattern.shortest or conditions:
-        message = "WHERE and shortest paths are for patterns that are matched, not made"
+        message = "WHERE and shortest paths are not allowed in a CREATE or MERGE pattern"
         raise syntax_error("UnexpectedSyntax", message, pattern.start)
     for it in pattern.relationships:
         if it.variable is not None:
             scope.refuse_if_bound(it.variable)
         if it.length is not None:
-            message = "a relationship that is made has no variable length"
+            message = "a variable-length relationship cannot be created"
             raise syntax_error("CreatingVarLength", message, it.start)
         if it.labels is None or len(it.labels.names("any") or ()) != 1:
-            message = "a relationship that is made has exactly one type, as in -[:KNOWS]->"
+            message = "a new relationship needs exactly one type, as in -[:KNOWS]->"
             raise syntax_error("NoSingleRelationshipType", message, it.start)
         if it.direction == "both" and not merging:
-            message = "a relationship that is made has one direction: -[…]-> or <-[…]-"
+            message = "a new relationship needs one direction: -[…]-> or <-[…]-"
             raise syntax_error("RequiresDirectedRelationship", message, it.start)
 
 
@@ -271,7 +271,7 @@ def _new_relationship(
 def _labels(element: ElementPattern) -> list[str]:
     names = [] if element.labels is None else element.labels.names("all")
     if names is None:
-        message = "name the labels of what is made, as in (:A:B)"
+        message = "the labels of a new node must be listed, as in (:A:B)"
         raise syntax_error("UnexpectedSyntax", message, element.start)
     return names
 

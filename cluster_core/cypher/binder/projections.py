@@ -38,7 +38,7 @@ def bind_row_count(amount: Expression | None, scope: Scope, consumer: str) -> Ex
         return None
     amount = bind(amount, scope)
     if slots_of(amount):
-        message = f"{consumer} is one for all rows, and so cannot use a variable"
+        message = f"{consumer} must be the same for all rows, so it cannot use a variable"
         raise syntax_error("NonConstantExpression", message, amount.start)
     if isinstance(amount, Constant) and type(amount.value) is int and amount.value < 0:
         raise syntax_error(
@@ -164,14 +164,14 @@ class _ProjectionBinder:
 
     def _ambiguous(self, slot: Slot) -> CypherError:
         message = (
-            f"`{self.info.names[slot.index]}` stands beside an aggregate, but the rows are "
-            "not grouped by it: make it a column of its own, or aggregate in a WITH before"
+            f"`{self.info.names[slot.index]}` is used next to an aggregate, but the rows are "
+            "not grouped by it: make it a separate column, or aggregate in a preceding WITH"
         )
         return syntax_error("AmbiguousAggregationExpression", message, slot.start)
 
     def _undefined(self, slot: Slot) -> CypherError:
         name = self.info.names[slot.index]
-        message = f"`{name}` is not defined: after DISTINCT or an aggregate only the columns are"
+        message = f"`{name}` is not defined: DISTINCT and aggregates keep only their columns"
         return syntax_error("UndefinedVariable", message, slot.start)
 
 
@@ -180,9 +180,9 @@ def _items(clause: Projection, scope: Scope) -> list[Item]:
     if clause.everything:
         names = scope.own if scope.own or not clause.final else scope.visible()
         if not names and clause.final and not items:
-            raise syntax_error("NoVariablesInScope", "RETURN * finds no variable", clause.start)
+            raise syntax_error("NoVariablesInScope", "RETURN * has no variables", clause.start)
         if len(scope.info.uses) + len(names) > MENTIONS_MAX:
-            message = f"with all that `*` stands for, at most {MENTIONS_MAX} variables are named"
+            message = f"a statement may use at most {MENTIONS_MAX} variables, counting those of `*`"
             raise syntax_error("TooManyVariables", f"{message}: name those you need", clause.start)
         named = {item.name for item in items}
         items[:0] = [Item(Variable(name), name, True) for name in sorted(names.keys() - named)]

@@ -32,7 +32,7 @@ def bind_statement(query: tree.Query) -> tuple[bound_tree.Query, StatementInfo]:
     info = StatementInfo(_nested)
     result = _query(query, Scope(info), "statement")
     if 0 < info.writes_in_transactions < info.writes:
-        raise _misplaced("beside CALL { … } IN TRANSACTIONS nothing else can write", query)
+        raise _misplaced("with CALL { … } IN TRANSACTIONS, no other clause may write", query)
     return result, info
 
 
@@ -103,7 +103,7 @@ class _Branch:
                 isinstance(final, bound_tree.CallSubquery) and not final.query.columns
             )
             if not silent:
-                raise _misplaced("a query ends with RETURN, or with a clause that writes", last)
+                raise _misplaced("a query must end with RETURN or an updating clause", last)
 
     def _clause(self, clause: tree.Clause) -> bound_tree.Clause:
         scope = self.scope
@@ -132,7 +132,7 @@ class _Branch:
             self.columns = self.scope.own
             for item in clause.items:
                 if self.place == "call" and not item.named:
-                    message = "what a subquery returns needs a name: add AS …"
+                    message = "a column of a subquery needs a name: add AS …"
                     raise syntax_error("NoExpressionAlias", message, item.start)
         return projection
 
@@ -199,7 +199,7 @@ def _writing(clause: tree.Clause, scope: Scope) -> bound_tree.Clause:
             inner = scope.inner()
             slot = inner.shadow(clause.variable, item_kind(source, scope.info))
             return bound_tree.Foreach(source, slot, [_writing(it, inner) for it in clause.clauses])
-    raise _misplaced("in FOREACH there are only clauses that write: use UNWIND", clause)
+    raise _misplaced("FOREACH can contain only updating clauses: use UNWIND", clause)
 
 
 def _changes(changes: list[tree.Change], scope: Scope) -> list[tree.Change]:
@@ -219,7 +219,7 @@ def _change(change: tree.Change, scope: Scope) -> tree.Change:
 
 def _deleted(target: Expression, scope: Scope) -> Expression:
     if isinstance(target, expressions.HasLabels):
-        raise syntax_error("InvalidDelete", "a label is taken away by REMOVE", target.start)
+        raise syntax_error("InvalidDelete", "use REMOVE to remove a label", target.start)
     wanted = Kind.ELEMENT | Kind.PATH
     if not isinstance(target, expressions.Binary):
         wanted |= Kind.LIST
@@ -236,7 +236,7 @@ def _nested(expression: Expression, scope: Scope) -> Expression:
     if inner.writes:
         raise _misplaced("a subquery in an expression cannot write: use CALL { … }", expression)
     if kind == "COLLECT" and len(inner.columns) != 1:
-        raise _misplaced("COLLECT { … } ends with the RETURN of one column", expression)
+        raise _misplaced("COLLECT { … } must return exactly one column", expression)
     outside = sorted({slot for slot in info.uses[first_use:] if slot < first_slot})
     imports: list[Expression] = [Slot(slot, start=expression.start) for slot in outside]
     return bound_tree.Nested(kind, inner, imports, start=expression.start, end=expression.end)
@@ -254,7 +254,7 @@ def _as_query(expression: Expression, scope: Scope) -> tuple[str, tree.Query]:
             return "EXISTS", tree.Query([[tree.Match([pattern], None)]])
         case expressions.PatternComprehension(pattern, condition, result):
             if is_aggregate(result):
-                message = "an aggregate cannot stand in a comprehension"
+                message = "an aggregate is not allowed in a comprehension"
                 raise syntax_error("InvalidAggregation", message, result.start)
             return "COLLECT", _returning(tree.Match([pattern], condition), result)
     assert isinstance(expression, expressions.ShortestPath)

@@ -101,7 +101,7 @@ class Scope:
 
     def refuse_if_bound(self, variable: Variable) -> None:
         if self.find(variable.name) is not None:
-            message = f"`{variable.name}` is defined already, and cannot be made anew here"
+            message = f"`{variable.name}` is already defined and cannot be declared again"
             raise syntax_error("VariableAlreadyBound", message, variable.start)
 
 

@@ -101,6 +101,6 @@ def check_operands(expression: Expression, info: StatementInfo) -> None:
         case expressions.Unary("-" | "+" as operator, operand):
             require(operand, _SCALABLE, info, operator)
         case expressions.HasLabels(subject):
-            require(subject, Kind.ELEMENT, info, "a test for labels")
+            require(subject, Kind.ELEMENT, info, "a label predicate")
         case expressions.MapProjection(subject):
             require(subject, Kind.ELEMENT | Kind.MAP, info, "a map projection")

@@ -21,7 +21,7 @@ __all__ = ["TABLE"]
 
 def _number(value: Datum) -> float:
     if type(value) is not int and type(value) is not float:
-        raise type_error(f"only numbers can be aggregated so, not {kind_of(value)}")
+        raise type_error(f"this aggregate takes numbers, not {kind_of(value)}")
     return value
 
 
@@ -143,7 +143,7 @@ class _Percentile:
         if value is None:
             return
         if others[0] is None or not 0 <= _number(others[0]) <= 1:
-            raise argument_error("a percentile goes from 0.0 to 1.0", "NumberOutOfRange")
+            raise argument_error("a percentile must be from 0.0 to 1.0", "NumberOutOfRange")
         self._share = others[0]
         self._numbers.append(_number(value))
         require_room(ITEM_BYTES * len(self._numbers))

@@ -48,7 +48,7 @@ def _to_integer(value: str | float) -> int | None:
     if number is None or math.isnan(number):
         return None
     if math.isinf(number):
-        raise arithmetic_error("no integer is infinite")
+        raise arithmetic_error("infinity cannot be converted to an integer")
     return integer(int(number))
 
 
@@ -63,7 +63,10 @@ def _three(name: str, takes: Kind, gives: Kind, body: Callable[..., Datum]) -> I
 
     def each(items: list[Datum]) -> list[Datum]:
         if len(items) > _ITEMS_MAX:
-            message = f"{name}List() takes {_ITEMS_MAX} items: write [x IN list | {name}OrNull(x)]"
+            message = (
+                f"{name}List() takes at most {_ITEMS_MAX} items: "
+                f"write [x IN list | {name}OrNull(x)]"
+            )
             raise TooLarge(message, limit=_ITEMS_MAX)
         return bounded(list(map(or_null, items)))
 

@@ -40,7 +40,7 @@ def _round(number: float, places: int = 0, mode: str | None = None) -> float:
     if mode is None:
         mode = "HALF_DOWN" if number < 0 and not places else "HALF_UP"
     if mode not in _MODES:
-        raise argument_error(f"round() knows the modes {', '.join(_MODES)}")
+        raise argument_error(f"the mode of round() must be one of {', '.join(_MODES)}")
     if places < 0:
         raise argument_error("the precision of round() cannot be negative", "NumberOutOfRange")
     if not math.isfinite(number) or places > _PLACES_MAX:
@@ -55,7 +55,7 @@ def _similarity(name: str, of: Callable[[list[float], list[float]], float]) -> F
 
     def similarity(one: list[Datum], other: list[Datum]) -> float:
         if not one or len(one) != len(other) or not {int, float}.issuperset(map(type, one + other)):
-            raise argument_error("vectors are lists of numbers, both of the same length")
+            raise argument_error("vectors must be non-empty lists of numbers of equal length")
         return of(one, other)
 
     return Function(f"vector.similarity.{name}", (Kind.LIST,) * 2, Kind.FLOAT, body=similarity)
@@ -64,7 +64,7 @@ def _similarity(name: str, of: Callable[[list[float], list[float]], float]) -> F
 def _cosine(one: list[float], other: list[float]) -> float:
     lengths = math.hypot(*one) * math.hypot(*other)
     if not 0 < lengths < math.inf:
-        raise argument_error("a vector without a finite length above 0 has no direction")
+        raise argument_error("cosine similarity needs vectors with a finite, non-zero norm")
     product: float = sum(map(mul, one, other))
     return min(max((1 + product / lengths) / 2, 0.0), 1.0)
 

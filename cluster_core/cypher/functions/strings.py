@@ -21,7 +21,7 @@ FEW_MAX: Final = 64
 
 def _natural(number: int) -> int:
     if number < 0:
-        raise argument_error("a place or a length cannot be negative", "NumberOutOfRange")
+        raise argument_error("a position or a length cannot be negative", "NumberOutOfRange")
     return number
 
 
@@ -55,7 +55,7 @@ def _split(text: str, by: str | list[Datum]) -> list[str]:
 
 def _split_by_any(text: str, delimiters: list[Datum]) -> list[str]:
     if not all(type(each) is str and 0 < len(each) <= FEW_MAX for each in delimiters):
-        message = f"delimiters in a list are strings of 1 to {FEW_MAX} characters"
+        message = f"delimiters in a list must be strings of 1 to {FEW_MAX} characters"
         raise type_error(message, "InvalidArgumentValue")
     require_room(len(text) * max(sum(map(len, delimiters)), ITEM_BYTES))  # bounds the work too
     return re.split("|".join(map(re.escape, delimiters)), text) if delimiters else [text]

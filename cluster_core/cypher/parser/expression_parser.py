@@ -81,9 +81,9 @@ class ExpressionParser(PatternParser):
         chains_before = self.chains
         while _LEVELS.get(self.key) == _COMPARISON:
             if self.key == "!=":
-                raise self.refusal("unequal is written `<>`")
+                raise self.refusal("use `<>` for inequality")
             if chain and self.chains > chains_before:  # each nested chain would double the work
-                raise self.unsupported("a < b < c cannot stand inside of another: write AND")
+                raise self.unsupported("chained comparisons cannot be nested: use AND")
             operator, right = self.take().key, self.expression(_COMPARISON)
             chain.append(self.placed(expressions.Binary(operator, left, right), left.start))
             left = right

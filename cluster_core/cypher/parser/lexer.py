@@ -70,7 +70,7 @@ def tokens_of(text: str) -> list[Token]:
                 position = start + len(typed)
             key, meant = _meaning(kind, typed, start)
             tokens.append(Token(key, meant, key == QUOTED, start, position))
-    raise TooLarge(f"a statement has at most {TOKENS_MAX} words and signs: send data as parameters")
+    raise TooLarge(f"a statement may have at most {TOKENS_MAX} tokens: send data as parameters")
 
 
 def _meaning(kind: str, typed: str, start: int) -> tuple[str, str]:
@@ -97,7 +97,7 @@ def _unescaped(body: str, start: int) -> str:
         # Two escapes may form a surrogate pair.
         return _ESCAPE.sub(_escaped, body).encode("utf-16", "surrogatepass").decode("utf-16")
     except ValueError:
-        message = "a \\u in this string is not followed by the hexadecimal digits of a character"
+        message = "this string has an invalid \\u escape"
         raise syntax_error("InvalidUnicodeLiteral", message, start) from None
 
 
@@ -110,6 +110,6 @@ def _escaped(found: re.Match[str]) -> str:
 
 def _stray(character: str, start: int) -> CypherError:
     if character in _UNCLOSED:
-        return syntax_error("UnexpectedSyntax", f"this {_UNCLOSED[character]} has no end", start)
+        return syntax_error("UnexpectedSyntax", f"this {_UNCLOSED[character]} is not closed", start)
     reason = "UnexpectedSyntax" if character.isascii() else "InvalidUnicodeCharacter"
-    return syntax_error(reason, f"{character!r} means nothing here", start)
+    return syntax_error(reason, f"unexpected character {character!r}", start)

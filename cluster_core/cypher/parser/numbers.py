@@ -22,10 +22,10 @@ def number_of(token: Token, *, negative: bool = False) -> int | float:
     text = f"-{token.text}" if negative else token.text
     if _INTEGER.fullmatch(token.text):
         if len(text) > _INTEGER_CHARACTERS_MAX or not -(2**63) <= int(text, 0) < 2**63:
-            raise syntax_error("IntegerOverflow", "this integer needs over 64 bits", token.start)
+            raise syntax_error("IntegerOverflow", "this integer exceeds 64 bits", token.start)
         return int(text, 0)
     if not _FLOAT.fullmatch(token.text):
-        raise syntax_error("InvalidNumberLiteral", f"`{text[:40]}` is no number", token.start)
+        raise syntax_error("InvalidNumberLiteral", f"`{text[:40]}` is not a number", token.start)
     if math.isinf(value := float(text)):
         raise syntax_error("FloatingPointOverflow", "this float is too large", token.start)
     return value

@@ -65,7 +65,7 @@ class _Parser(ExpressionParser):
         while self.accept("UNION"):
             distinct = self.accept("DISTINCT") or not self.accept("ALL")
             if len(query.branches) > 1 and distinct != query.distinct:
-                message = "UNION and UNION ALL do not mix: put one of them into CALL { … }"
+                message = "UNION and UNION ALL cannot be mixed: put one of them in CALL { … }"
                 raise self.refusal(message, "InvalidClauseComposition")
             query.distinct = distinct
             query.branches.append(self._clauses())
@@ -215,7 +215,7 @@ class _Parser(ExpressionParser):
             if not self.accept("ROW"):
                 self.expect("ROWS")
         if not self.accept("ON", "ERROR", "FAIL") and self.key in ("ON", "REPORT"):
-            raise self.unsupported("only ON ERROR FAIL is supported: the first error ends it all")
+            raise self.unsupported("only ON ERROR FAIL is supported: the first error stops the run")
         return rows
 
     def _call_procedure(self) -> tree.CallProcedure:

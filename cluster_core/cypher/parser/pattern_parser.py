@@ -81,7 +81,9 @@ class PatternParser(TokenStream, ABC):
         if self.sees("SHORTEST", NUMBER):
             self.take()
             if self.token.text != "1":
-                raise self.unsupported("only SHORTEST 1, ANY SHORTEST and ALL SHORTEST are known")
+                raise self.unsupported(
+                    "only SHORTEST 1, ANY SHORTEST and ALL SHORTEST are supported"
+                )
             self.take()
             return "one"
         return "one" if self.accept("ANY", "SHORTEST") else None
@@ -138,7 +140,9 @@ class PatternParser(TokenStream, ABC):
     def _length(self) -> tuple[int, int | None] | None:
         if not self.accept("*"):
             if self.key == "..":
-                raise self.refusal("a `*` comes before a range", "InvalidRelationshipPattern")
+                raise self.refusal(
+                    "a length range must start with `*`", "InvalidRelationshipPattern"
+                )
             return None
         least = self._bound()
         most = self._bound() if self.accept("..") else least
@@ -159,7 +163,9 @@ class PatternParser(TokenStream, ABC):
         if self.key not in (NUMBER, "-", PARAMETER):
             return None
         if self.key != NUMBER or not isinstance(bound := number_of(self.token), int):
-            raise self.refusal("a length is written in digits", "InvalidRelationshipPattern")
+            raise self.refusal(
+                "a length must be a non-negative integer literal", "InvalidRelationshipPattern"
+            )
         self.take()
         return bound
 

@@ -72,9 +72,9 @@ def _create(parser: PatternParser, *, unique: bool) -> CreateIndex:
     else:
         properties = [_property(parser, variable)]
     if unique and not (parser.accept("IS", "UNIQUE") or parser.accept("IS", "NODE", "UNIQUE")):
-        raise parser.unsupported("the only constraint is IS UNIQUE")
+        raise parser.unsupported("only IS UNIQUE constraints are supported")
     if not unique and len(properties) > 1:
-        raise parser.unsupported("an index is on one property: make one for the most telling")
+        raise parser.unsupported("an index is on one property: choose the most selective one")
     return CreateIndex(name, label, properties, unique, if_not_exists, for_relationships)
 
 
@@ -82,7 +82,7 @@ def _subject(parser: PatternParser, *, unique: bool) -> tuple[str, str, bool]:
     """Parse ``(n:Label)`` or ``()-[r:TYPE]-()``: variable, label, and True for the latter."""
     path = parser.path()
     if path.relationships and unique:
-        raise parser.unsupported("constraints are for nodes, not for relationships")
+        raise parser.unsupported("constraints on relationships are not supported")
     element = path.relationships[0] if path.relationships else path.nodes[0]
     labels = element.labels.names("all") if element.labels else None
     if element.variable is None or not labels or len(labels) > 1 or len(path.nodes) > 2:

@@ -25,43 +25,43 @@ _PHRASES: Final[dict[str, Sequence[tuple[str, str]]]] = {
         *product(_VERBS, ("DATABASE", "DATABASES")),
         ("OR", "REPLACE"),
     ),
-    "in the place of users there are API keys, which have roles": (
+    "there are no users; access is controlled by API keys, which have roles": (
         *product(_VERBS, ("USER", "USERS", "ROLE", "ROLES")),
         *product((_BEGINNING,), ("GRANT", "DENY", "REVOKE")),
     ),
-    "commands with a colon are those of Neo4j's shells": ((_BEGINNING, ":"),),
-    "each statement is a transaction; one of several is begun by a driver": (
+    "commands that start with a colon belong to Neo4j's shells": ((_BEGINNING, ":"),),
+    "each statement is a transaction; use a driver for a transaction of several statements": (
         *product((_BEGINNING,), ("BEGIN", "COMMIT", "ROLLBACK")),
     ),
     "there are no options for a statement: leave them out": ((_BEGINNING, "CYPHER"),),
     "write CALL { … } IN TRANSACTIONS; files are loaded by `kotoba import`": (
         ("USING", "PERIODIC"),
     ),
-    "its transactions run one after the other: write IN TRANSACTIONS": (
+    "concurrent transactions are not supported: write IN TRANSACTIONS": (
         ("IN", "CONCURRENT"),
         (NUMBER, "CONCURRENT"),
     ),
-    "a label or a type is written out; to test for one, write $label IN labels(n)": (
+    "dynamic labels and types are not supported; to test for one, write $label IN labels(n)": (
         (":", PARAMETER),
         (":", "$"),
     ),
-    "there is no test for a type": (("IS", ":"), ("IS", "TYPED"), (":", ":")),
+    "type predicates are not supported": (("IS", ":"), ("IS", "TYPED"), (":", ":")),
     "this belongs to a WITH or a RETURN: put WITH * before it": (
         ("ORDER", "BY"),
         *product(("SKIP", "LIMIT"), (NUMBER, PARAMETER)),
     ),
-    "what is returned beside an aggregate is what it groups by": (("GROUP", "BY"),),
+    "GROUP BY is implicit: an aggregate groups by the other columns": (("GROUP", "BY"),),
     "write NOT x IN list": (("NOT", "IN"),),
-    "equal is written `=`": (("=", "="),),
+    "use `=` for equality": (("=", "="),),
 }
 _BY_KEYS: Final = {keys: advice for advice, phrases in _PHRASES.items() for keys in phrases}
 
 _NAMES: Final = {
     "apoc.periodic.": "there is no APOC; write CALL { … } IN TRANSACTIONS",
     "apoc.load.": "there is no APOC; files are loaded by `kotoba import`",
-    "apoc.": "there is no APOC; SHOW FUNCTIONS and SHOW PROCEDURES tell what there is",
-    "gds.": "there is no library for data science",
-    "db.schema.": "ask db.labels(), db.relationshipTypes() and db.propertyKeys()",
+    "apoc.": "there is no APOC; SHOW FUNCTIONS and SHOW PROCEDURES list what is available",
+    "gds.": "the Graph Data Science library is not available",
+    "db.schema.": "use db.labels(), db.relationshipTypes() and db.propertyKeys()",
     "db.indexes": "write SHOW INDEXES",
     "db.constraints": "write SHOW CONSTRAINTS",
     "db.index.": "there are no indexes for text or vectors",

@@ -101,7 +101,7 @@ class _Parser:
     def _descend(self) -> None:
         self._depth += 1
         if self._depth > _DEPTH_MAX:
-            raise refusal(f"groups and classes may be nested {_DEPTH_MAX} deep")
+            raise refusal(f"groups and classes may be nested at most {_DEPTH_MAX} deep")
 
     def _counted(self, chars: CharSet, work: int = 0) -> CharSet:
         self.ranges += len(chars) + work
@@ -181,7 +181,7 @@ class _Parser:
     def _group(self) -> _Parts | None:
         outer = self._flags
         if self._sees("?=", "?!", "?<=", "?<!", "?>"):
-            raise refusal("none can look around, or have atomic groups")
+            raise refusal("look-around and atomic groups are not supported")
         if name := self._take(r"\?<([a-zA-Z][a-zA-Z0-9]*)>"):
             if name[1] in self._names:
                 raise refusal(f"two groups are named {name[1]}")
@@ -259,7 +259,7 @@ class _Parser:
         if escape := self._take(r"\\c([A-Za-z])"):
             return ord(escape[1]) ^ 0x40
         if self._take(r"\\[1-9k]"):
-            raise refusal("it cannot refer back to a group")
+            raise refusal("back references are not supported")
         raise refusal(f"the escape `{self.rest()[:2]}` is malformed or not supported")
 
     def _bracketed(self) -> CharSet:

@@ -99,7 +99,7 @@ class InTransactions(ApplyWrites):
     async def finish(self) -> Batches:
         store, results = self.run.store, []
         if not (size := await self.size.of(self)):
-            raise argument_error("a transaction is of one row at least").at(self.size.start)
+            raise argument_error("IN TRANSACTIONS needs at least 1 row").at(self.size.start)
         for rows in batched(self.rows, size):
             results += await store.in_transaction(partial(self._in, rows))
         store.renew()

@@ -273,7 +273,7 @@ def _connective(expression: expressions.Connective, part: Parts) -> Closure:
             elif value is deciding:
                 return value
             elif type(value) is not bool:
-                raise type_error(f"a condition is a boolean, not {kind_of(value)}").at(start)
+                raise type_error(f"a condition must be a boolean, not {kind_of(value)}").at(start)
             elif deciding is None and outcome is not None:
                 outcome ^= value
         return outcome

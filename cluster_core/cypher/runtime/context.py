@@ -112,7 +112,7 @@ class ExecutionContext:
         """Count work that is about to be done without yielding. Raises TooLarge."""
         self.work += work
         if self.work > UNPAUSED_MAX:
-            message = "one expression handles too much at a time: split it with WITH, or UNWIND"
+            message = "one expression processes too much data: split it with WITH, or UNWIND"
             raise TooLarge(message, limit=UNPAUSED_MAX)
         self.scheduler.count(work)
 
@@ -146,7 +146,7 @@ class ExecutionContext:
             raise TooLarge.beyond(
                 "cypher_memory_bytes_max",
                 self.limits.cypher_memory_bytes_max,
-                "the statement holds too much in memory: filter before it sorts, groups or writes",
+                "the statement uses too much memory: filter before sorting, grouping or writing",
             )
         if (more := held - self._claimed_bytes) > CLAIM_BYTES:
             self._governor.claim(more, self.limits)

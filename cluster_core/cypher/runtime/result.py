@@ -40,7 +40,7 @@ class ResultBuffer:
             return True
         if not self._may_be_cut:
             limit = self._run.limits.query_bytes_max
-            raise TooLarge.beyond("query_bytes_max", limit, "the answer is too large: return less")
+            raise TooLarge.beyond("query_bytes_max", limit, "the result is too large: return less")
         self.bound = "bytes"
         return False
 

@@ -255,7 +255,7 @@ class ByCid(Stage):
 
     async def _keys(self, value: Datum) -> dict[Digest | int, None]:
         if self.several and value is not None and type(value) is not list:
-            raise type_error(f"IN looks into a list, not into {kind_of(value)}")
+            raise type_error(f"IN takes a list, not {kind_of(value)}")
         values = (value or ()) if self.several else (value,)
         takes_integers = self.by_id and self.run.function_context.integer_ids
         if self.by_id and not takes_integers:

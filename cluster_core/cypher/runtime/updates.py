@@ -64,7 +64,7 @@ class Creation:
         for end in (source, target):
             if type(end) is not Node:
                 found = "null" if end is None else kind_of(end)
-                raise type_error(f"a relationship is made between two nodes, and one is {found}")
+                raise type_error(f"both ends of a new relationship must be nodes, not {found}")
         return run.store.create_relationship(new.type, source, target, properties)
 
 
@@ -76,7 +76,7 @@ def _has_null(value: Value) -> bool:
 def _storable(run: ExecutionContext, properties: Datum) -> dict[str, Value]:
     if type(properties) is not dict:
         found = "null" if properties is None else kind_of(properties)
-        raise type_error(f"properties are given as a map, not as {found}")
+        raise type_error(f"properties must be a map, not {found}")
     run.work += run.handle(properties) // 64
     return {key: stored(value) for key, value in properties.items()}
 
@@ -132,7 +132,7 @@ async def _set(group: list[Setting], run: ExecutionContext, row: Row) -> None:
     if subject is None:
         return
     if not isinstance(subject, Node if isinstance(change, SetLabels) else Element):
-        raise type_error(f"this cannot be set on {kind_of(subject)}")
+        raise type_error(f"this SET or REMOVE cannot be applied to {kind_of(subject)}")
     await run.load((subject,))
     run.work += size_of(subject) // 128  # the whole record is validated again
     if isinstance(change, SetLabels):
@@ -156,7 +156,7 @@ async def _assigned(group: list[Setting], run: ExecutionContext, row: Row) -> di
         try:
             value = None if setting.value is None else await setting.value.value(run, row)
             if type(key := await setting.key.value(run, row)) is not str:
-                raise type_error("the name of a property is a string")
+                raise type_error("a property key must be a string")
             properties |= _storable(run, {key: value})
         except CypherError as error:
             raise error.at(setting.change.subject.start) from None

@@ -60,7 +60,7 @@ def negated(value: Duration) -> Duration:
 
 def scaled(value: Duration, times: float = 1, divided_by: float = 1) -> Duration:
     if not (isfinite(times) and isfinite(divided_by) and divided_by):
-        raise ValueError("a duration is of finite length")
+        raise ValueError("a duration must be finite")
     from fractions import Fraction
 
     factor = Fraction(amount_of(times), amount_of(divided_by))

@@ -88,7 +88,7 @@ def truncated(name: str, unit: str, value: Instant, given: dict[str, Any], now_n
     """Truncate ``value`` to the start of its ``unit``, then set the ``given`` components."""
     fields, start, unit = _fields(name, given), parts_of(value), unit.lower()
     if not fields.keys().isdisjoint((*_OTHERS, *_EPOCH_NS)):
-        raise ValueError("only components can be set in what is truncated")
+        raise ValueError("the map of a truncation can contain only components")
     if "date" in name:
         _require(name, value, has=start.days)
     if unit in UNIT_NS and name != "date":
@@ -185,9 +185,7 @@ def _built(name: str, fields: Fields, start: Parts, now_ns: int) -> Instant:
 def _days(fields: Fields, start: int | None) -> int:
     named = [pair for pair in (*_CALENDARS, ("ordinalday",)) if not fields.keys().isdisjoint(pair)]
     if len(named) > 1:
-        raise ValueError(
-            "a day is named by month, by week, by quarter or by ordinalDay: not by two"
-        )
+        raise ValueError("only one of month, week, quarter and ordinalDay can specify the day")
     unit = named[0][0] if named else "month"
     if start is None:
         _require_larger(fields, "year", *(named[0] if named else ()))
@@ -221,7 +219,7 @@ def _nanos(fields: Fields, start: int | None) -> int:
         fraction, room_ns = 0, SECOND_NS
         for unit in given:  # each is bounded by the next larger unit given
             if not 0 <= fields[unit] * UNIT_NS[unit] < room_ns:
-                raise ValueError(f"{unit} goes from 0 to {room_ns // UNIT_NS[unit] - 1} here")
+                raise ValueError(f"{unit} must be from 0 to {room_ns // UNIT_NS[unit] - 1} here")
             fraction, room_ns = fraction + fields[unit] * UNIT_NS[unit], UNIT_NS[unit]
     hour, minute = fields.get("hour", seconds // 3600), fields.get("minute", seconds // 60 % 60)
     return nanos_of(hour, minute, fields.get("second", seconds % 60), fraction)

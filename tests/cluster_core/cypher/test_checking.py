@@ -75,18 +75,18 @@ async def test_a_slip_of_the_finger_gets_a_suggestion(statement: str, meant: str
         ("CREATE DATABASE movies", "one graph"),
         ("SHOW USERS", "API keys"),
         (":schema", "shells"),
-        ("BEGIN", "by a driver"),
+        ("BEGIN", "use a driver"),
         ("MATCH (n:$($label)) RETURN n", "IN labels(n)"),
-        ("RETURN 1 IS :: INTEGER", "no test for a type"),
+        ("RETURN 1 IS :: INTEGER", "type predicates are not supported"),
         ("MATCH (n) ORDER BY n.a RETURN n", "WITH *"),
-        ("CALL { CREATE () } IN 2 CONCURRENT TRANSACTIONS", "one after the other"),
+        ("CALL { CREATE () } IN 2 CONCURRENT TRANSACTIONS", "concurrent transactions are not"),
         ("CALL apoc.periodic.iterate('a', 'b', {})", "IN TRANSACTIONS"),
         ("RETURN apoc.coll.sum([1])", "no APOC"),
         ("CALL db.indexes()", "SHOW INDEXES"),
         ("RETURN point({x: 1, y: 2})", "no points"),
     ],
 )
-async def test_who_comes_from_neo4j_is_told_what_to_do(statement: str, advice: str) -> None:
+async def test_unsupported_neo4j_syntax_gets_a_hint(statement: str, advice: str) -> None:
     with pytest.raises(CypherError) as caught:
         await prepare(statement, LimitConfig())
     assert advice in caught.value.detail

@@ -183,7 +183,7 @@ def test_no_regular_expression_backtracks() -> None:
     assert not regex_match.matches("a" * 10_000, "(a+)+b", work.append)
     assert regex_match.matches("ÄRGER", "(?iu)är.*", work.append)
     assert work[0] > work[1]
-    with pytest.raises(CypherError, match="none can look around"):
+    with pytest.raises(CypherError, match="look-around and atomic groups are not"):
         regex_match.matches("a", "(?=a)a", work.append)
     with pytest.raises(TooLarge):
         regex_match.matches("ab" * 100_000, "[ab]*a[ab]{999}", work.append)

@@ -21,11 +21,11 @@ async def node() -> AsyncIterator[KotobaCluster]:
 @pytest.mark.parametrize(
     ("expression", "said"),
     [
-        ("range(1, 700000) = [1]", "too much at a time"),
-        ("0.5 IN range(1, 700000)", "too much at a time"),
-        ("toStringList(range(1, 100001))", "takes 100000 items"),
-        ("[$text =~ $pattern, $text =~ $pattern]", "too much at a time"),
-        ("'a' =~ $text", "may have 4096 characters"),
+        ("range(1, 700000) = [1]", "too much data"),
+        ("0.5 IN range(1, 700000)", "too much data"),
+        ("toStringList(range(1, 100001))", "takes at most 100000 items"),
+        ("[$text =~ $pattern, $text =~ $pattern]", "too much data"),
+        ("'a' =~ $text", "may have at most 4096 characters"),
     ],
 )
 async def test_too_much_is_refused(node: KotobaCluster, expression: str, said: str) -> None:
