@@ -1,11 +1,11 @@
-"""Bolt, the protocol of Neo4j's drivers, in its versions 5.0 to 5.8.
+"""Bolt server: the protocol of Neo4j's drivers, versions 5.0 to 5.8.
 
 ::
 
-    bytes ──► framing ──► packstream ──► messages ──► session      pure: what may come when
+    bytes ──► framing ──► packstream ──► messages ──► session      state machine, no I/O
                                                          │
-    bytes ◄── connection ◄────────────────────────── conversation  asks the database
+    bytes ◄── connection ◄─────────────────────────── handler      calls the database
 
-``values``, ``summaries`` and ``failures`` say in its words what the database has said. The protocol
-is described at https://neo4j.com/docs/bolt/current/.
+``values``, ``summaries`` and ``failures`` translate results and errors into Bolt's terms. The
+protocol is specified at https://neo4j.com/docs/bolt/current/.
 """

@@ -1,9 +1,9 @@
-"""One socket of Bolt: what comes in is bounded, what goes out is waited for.
+"""Bolt connection: socket I/O with bounded input and backpressure on output.
 
-It is one of the connections of the node's server (:mod:`kotoba_server.http.connections`), and shares their
-places, their TLS, their least pace and their graceful stop. A stranger gets ten seconds and short
-messages, one at a time. A client that has shown its key may rest in a driver's pool for as long as
-nobody needs the place.
+Bolt shares the connection limit, TLS, minimum transfer rate and graceful shutdown of the HTTP
+server (:mod:`kotoba_server.http.connections`). An unauthenticated client gets ten seconds, and may
+send only short messages, one at a time. An authenticated one may idle in a driver's pool until its
+slot is needed.
 
 Two rules differ from HTTP. Drivers read rows from the socket only as the application consumes them,
 so an authenticated client may read at any rate above zero. And drivers give up on a silent server,
@@ -31,16 +31,16 @@ from kotoba_server.http.protocol import Holding
 __all__ = ["BoltConnection"]
 
 GREETING_BYTES_MAX: Final = 4 << 10
-"""Of a message of who has shown no key. Those of drivers have some hundred."""
+"""Message size limit before authentication. Drivers send a few hundred bytes."""
 AHEAD_MAX: Final = 32
 AHEAD_BYTES_MAX: Final = 64 << 10
-"""Messages that wait for their turn; beyond either nothing more is read."""
+"""Limits on queued messages. Reading pauses when either is reached."""
 HELD_S_MAX: Final = 600.0
 """How long a client may leave a transaction or result open, or output unread, without progress."""
 KEEP_ALIVE_S: Final = 1.0
 """Interval of NOOP chunks. Far below ``RECEIVE_TIMEOUT_S``, since a busy event loop runs late."""
 LINGER_S: Final = 1.0
-"""Who is still sending when the connection is closed may never read why."""
+"""Delay before closing, so that a client that is still sending can read the error."""
 
 _NO_HTTP: Final = (
     b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n"
@@ -49,7 +49,7 @@ _NO_HTTP: Final = (
 
 
 class BoltConnection(asyncio.Protocol):
-    """See the module."""
+    """asyncio protocol for one Bolt client: handshake, message queue, deadlines and keep-alives."""
 
     transport: Any
 
@@ -63,7 +63,7 @@ class BoltConnection(asyncio.Protocol):
         self._chunks = Chunks()
         self._waiting: deque[bytes] = deque()
         self._refused: KotobaError | None = None
-        """What is said, in its turn, of the bytes behind those that wait."""
+        """An error in the input, reported after the messages queued before it."""
         self._working: asyncio.Task[None] | None = None
         self._is_answering = False
         self._news = asyncio.Event()
@@ -78,7 +78,7 @@ class BoltConnection(asyncio.Protocol):
         self._keep_alive: asyncio.TimerHandle | None = None
         self._is_stopping = False
 
-    # What the server asks.
+    # Called by the HTTP server.
 
     def is_late(self, now: float) -> bool:
         session = self._conversation and self._conversation.session
@@ -96,7 +96,7 @@ class BoltConnection(asyncio.Protocol):
         return not self._sending.is_kept(now, self._received, owing=owing)
 
     def shutdown(self) -> None:
-        """What is begun may come to its end: a transaction too, or its commit would be in doubt."""
+        """Close after the current work. A transaction may finish, or its commit is in doubt."""
         self._is_stopping = True
         if self._working is None:
             self.transport.close()
@@ -147,10 +147,10 @@ class BoltConnection(asyncio.Protocol):
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
         self._news.set()
 
-    # Coming in.
+    # Input.
 
     def _shake_hands(self, data: bytes) -> bytes:
-        """Returns what is behind the handshake."""
+        """Process the handshake, and return the bytes that follow it."""
         said = self._handshake = self._handshake + data
         if not MAGIC.startswith(said[: len(MAGIC)]):
             self._hang_up(_NO_HTTP if said[:3].isalpha() else b"")
@@ -166,7 +166,7 @@ class BoltConnection(asyncio.Protocol):
         return said[HANDSHAKE_BYTES:]
 
     def _take_in(self, conversation: BoltHandler, size: int = 0) -> None:
-        """Make messages of what has come, as far as there is room; ``size`` bytes are new."""
+        """Queue complete messages while there is room. ``size`` bytes have just arrived."""
         is_known = conversation.session.is_known
         limits = self._gateway.database.config.limits
         bytes_max = limits.body_bytes_max if is_known else GREETING_BYTES_MAX
@@ -190,15 +190,15 @@ class BoltConnection(asyncio.Protocol):
     def _read_on(self) -> None:
         if self.transport.is_closing():
             return
-        if self._has_room() or self._refused is not None:  # then what comes is dropped
+        if self._has_room() or self._refused is not None:  # after an error, input is discarded
             self.transport.resume_reading()
         else:
             self.transport.pause_reading()
 
-    # Going out.
+    # Output.
 
     async def _work(self, conversation: BoltHandler) -> None:
-        """For as long as the client asks for something, or something is kept for it."""
+        """Handle messages while any are queued, or a transaction or result is open."""
         try:
             while await self._next(conversation):
                 await self._answer(conversation)
@@ -210,7 +210,7 @@ class BoltConnection(asyncio.Protocol):
             self._rest(conversation)
 
     async def _next(self, conversation: BoltHandler) -> bool:
-        """Whether there is a message to answer."""
+        """Wait for the next message. Return False if there is nothing left to do."""
         session = conversation.session
         while session.state is not State.DEFUNCT and not self.transport.is_closing():
             if self._waiting:
@@ -239,7 +239,7 @@ class BoltConnection(asyncio.Protocol):
         if conversation.session.is_known:
             self._since = self._loop.time()
         if self._chunks or not self.transport.is_reading():
-            await asyncio.sleep(0)  # who sends without end gets no turn without end
+            await asyncio.sleep(0)  # a client that keeps sending must not hold the loop
         self._take_in(conversation)
 
     def _send(self, conversation: BoltHandler) -> None:

@@ -1,7 +1,7 @@
-"""Errors of the database by Neo4j's codes, which decide what a driver does. Pure.
+"""Bolt error mapping: database errors as Neo4j status codes, which control driver retries.
 
-A driver runs a transaction again after a ``TransientError``. So that is the class of what is
-certainly not committed and may be another time, and never of what may have been.
+A driver retries a transaction after a ``TransientError``. That class is therefore used only when
+the transaction certainly did not commit and a retry may succeed.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ __all__ = ["BadBookmark", "Interrupted", "NoDatabase", "OnlyReads", "failure_of"
 
 _WITH_GQL: Final = Version(5, 7)
 _TOLD: Final = ("code", "cypher", "limit", "name", "setting", "existing", "id")
-"""Of the fields of a problem."""
+"""Fields of the problem document that are passed to the client."""
 
 
 class BadBookmark(InvalidRequest):
@@ -46,7 +46,7 @@ class BadBookmark(InvalidRequest):
 
 
 class OnlyReads(InvalidRequest):
-    """A statement that writes, where the client has said that it only reads."""
+    """A write statement was sent in read access mode."""
 
 
 class NoDatabase(NotFound):
@@ -54,11 +54,11 @@ class NoDatabase(NotFound):
 
 
 class Interrupted(InvalidRequest):
-    """The client did not wait for the answer."""
+    """The client reset or closed the connection before the response."""
 
 
 class _Status(NamedTuple):
-    """Of ISO GQL."""
+    """An ISO GQL status."""
 
     number: str
     description: str
@@ -81,7 +81,7 @@ _CONSTRAINT: Final = _Code("ClientError.Schema.ConstraintValidationFailed", _DAT
 _BOOKMARK: Final = _Code("ClientError.Transaction.InvalidBookmark", _DATA)
 _BUSY: Final = _Code("TransientError.Request.NoThreadsAvailable", _ROLLBACK)
 _ELSEWHERE: Final = _Code("TransientError.General.DatabaseUnavailable", _CONNECTION)
-"""A driver leaves this node out until its next routing table."""
+"""Makes a driver avoid this server until it refreshes its routing table."""
 _MAYBE_COMMITTED: Final = _Code("DatabaseError.Transaction.TransactionCommitFailed", _UNKNOWN)
 
 _OF_STATEMENTS: Final[dict[ErrorType, _Code]] = {
@@ -123,8 +123,10 @@ _OF_CLASSES: Final[dict[type, _Code]] = {
 
 
 def failure_of(error: KotobaError, version: Version, *, commits: bool) -> dict[str, Any]:
-    """What FAILURE says; ``kotoba`` in it is the problem as the HTTP API has it. ``commits``:
-    whether what failed would have committed something."""
+    """Build the metadata of a FAILURE message. Its ``kotoba`` key holds the HTTP API's problem.
+
+    ``commits`` is True if the failed request would have committed something.
+    """
     code, problem = _code_of(error, commits=commits), problem_document(error)
     message = problem["detail"]
     if isinstance(error, AlreadyExists) and "existing" in error.extra:
@@ -164,6 +166,6 @@ def _code_of(error: KotobaError, *, commits: bool) -> _Code:
         return _Code(f"{blame}.Schema.{error.fault}", _RULE)
     if isinstance(error, CypherError):
         return _OF_STATEMENTS[error.type]
-    if error.extra.get("name") == "timeout_ms":  # a transaction that was open for too long
+    if error.extra.get("name") == "timeout_ms":  # the transaction was open for too long
         return _OF_CLASSES[OutcomeUnknown]
     return next(_OF_CLASSES[kind] for kind in type(error).__mro__ if kind in _OF_CLASSES)

@@ -1,4 +1,4 @@
-"""What is around the messages: the handshake that agrees on a version, and chunks. Pure."""
+"""Bolt framing: version negotiation and message chunking. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -20,19 +20,20 @@ __all__ = [
 
 MAGIC: Final = b"\x60\x60\xb0\x17"
 HANDSHAKE_BYTES: Final = 20
-"""The magic, and four offers."""
+"""The magic number and four version offers."""
 NO_VERSION: Final = bytes(4)
 NOOP: Final = bytes(2)
 """An empty chunk between two messages: a keep-alive."""
 
 CHUNK_BYTES_MAX: Final = 0xFFFF
 CHUNKS_AT_ONCE_MAX: Final = 1_000
-"""That may have come together and end no message. Drivers fill theirs with 1,400 bytes or more, and
-one read has 256 KiB at most. Where messages must be short it is fewer."""
+"""Chunks allowed in one read without ending a message; fewer when messages must be short. Drivers
+put at least 1,400 bytes in a chunk, and a read has at most 256 KiB.
+"""
 
 
 class Violation(RequestError):
-    """The client does not speak Bolt, or not in its order: the connection ends."""
+    """A protocol violation: a malformed or out-of-order message. It ends the connection."""
 
     code = "invalid_request"
     status = 422
@@ -47,12 +48,14 @@ class Version(NamedTuple):
 
 
 SPOKEN: Final = tuple(Version(5, minor) for minor in (8, 7, 6, 4, 3, 2, 1, 0))
-"""The newest first. No server has ever spoken 5.5. Drivers that know 6 offer these too."""
+"""Supported versions, newest first. 5.5 was never released. Bolt 6 drivers offer these too."""
 
 
 def agree(offers: bytes) -> Version | None:
-    """The newest version of the first offer that has one of ours. An offer is a version, and how
-    many minor ones before it will do as well."""
+    """Return the newest supported version in the first offer that contains one.
+
+    An offer is a version and the number of earlier minor versions that are also acceptable.
+    """
     for at in range(0, len(offers), 4):
         _, earlier, minor, major = offers[at : at + 4]
         for version in SPOKEN:
@@ -62,7 +65,7 @@ def agree(offers: bytes) -> Version | None:
 
 
 def chunked(message: bytes | bytearray) -> bytes:
-    """``message`` as it travels: pieces behind their lengths, and an empty one."""
+    """Encode ``message`` as length-prefixed chunks followed by an empty chunk."""
     if len(message) <= CHUNK_BYTES_MAX:
         return len(message).to_bytes(2) + message + b"\0\0"
     pieces = (message[at : at + CHUNK_BYTES_MAX] for at in range(0, len(message), CHUNK_BYTES_MAX))
@@ -70,7 +73,7 @@ def chunked(message: bytes | bytearray) -> bytes:
 
 
 class Chunks:
-    """Makes messages of the bytes that come."""
+    """Reassembles messages from chunked input."""
 
     def __init__(self) -> None:
         self._come = bytearray()
@@ -80,12 +83,15 @@ class Chunks:
         self._come += data
 
     def __len__(self) -> int:
-        """Bytes that are in no whole message yet."""
+        """Return the number of buffered bytes."""
         return len(self._come) + len(self._message)
 
     def next(self, bytes_max: int) -> bytes | None:
-        """The next message; None until all of it has come. Raises TooLarge as soon as a chunk says
-        that it will be longer than ``bytes_max``, and Violation for a flood of tiny ones."""
+        """Return the next message, or None if it is incomplete.
+
+        Raises TooLarge as soon as a chunk header exceeds ``bytes_max``, and Violation for a flood
+        of tiny chunks.
+        """
         come, message = self._come, self._message
         for _ in range(min(CHUNKS_AT_ONCE_MAX, 16 + bytes_max // 1_000)):
             if len(come) < 2:
@@ -97,7 +103,7 @@ class Chunks:
                 return None
             message += come[2 : 2 + size]
             del come[: 2 + size]
-            if not size and message:  # an empty one by itself is a sign of life
+            if not size and message:  # an empty chunk on its own is a keep-alive
                 self._message = bytearray()
                 return bytes(message)
         raise Violation("The chunks of a message must be larger")

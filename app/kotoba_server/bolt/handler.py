@@ -1,7 +1,7 @@
-"""Answers the messages of one client, one after the other, by asking the database.
+"""Bolt request handler: executes one client's messages in order against the database.
 
-Who may do what is decided where it is for HTTP (:mod:`kotoba_server.gateway.access`), and anew for each
-message: so a key that is revoked does nothing more, and commits nothing that it has begun.
+Authorization is shared with HTTP (:mod:`kotoba_server.gateway.access`) and repeated for each
+message, so a revoked key can neither send further requests nor commit an open transaction.
 """
 
 from __future__ import annotations
@@ -43,15 +43,15 @@ if TYPE_CHECKING:
 __all__ = ["OUT_BYTES", "BoltHandler"]
 
 VALUES_MAX: Final = 200_000
-"""In one message: ten thousand rows of twenty fields."""
+"""Values allowed in one message: ten thousand rows of twenty fields."""
 GREETING_VALUES_MAX: Final = 200
-"""The same of who has shown no key."""
+"""The same limit before authentication."""
 OUT_BYTES: Final = 64 << 10
 """Responses are buffered until no request is left or the buffer has this size."""
 
 _write: Final = writer(structure_of)
 _COUNTED: Final = ("RUN", "COMMIT")
-"""Among the requests of the metrics; so is whatever fails."""
+"""Messages counted in the request metrics. Failures are always counted."""
 
 
 class BoltHandler:
@@ -84,19 +84,19 @@ class BoltHandler:
             "headers": [],
             "state": {},
         }
-        """What access and the audit log know of a request of HTTP."""
+        """An ASGI-like scope, which access control and the audit log expect."""
         self._is_admitted = False
-        """Then it has one of its key's places for reads: from BEGIN or RUN to the end of that."""
+        """True while it holds one of the key's read slots: from BEGIN or RUN until that ends."""
         self._transaction: CypherTransaction | None = None
         self._only_reads = False
         self._commits = False
-        """Whether the message at hand may have committed something by now."""
+        """True if the current message may already have committed something."""
         self._has_committed = False
-        """The statement whose rows are being taken: nothing may look as if it had not."""
+        """True if the streaming statement has committed. No later error may suggest otherwise."""
         self._patience: asyncio.Timeout | None = None
 
     async def answer(self, data: bytes) -> None:
-        """Do what the message ``data`` asks for, and say how it went."""
+        """Execute the message in ``data`` and buffer its response."""
         started, self._response_start, name = perf_counter(), len(self.out), "UNREAD"
         was_ignoring, self._commits = self.session.ignores, False
         try:
@@ -123,7 +123,7 @@ class BoltHandler:
             self._let_go()
 
     def receives(self, size: int, *, may_refuse: bool) -> None:
-        """So many bytes have come. Raises RateLimited, if it may, where the key sends too much."""
+        """Charge ``size`` received bytes to the key. Raises RateLimited only if ``may_refuse``."""
         if not self.session.is_known:
             return
         if may_refuse:
@@ -131,13 +131,13 @@ class BoltHandler:
         self._access.charge_bytes(self._scope, size)
 
     def interrupt(self) -> None:
-        """Nobody waits for what is under way any more: give it up, unless it commits."""
+        """Cancel the running statement, unless it commits, because the client stopped waiting."""
         self.session.interrupt()
         if self._patience is not None and not self._patience.expired():
             self._patience.reschedule(0)
 
     def refuse(self, error: KotobaError) -> None:
-        """Say why the connection ends."""
+        """Report ``error`` and end the session."""
         self._access.audit.note_refusal(self._scope, error)
         self._say(messages.failure(failure_of(error, self.session.version, commits=False)))
         self.end()
@@ -176,17 +176,17 @@ class BoltHandler:
                 self._log_on(token)
         return {}
 
-    # Who it is.
+    # Authentication.
 
     def _log_on(self, token: Token) -> None:
-        """The key is the password, whatever the name of the user; or a bearer token."""
+        """Authenticate. The API key is the password or bearer token; the user name is ignored."""
         key = token.credentials
         self._scope["headers"] = [(b"authorization", f"Bearer {key}".encode())] if key else []
         self._scope["state"] = {}
         self._admit()
 
     def _admit(self) -> None:
-        """One more request of this key."""
+        """Admit one more request under the key's limits."""
         with self._access.audit.noting_refusals(self._scope):
             if self._is_admitted:
                 self._access.admit_more(self._scope)
@@ -288,7 +288,7 @@ class BoltHandler:
                 raise Interrupted("The remaining rows were discarded, as the client asked")
 
     def _records(self, rows: Iterator[object]) -> Iterator[Structure]:
-        """The next rows as RECORD messages, until the buffer is full."""
+        """Yield the next rows as RECORD messages, until the buffer is full."""
         for row in rows:
             yield messages.record(row)
             if len(self.out) >= OUT_BYTES:
@@ -318,7 +318,7 @@ class BoltHandler:
 
     @asynccontextmanager
     async def _while_wanted(self) -> AsyncIterator[None]:
-        """Raises Interrupted after :meth:`interrupt`. What commits is left to come to its end."""
+        """Raise Interrupted after :meth:`interrupt`. A statement that commits runs to its end."""
         if self.session.ignores:
             raise Interrupted("The statement was not begun, as the client asked")
         patience = asyncio.timeout(None)
@@ -333,7 +333,7 @@ class BoltHandler:
         finally:
             self._patience = None
 
-    # Answers.
+    # Responses.
 
     def _fail(self, error: KotobaError, *, is_ignored: bool) -> None:
         is_final = isinstance(error, Violation | Unauthorized)
@@ -346,10 +346,10 @@ class BoltHandler:
 
     def _say(self, message: Structure) -> None:
         for _ in write_nested(self._framed((message,)), self.out, _write):
-            pass  # it is short
+            pass  # too short to need yielding
 
     def _framed(self, said: Iterable[Structure]) -> Iterator[Structure]:
-        """Each message, and when it has been written its chunks in its place."""
+        """Yield each message, then replace its encoding in ``out`` with the chunked form."""
         for message in said:
             start = len(self.out)
             yield message

@@ -1,6 +1,6 @@
-"""What a client may say, typed, and what it is answered. Pure.
+"""Bolt messages: typed requests, and constructors for responses.
 
-Fields that this server has no use for are passed over, as the protocol wants it.
+Unused fields are ignored, as the protocol requires.
 """
 
 from __future__ import annotations
@@ -39,38 +39,38 @@ __all__ = [
 ]
 
 BOOKMARKS_MAX: Final = 1_000
-"""A driver has one for each of its sessions that wrote at the same time."""
+"""A driver sends one for each of its sessions that wrote concurrently."""
 
 Bookmarks = Annotated[list[str], msgspec.Meta(max_length=BOOKMARKS_MAX)]
 
 
 class Token(msgspec.Struct, frozen=True):
-    """Who the client is: its API key is the password, or the bearer token."""
+    """Authentication token. The API key is the password or the bearer token."""
 
     scheme: str = "none"
     credentials: str | None = None
 
 
 class Options(msgspec.Struct, frozen=True):
-    """Of a transaction, or of a statement that is one by itself."""
+    """Options of an explicit or auto-commit transaction."""
 
     bookmarks: Bookmarks | None = None
     tx_timeout: Annotated[int, msgspec.Meta(ge=0)] | None = None
-    """Milliseconds; 0: as long as may be."""
+    """Milliseconds; 0 means the maximum allowed."""
     mode: Literal["r", "w"] | None = None
     db: str | None = None
     imp_user: str | None = None
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """``n`` rows, or all (-1), of the result ``qid``, or of the last one (-1)."""
+    """Selects ``n`` rows (-1: all) of the result ``qid`` (-1: the latest)."""
 
     n: Annotated[int, msgspec.Meta(ge=-1)]
     qid: int = -1
 
 
 class Request(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_fields=True):
-    """A message of a client."""
+    """Base class of client messages."""
 
     @property
     def name(self) -> str:
@@ -79,7 +79,7 @@ class Request(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_field
 
 class Hello(Request, frozen=True):
     token: Token
-    """In 5.0; later versions have LOGON for it."""
+    """Used in 5.0. Later versions authenticate with LOGON."""
 
 
 class Logon(Request, frozen=True):
@@ -151,11 +151,11 @@ _REQUESTS: Final[dict[int, type[Request]]] = {
 }
 
 RESET: Final = b"\xb0\x0f"
-"""As it comes: it is looked for among the messages that wait."""
+"""The encoded RESET message, which is recognized without decoding as it is queued."""
 
 
 def request_of(message: Structure) -> Request:
-    """Raises Violation."""
+    """Convert a decoded message to a typed request. Raises Violation."""
     kind = _REQUESTS.get(message.tag)
     if kind is None:
         raise Violation(f"There is no message {message.tag:02X}")

@@ -1,7 +1,7 @@
-"""PackStream, in which Bolt writes its values. Pure.
+"""PackStream codec: Bolt's binary serialization format.
 
-Both directions pause whenever they have done a turn's work, and have a stack of their own: neither
-a long value nor a deep one can harm the event loop.
+Encoding and decoding yield regularly and use an explicit stack, so a long value cannot stall the
+event loop and a deep one cannot overflow the call stack.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from kotoba_server.gateway.nested_json import Write
 __all__ = ["DEPTH_MAX", "Structure", "unpack", "writer"]
 
 VALUES_PER_TURN: Final = 2_000
-"""At one to ten microseconds each."""
+"""Values between yields, at one to ten microseconds each."""
 DEPTH_MAX: Final = 32
-"""Of lists and maps in each other, in what a client sends."""
+"""Nesting limit for lists and maps from a client."""
 
 _NULL, _FLOAT, _FALSE, _TRUE = 0xC0, 0xC1, 0xC2, 0xC3
 _TINY_STRING, _TINY_LIST, _TINY_MAP, _STRUCTURE = 0x80, 0x90, 0xA0, 0xB0
 _INTEGER, _BYTES, _STRING, _LIST, _MAP = 0xC8, 0xCC, 0xD0, 0xD4, 0xD8
-"""Each of these five is followed by one byte, the next marker by two, the next by four."""
+"""Each of these markers is followed by one byte, the next marker by two, the next by four."""
 
 _CONSTANTS: Final = {_NULL: None, _FALSE: False, _TRUE: True}
 _DOUBLE: Final = struct.Struct(">d")
@@ -43,15 +43,17 @@ _TINY: Final = {_TINY_STRING: _STRING, _TINY_LIST: _LIST, _TINY_MAP: _MAP, _STRU
 
 
 class Structure(NamedTuple):
-    """A message, or a value that is none of the plain ones."""
+    """A tagged structure: a message, or a value that has no primitive type."""
 
     tag: int
     fields: Sequence[Any]
 
 
 def writer(convert: Callable[[Any], object]) -> Write:
-    """What :func:`~kotoba_server.gateway.nested_json.write_nested` needs. ``convert`` makes what PackStream has of
-    what it has not."""
+    """Return an encoder for :func:`~kotoba_server.gateway.nested_json.write_nested`.
+
+    ``convert`` maps values without a PackStream type to values with one.
+    """
     return partial(_write, convert)
 
 
@@ -104,7 +106,7 @@ def _integer(value: int) -> bytes:
 
 
 class _Open(NamedTuple):
-    """A list, a map or a structure of which not all has been read."""
+    """A partly decoded list, map or structure."""
 
     kind: int
     tag: int
@@ -115,7 +117,7 @@ class _Open(NamedTuple):
 def unpack(
     data: bytes, revive: Callable[[Structure], object], values_max: int
 ) -> Generator[None, None, Structure]:
-    """The message that ``data`` is; ``revive`` makes values of the structures within.
+    """Decode the message in ``data``. ``revive`` converts nested structures to values.
 
     Raises Violation, and TooLarge for more than ``values_max`` values or :data:`DEPTH_MAX` levels.
     """
@@ -163,7 +165,7 @@ def _check_bounds(values: int, values_max: int, depth: int) -> None:
 
 
 def _read(data: bytes, at: int) -> tuple[Any, int]:
-    """The value at ``at``, or its beginning, and where the next one is."""
+    """Return the value or container header at ``at``, and the next offset."""
     marker = data[at]
     at += 1
     if marker < 0x80 or marker >= 0xF0:

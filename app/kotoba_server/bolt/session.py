@@ -1,4 +1,4 @@
-"""The state of one connection: which message may come when, and the results that are open. Pure.
+"""Bolt session state machine: the valid message order and the open results. It does no I/O.
 
 ::
 
@@ -8,11 +8,11 @@
                                 COMMIT, ROLLBACK │ ▼ BEGIN
                                               TRANSACTION       RUN, PULL, DISCARD
 
-1. What fails leads to FAILED, and ends the transaction: everything is ignored until RESET. So a
-   COMMIT that was sent behind a statement that failed commits nothing.
-2. RESET does not wait for its turn: what was sent before it, and is not begun, is ignored.
-3. A message that has no place in its state ends the connection, and so does whatever fails before
-   the client is known.
+1. A failure ends the transaction and enters FAILED, where everything is ignored until RESET. A
+   COMMIT pipelined behind a failed statement therefore commits nothing.
+2. RESET jumps the queue: earlier messages that have not started are ignored.
+3. A message that is invalid in the current state ends the connection, as does any failure before
+   authentication.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ from kotoba_server.bolt.messages import (
 __all__ = ["OPEN_RESULTS_MAX", "Portion", "Session", "State"]
 
 OPEN_RESULTS_MAX: Final = 8
-"""Of one transaction, that have rows left. Each is in memory."""
+"""Unfinished results allowed in one transaction. Each is held in memory."""
 
 _WITH_LOGON: Final = Version(5, 1)
 
@@ -82,7 +82,7 @@ _AFTER: Final[dict[tuple[State, type[Request]], State]] = {
 
 
 class Portion(NamedTuple):
-    """Rows of a result; with the last of them comes its ``summary``."""
+    """A batch of result rows. The last batch carries the ``summary``."""
 
     rows: Sequence[Any]
     summary: dict[str, Any] | None
@@ -96,42 +96,45 @@ class _Result:
 
 
 class Session:
-    """See the module. Ask :meth:`admits` of a request, do it, then say how it went."""
+    """Protocol state of one connection.
+
+    For each request, call :meth:`admits`, execute it, then call :meth:`succeed` or :meth:`fail`.
+    """
 
     def __init__(self, version: Version) -> None:
         self.version: Final = version
         self.state = State.NEGOTIATION
         self._resets = 0
-        """That have come, and wait."""
+        """RESET messages that are queued."""
         self._results: dict[int, _Result] = {}
         self._last = -1
 
     @property
     def has_logon(self) -> bool:
-        """Else HELLO says who the client is."""
+        """True if this version authenticates with LOGON instead of HELLO."""
         return self.version >= _WITH_LOGON
 
     @property
     def is_known(self) -> bool:
-        """Whether the client has said who it is."""
+        """True if the client is authenticated."""
         return self.state not in (State.NEGOTIATION, State.AUTHENTICATION, State.DEFUNCT)
 
     @property
     def holds(self) -> bool:
-        """Whether a transaction or a result is kept for the client."""
+        """True if a transaction or result is open."""
         return self.state in (State.STREAMING, State.TRANSACTION)
 
     @property
     def ignores(self) -> bool:
-        """Whether it waits for RESET."""
+        """True if requests are ignored until RESET."""
         return self.state is State.FAILED or (self._resets > 0 and self.is_known)
 
     def interrupt(self) -> None:
-        """A RESET has come, maybe behind other messages."""
+        """Record that a RESET has arrived, possibly behind other messages."""
         self._resets += 1
 
     def admits(self, request: Request) -> bool:
-        """Whether ``request`` is to be done, else ignored. Raises Violation."""
+        """Return True to execute ``request``, False to ignore it. Raises Violation."""
         kind = type(request)
         if kind is Reset:
             self._resets = max(0, self._resets - 1)
@@ -162,13 +165,13 @@ class Session:
             self._last = -1
 
     def open(self, rows: Sequence[Any], summary: dict[str, Any]) -> int:
-        """Keep the result of a statement until it is taken; its number."""
+        """Keep a statement's result until it is consumed, and return its query id."""
         self._last += 1
         self._results[self._last] = _Result(rows, summary)
         return self._last
 
     def take(self, wanted: Wanted) -> Portion:
-        """Raises Violation where no such result is open."""
+        """Return the next rows. Raises Violation if the result is not open."""
         number = self._last if wanted.qid == -1 else wanted.qid
         result = self._results.get(number)
         if result is None:

@@ -1,4 +1,4 @@
-"""What SUCCESS says: of this server, of a result, of the cluster. And bookmarks. Pure."""
+"""Bolt SUCCESS metadata: server greeting, result summaries, routing tables and bookmarks."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ __all__ = [
 ]
 
 DATABASE: Final = "neo4j"
-"""A cluster has one graph. This is what programs call theirs unless they were told otherwise."""
+"""A cluster has one graph. This is the database name that applications use by default."""
 SYSTEM_DATABASE: Final = "system"
 """Drivers request its routing table to verify credentials. It accepts no statements."""
 
@@ -37,22 +37,25 @@ RECEIVE_TIMEOUT_S: Final = 15
 commit in doubt, so the value is well above any pause of a healthy server."""
 
 ROUTING_TTL_S: Final = 10
-"""After so long a driver asks again, and so learns of nodes that have come, or come back."""
+"""Drivers refresh the routing table after this time, and so discover new or restarted servers."""
 
 _BOOKMARK: Final = "kotoba:"
 _WITH_STATUSES: Final = Version(5, 6)
 
 
 def greeting(connection_id: str) -> dict[str, Any]:
-    """Some drivers hang up on a server whose name does not begin as this one does. ``ssr.enabled``
-    says that any server takes any request, which saves a routing table for each session."""
+    """Build the response to HELLO.
+
+    Some drivers reject a server agent that does not start with ``Neo4j/``. ``ssr.enabled`` says
+    that any server accepts any request, which saves a routing table per session.
+    """
     agent = f"Neo4j/5.26.0 compatible (Kotoba {package_version()})"
     hints = {"ssr.enabled": True, "connection.recv_timeout_seconds": RECEIVE_TIMEOUT_S}
     return {"server": agent, "connection_id": connection_id, "hints": hints}
 
 
 def routing_table(database: str, advertised: Sequence[str], dialled: object) -> dict[str, Any]:
-    """A node by itself may listen everywhere and know no name: it is where it was ``dialled``."""
+    """Build the response to ROUTE. If only wildcard addresses are known, use ``dialled``."""
     is_nameless = all(one.startswith(("0.0.0.0:", "[::]:")) for one in advertised)
     addresses = [dialled] if is_nameless and isinstance(dialled, str) else advertised
     servers = [{"role": role, "addresses": addresses} for role in ("ROUTE", "READ", "WRITE")]
@@ -64,7 +67,7 @@ def bookmark_of(session: Timestamp) -> str:
 
 
 def session_in(bookmarks: Iterable[str]) -> Timestamp | None:
-    """The latest of them. Raises BadBookmark."""
+    """Return the latest timestamp among the bookmarks. Raises BadBookmark."""
     try:
         return max(
             (parse_timestamp(text.removeprefix(_BOOKMARK), where="") for text in bookmarks),
@@ -75,7 +78,7 @@ def session_in(bookmarks: Iterable[str]) -> Timestamp | None:
 
 
 def summary_of(result: CypherResult, version: Version) -> dict[str, Any]:
-    """What comes with the last row."""
+    """Build the summary that follows the last row."""
     writes = "rw" if result.columns else "w"
     summary: dict[str, Any] = {
         "type": {"read": "r", "write": writes, "schema": "s"}[

@@ -1,7 +1,7 @@
-"""Values of Cypher as the structures of Bolt, and back. Pure.
+"""Conversion between Cypher values and Bolt structures.
 
-An element id is the CID. The integer id beside it is defined in :mod:`cluster_core.cypher.ids`.
-Bolt has no links: one goes as the text of its CID.
+An element id is the CID; the integer id is defined in :mod:`cluster_core.cypher.ids`. Bolt has no
+link type, so a link is sent as the text of its CID.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ __all__ = ["revive", "structure_of"]
 
 
 def structure_of(value: Datum) -> object:
-    """What PackStream has for a value that is none of its own."""
+    """Convert a value that has no primitive PackStream type."""
     return _STRUCTURES[type(value)](value)
 
 
@@ -64,8 +64,10 @@ def _without_ends(relationship: Relationship) -> Structure:
 
 
 def _path(path: Path) -> Structure:
-    """Each element once, and the walk: a relationship by its number from 1, negative where it is
-    walked backwards, then the node that it leads to."""
+    """Encode the distinct nodes and relationships, and the walk over them.
+
+    Each step is a 1-based relationship index, negative if traversed backwards, then a node index.
+    """
     nodes = {path.nodes[0]: 0}
     relationships: dict[Relationship, int] = {}
     walk: list[int] = []
@@ -119,7 +121,7 @@ _VALUES: Final[dict[str, tuple[Callable[..., Datum], tuple[type, ...]]]] = {
 
 
 def revive(structure: Structure) -> Datum:
-    """The value that a client means. Raises CypherError, and Violation."""
+    """Convert a structure from a client to a Cypher value. Raises CypherError or Violation."""
     tag = chr(structure.tag)
     if tag in "XY":
         raise type_error("this database has no points: give a list or a map of the coordinates")

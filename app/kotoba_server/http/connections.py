@@ -1,9 +1,8 @@
-"""The connections of a server: how many there may be, and for how long one may keep us waiting.
+"""Connection admission control: a limit on open connections, and idle and slow-client timeouts.
 
-A connection takes a file descriptor, and the store needs some, before anything is known of who is
-at its other end. So there are places for a number of clients, and where they are all taken the one
-that has been idle for longest has to go. Peers are not counted: they get in when clients are too
-many.
+A connection takes a file descriptor before its client is known, and the store needs descriptors
+too. The number of clients is therefore limited, and at the limit the longest-idle connection is
+evicted. Peers do not count, so they can connect even when there are too many clients.
 """
 
 from __future__ import annotations
@@ -17,28 +16,28 @@ from typing import Any, Final, Protocol
 __all__ = ["HEAD_S_MAX", "Connections", "MinimumRate", "ServerRegistry", "TrackedConnection"]
 
 IDLE_S_MAX: Final = 75.0
-"""Longer than any client keeps an idle connection, so that none is closed under a request."""
+"""Longer than any client keeps an idle connection, so that none is closed during a request."""
 IDLE_S_MIN: Final = 0.1
-"""Who got an answer a moment ago may still be receiving it, and will often ask again."""
+"""Protects a connection from eviction: it may still be receiving, and is likely to be reused."""
 HEAD_S_MAX: Final = 10.0
 """From the first byte of a request to the end of its headers."""
 
 GRACE_S: Final = 10.0
 BYTES_PER_S_MIN: Final = 16 << 10
-"""What a body must come in with, and an answer go out, on the average since it began."""
+"""Minimum average transfer rate of a request body or a response."""
 
 FULL_LOOK_S: Final = 0.01
 LOOKS_PER_TURN: Final = 500
-"""At about 1 µs each."""
+"""Connections checked per event-loop iteration, at about 1 µs each."""
 
 
 class TrackedConnection(Protocol):
-    """What is at our end of a connection: a protocol of asyncio's."""
+    """An asyncio protocol whose connection is subject to the limits."""
 
     transport: Any
 
     def is_late(self, now: float) -> bool:
-        """Whether the other end keeps us waiting for too long."""
+        """Return True if the client has missed a deadline."""
 
 
 class ServerRegistry(Protocol):
@@ -52,7 +51,7 @@ class ServerRegistry(Protocol):
 
 
 class MinimumRate:
-    """Whether somebody keeps up with the least that he must send or take."""
+    """Checks that a transfer sustains ``BYTES_PER_S_MIN`` after a grace period."""
 
     __slots__ = ("_before", "_since")
 
@@ -61,7 +60,7 @@ class MinimumRate:
         self._before = 0
 
     def is_kept(self, now: float, moved: int, *, owing: bool) -> bool:
-        """``moved``: all bytes up to now; ``owing``: whether there are more that he keeps back."""
+        """``moved`` is the total of bytes so far; ``owing`` is True while more are outstanding."""
         if not owing:
             self._since = None
         elif self._since is None:
@@ -73,21 +72,25 @@ class MinimumRate:
 
 
 class Connections:
-    """See the module. ``connected`` is kept by the server, with WebSockets and peers."""
+    """Tracks the state of each connection, and evicts idle and slow ones.
+
+    The server maintains ``connected``, which includes WebSockets and peers.
+    """
 
     def __init__(self, connected: Collection[Any], clients_max: int) -> None:
         self.clients_max = clients_max
         self.arrivals_max = clients_max + clients_max // 8 + 1
-        """So many are let in, to see whether they are peers."""
+        """Connections are accepted up to this number, to find out whether they are peers."""
         self.arriving: dict[TrackedConnection, tuple[float, socket.socket]] = {}
-        """Accepted, since when, but not yet connected: that takes a turn, and with TLS a handshake,
-        for which a stranger may let us wait. The longest first."""
+        """Accepted but not yet established, oldest first, with their arrival times. That takes a
+        loop iteration, and with TLS a handshake that the client can stall.
+        """
         self.streams: set[TrackedConnection] = set()
-        """Of peers: they last as long as both nodes."""
+        """Peer streams, which last as long as both servers run."""
         self.idle: dict[TrackedConnection, float] = {}
-        """Who asks for nothing, since when; the longest first."""
+        """Connections without a request, oldest first, with the times at which they became idle."""
         self.pooled: dict[TrackedConnection, float] = {}
-        """The same of those that stay until their place is needed, and no idle one has it."""
+        """Like ``idle``, but evicted only when a slot is needed and no idle connection has one."""
         self._connected = connected
         self._now = asyncio.get_running_loop().time
 
@@ -95,22 +98,23 @@ class Connections:
         self.arriving[guest] = self._now(), accepted
 
     def came(self, guest: TrackedConnection) -> None:
-        """A new one counts as idle at once: its request comes along with it, or it has none."""
+        """Register a new connection. It is evictable at once, unless a request came with it."""
         self.arriving.pop(guest, None)
         self.idle[guest] = self._now() - IDLE_S_MIN
 
     def rests(self, guest: TrackedConnection) -> None:
-        """``guest`` has its answer, which the stream of a peer has at its end only; or it gets one
-        that is for everybody, and may take its time to read it."""
+        """Mark a connection as idle: its response is complete (for a peer stream, the stream has
+        ended), or it is reading a response that needs no authentication.
+        """
         self.streams.discard(guest)
         self._rests_from(self._now(), guest)
 
     def _rests_from(self, moment: float, guest: TrackedConnection) -> None:
-        self.idle.pop(guest, None)  # it goes to the end of them
+        self.idle.pop(guest, None)  # move it to the end
         self.idle[guest] = moment
 
     def pools(self, guest: TrackedConnection) -> None:
-        """``guest`` has its answer, and is of a driver that expects to find it open in an hour."""
+        """Mark a connection as idle in a driver's pool, which expects it to stay open for long."""
         self.asks(guest)
         self.pooled[guest] = self._now()
 
@@ -119,8 +123,7 @@ class Connections:
         self.pooled.pop(guest, None)
 
     def lasts(self, guest: TrackedConnection) -> None:
-        """``guest`` is the stream of a peer, and no client. Only who has proven it may be that: it
-        is free of all bounds."""
+        """Exempt a peer stream from all limits. Call this only after authentication."""
         if guest in self._connected:
             self.streams.add(guest)
 
@@ -129,21 +132,21 @@ class Connections:
         self.streams.discard(guest)
 
     def count(self) -> int:
-        """Without the streams of peers."""
+        """Count connections, excluding peer streams."""
         return len(self._connected) + len(self.arriving) - len(self.streams)
 
     async def room(self) -> None:
-        """Return when one more may come in."""
+        """Wait until another connection may be accepted."""
         while self.count() >= self.clients_max:
             if self._make_room():
-                await asyncio.sleep(0)  # its descriptor is free in the next turn
+                await asyncio.sleep(0)  # the descriptor is released in the next iteration
             elif self.count() < self.arrivals_max:
                 return
             else:
                 await asyncio.sleep(FULL_LOOK_S)
 
     def has_place(self) -> bool:
-        """Whether a client that has come in, and asks for something, can stay."""
+        """Return True if an accepted client may stay, evicting another one if necessary."""
         return self.count() <= self.clients_max or self._make_room()
 
     def _make_room(self) -> bool:
@@ -163,7 +166,7 @@ class Connections:
     def _turn_away(self, guest: TrackedConnection) -> None:
         _, accepted = self.arriving.pop(guest)
         with contextlib.suppress(OSError):  # it may be gone already
-            accepted.shutdown(socket.SHUT_RDWR)  # which ends the handshake, and that closes it
+            accepted.shutdown(socket.SHUT_RDWR)  # fails the handshake, which closes the socket
 
     def _end_longest(self, resting: dict[TrackedConnection, float]) -> bool:
         longest = next(iter(resting), None)
@@ -173,14 +176,14 @@ class Connections:
         return True
 
     async def end_late_ones(self, now: float) -> None:
-        """Close who keeps us waiting for too long: with his request, or with taking the answer."""
+        """Close connections that send or read too slowly, or have been idle for too long."""
         for number, guest in enumerate(list(self._connected), start=1):
             if number % LOOKS_PER_TURN == 0:
                 await asyncio.sleep(0)
             if guest.is_late(now):
                 self._end(guest)
             elif guest in self.idle and not guest.transport.is_taken():
-                self._rests_from(now, guest)  # it was still taking its answer
+                self._rests_from(now, guest)  # still reading its response
         for guest in list(self._idle_before(now - IDLE_S_MAX)):
             self._end(guest)
 
@@ -191,6 +194,6 @@ class Connections:
             yield guest
 
     def _end(self, guest: TrackedConnection) -> None:
-        """At once: to close it would be to wait until it has taken all that is for it."""
+        """Abort the connection; closing it would wait until the client has read all output."""
         self.asks(guest)
         guest.transport.abort()

@@ -1,10 +1,9 @@
-"""A request that came in one piece, and its answer that goes in one.
+"""HTTP fast path for a request that arrives in one read and is answered in one write.
 
-Nearly all do: clients keep their connections, and wait for each answer. uvicorn, which has to be
-ready for pieces, takes 36 µs for such a request and its answer, and this takes 15. It is no other
-way through the house, only a shorter one to the same application. Whatever is not as plain as can
-be (a body in chunks, an ``Expect``, a ``%`` in the path, a space too many, two requests at a time)
-is left to uvicorn, which knows what it means.
+Nearly all requests do, because clients reuse connections and wait for each response. uvicorn's
+incremental handling takes 36 µs for such a request; this takes 15 µs and reaches the same
+application. Anything unusual is left to uvicorn: a chunked body, ``Expect``, a ``%`` in the path,
+extra whitespace, or pipelined requests.
 """
 
 from __future__ import annotations
@@ -23,17 +22,19 @@ from uvicorn.protocols.http.httptools_impl import (
 __all__ = ["PEERS", "Exchange", "Prompt", "WholeRequest", "read_whole", "with_headers"]
 
 PEERS: Final = b"/internal/"
-"""What begins so is asked by peers, whose connections have bounds of their own."""
+"""Path prefix of peer requests, whose connections have separate limits."""
 
 HEAD_BYTES_MAX: Final = 4 << 10
 REMEMBERED_MAX: Final = 256
 REMEMBERED_BYTES_MAX: Final = 1 << 10
-"""Clients send the same headers again and again. As tuples they take up to 25 times as much."""
+"""Largest header block that is cached. Clients repeat their headers, but the parsed form takes up
+to 25 times the space.
+"""
 DIGITS_MAX: Final = 9
 
 _METHODS: Final = {b"GET": "GET", b"POST": "POST"}
 
-# What may stand there, for `translate` to delete: nothing is left of what is plain.
+# Allowed bytes. `translate` deletes them, so valid input leaves nothing.
 _PATH: Final = bytes(set(range(0x21, 0x7F)) - set(b"%?#"))
 _QUERY: Final = bytes(set(range(0x21, 0x7F)) - set(b"#"))
 _NAME: Final = b"!#$&'*+-.^_`|~0123456789abcdefghijklmnopqrstuvwxyz"
@@ -42,15 +43,15 @@ _TEXT: Final = bytes((0x09, *range(0x20, 0x7F), *range(0x80, 0x100)))
 _TELLING: Final = frozenset(
     (b"transfer-encoding", b"expect", b"upgrade", b"trailer", b"te", b"proxy-connection")
 )
-"""These may change how a request is to be read, or answered."""
+"""Request headers that may change how a request is read or answered."""
 _FRAMING: Final = frozenset((b"transfer-encoding", b"connection"))
-"""An answer with these goes in pieces, or ends its connection."""
+"""Response headers that mean a chunked response or a closing connection."""
 
 Headers = tuple[tuple[bytes, bytes], ...]
 
 
 class WholeRequest(NamedTuple):
-    """All that a client sent."""
+    """A completely parsed request."""
 
     method: str
     path: bytes
@@ -60,7 +61,7 @@ class WholeRequest(NamedTuple):
 
 
 def read_whole(data: bytes) -> WholeRequest | None:
-    """The request that ``data`` is; None where it is not exactly one, or not a plain one."""
+    """Parse ``data``. Return None unless it is exactly one simple request."""
     head, end, body = data.partition(b"\r\n\r\n")
     if not end or len(head) > HEAD_BYTES_MAX:
         return None
@@ -81,7 +82,7 @@ def read_whole(data: bytes) -> WholeRequest | None:
 
 
 def _read_headers(lines: bytes) -> tuple[Headers, int] | None:
-    """Names and values, and the length of the body; None where any of them is not plain."""
+    """Return the headers and the body length, or None if any header is unusual."""
     headers = []
     length: int | None = None
     for line in lines.split(b"\r\n"):
@@ -109,11 +110,13 @@ def _is_plain(name: bytes, value: bytes) -> bool:
 
 
 class Exchange(RequestResponseCycle):
-    """uvicorn's, where the whole request is there. It keeps the answer's head until it has the
-    body, and leaves an answer that comes in pieces to uvicorn's too."""
+    """uvicorn's request cycle, for a request that has arrived completely.
+
+    It holds the response head until the body is known. Streamed responses fall back to uvicorn.
+    """
 
     def __init__(self, scope: Any, body: bytes, protocol: HttpToolsProtocol) -> None:
-        # All that uvicorn's has; its own constructor asks for more, and takes longer.
+        # Sets the base class's attributes directly; its constructor needs more and is slower.
         self.scope = scope
         self.transport = protocol.transport
         self.flow = protocol.flow
@@ -136,7 +139,7 @@ class Exchange(RequestResponseCycle):
         self._start_task: Callable[[Exchange, Any], None] | None = protocol._start_asgi_task
 
     def answer(self, whole: bytes) -> bool:
-        """Send head and body of an answer, where they may go at once."""
+        """Send a serialized response. Return False if it cannot be written at once."""
         if self.flow.write_paused or self.disconnected or not self.keep_alive:
             return False
         self.response_started = self.response_complete = True
@@ -144,18 +147,18 @@ class Exchange(RequestResponseCycle):
         self.message_event.set()
         self.on_response()
         self._start_task = None
-        self.on_response = _nothing  # as uvicorn does, so that no cycle keeps the connection
+        self.on_response = _nothing  # break the reference cycle, as uvicorn does
         return True
 
     def pass_to(self, app: Any) -> None:
-        """Have an ASGI application answer."""
+        """Let an ASGI application handle the request."""
         start_task, self._start_task = self._start_task, None
         assert start_task is not None
         start_task(self, app)
 
     @property
     def is_prompt(self) -> bool:
-        """Whether its answer is on its way, and no task waits for that."""
+        """True if the response is pending and no task represents it."""
         return self._start_task is not None
 
     async def receive(self) -> Any:
@@ -176,7 +179,7 @@ class Exchange(RequestResponseCycle):
         await super().send(message)
 
     def _whole(self, start: Any, end: Any) -> bytes | None:
-        """The answer, where it is a plain one."""
+        """Serialize the response. Return None unless it is simple and complete."""
         if end.get("more_body"):
             return None
         body: bytes = end.get("body", b"")
@@ -192,7 +195,7 @@ class Exchange(RequestResponseCycle):
         lines = 1 + len(parts) // 4
         if length != b"%d" % len(body):
             return None
-        if head.translate(None, _TEXT) != b"\r\n" * lines:  # else a value could begin a new line
+        if head.translate(None, _TEXT) != b"\r\n" * lines:  # a value could inject a header line
             return None
         return b"".join((head, b"\r\n", body))
 
@@ -209,4 +212,4 @@ def _nothing() -> None:
 
 
 Prompt = Callable[[Exchange], bool]
-"""Whether it sees to the answer, which may then need no task."""
+"""Fast-path handler. Returns True if it will send the response, possibly without a task."""

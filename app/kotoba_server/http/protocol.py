@@ -1,10 +1,11 @@
-"""uvicorn's protocols, with bounds on what a client may cost, and fewer system calls.
+"""HTTP and WebSocket protocols: uvicorn's, with resource limits and write coalescing.
 
-ASGI sends head and body of an answer as two messages and uvicorn writes each at once. On a loopback
-or a fast network the second call costs as much as all of our own work on a small answer (measured:
-10 of 60 µs), and the client is woken twice. So both go in one.
+uvicorn has no limit on header size, and its only deadline is for idle connections. These subclasses
+bound the memory and time that one client can take.
 
-uvicorn has no bound on headers, and only one deadline: that of an idle connection.
+ASGI sends the head and the body of a response as two messages, and uvicorn writes each at once. On
+a fast network the second system call costs as much as all our own work on a small response
+(measured: 10 of 60 µs) and wakes the client twice, so both are sent in one write.
 """
 
 from __future__ import annotations
@@ -44,31 +45,39 @@ from kotoba_server.tls import name_in
 __all__ = ["HEAD_BYTES_MAX", "BoundedHttp", "BoundedWebSocket", "Holding"]
 
 HEAD_BYTES_MAX: Final = 64 << 10
-"""The first line of a request and all its headers."""
+"""Limit on the request line and all headers together."""
 READ_BYTES_MAX: Final = 64 << 10
-"""Who sends more at a time waits for a turn of the loop."""
+"""After a larger read, the connection yields to the event loop."""
 CHUNKS_MAX: Final = 8 << 10
-"""Chunks of a body that may come in one read, of 256 KiB at most: each takes a microsecond or more,
-and none but an attacker's has less than 32 bytes on the average."""
+"""Body chunks allowed in one read, which has at most 256 KiB. Each costs a microsecond or more, and
+only an attacker averages less than 32 bytes per chunk.
+"""
 SAID_BYTES_MAX: Final = 16 << 10
-"""What the client of a WebSocket may say in a second: a key, and now and then a pong. Each ping of
-10 bytes takes 10 µs, and has an answer."""
+"""Bytes that a WebSocket client may send per second. It needs only an API key and occasional pongs,
+while each 10-byte ping costs 10 µs and a reply.
+"""
 PIPELINED_MAX: Final = 256
-"""Requests that a client may send ahead of their answers."""
+"""Requests that a client may send ahead of their responses."""
 
 _TCP_INFO: Final = socket.TCP_INFO if sys.platform == "linux" else None
 _PROGRESS: Final = Struct("=120xQ16xI")
-"""Of Linux's ``tcp_info``: the bytes that were acknowledged, and those that were not yet sent."""
+"""Fields of Linux's ``tcp_info``: bytes acknowledged, and bytes not yet sent."""
 
 STREAM: Final = b"/internal/v1/stream"
 
 
 class BoundedHttp(HttpToolsProtocol):
-    """See the module. A request's scope has, as ``certified``, the node id that its sender's
-    certificate names, or None; as ``whole``, where its body is there already, True; as ``yields``,
-    what is to be called when it is answered to anybody, and may be cut where there are too many;
-    that of a stream has, as ``lasts``, what is to be called when it has proven to be a peer's, and
-    as ``pours`` what is to be called with whoever takes the rest of its body as it comes."""
+    """HTTP/1.1 protocol with limits on header size, pipelining and slow clients.
+
+    It adds these keys to the ASGI scope:
+
+    - ``certified``: the server name in the sender's certificate, or None.
+    - ``whole``: True if the whole body has already arrived.
+    - ``yields``: call it for a response that needs no authentication; the connection may then be
+      evicted when there are too many.
+    - ``lasts`` (peer stream only): call it after authentication to exempt the stream from limits.
+    - ``pours`` (peer stream only): call it with a sink that receives the rest of the body directly.
+    """
 
     _certified: NodeId | None = None
     _sink: Callable[[bytes], None] | None = None
@@ -83,13 +92,13 @@ class BoundedHttp(HttpToolsProtocol):
         self._received = 0
         self._chunk_bytes = 0
         self._chunks = 0
-        """Of a chunked body, in what came last."""
+        """Body chunks in the latest read."""
         self._in_head = False
-        """Or in the headers that may follow a chunked body, which have the same bounds."""
+        """Also true in the trailers of a chunked body, which have the same limits."""
         self._head_since: float | None = None
-        """Set where a head did not come in one chunk."""
+        """Set when a head spans several reads."""
         self._later_bytes = 0
-        """Of such a head, in the chunks after its first."""
+        """Bytes of such a head after its first read."""
         self._refused: KotobaError | None = None
 
     def is_late(self, now: float) -> bool:
@@ -147,8 +156,9 @@ class BoundedHttp(HttpToolsProtocol):
                 self._let_others_on()
 
     def _is_free(self) -> bool:
-        """Whether what came is the beginning of a request, which needs no place: there was one
-        before it on this connection, and its answer is complete."""
+        """Return True if the data starts a new request that needs no admission, because the
+        previous response on this connection is complete.
+        """
         cycle = self.cycle
         return (
             cycle is not None
@@ -184,11 +194,11 @@ class BoundedHttp(HttpToolsProtocol):
 
     @property
     def is_prompt(self) -> bool:
-        """Whether it owes an answer for which no task waits."""
+        """True if a response is pending that no task represents."""
         return bool(self.pipeline) or (isinstance(self.cycle, Exchange) and self.cycle.is_prompt)
 
     def _let_others_on(self) -> None:
-        """uvloop would read 32 times in a row; small chunks of a body take seconds then."""
+        """Yield to the loop. uvloop would read 32 times in a row: seconds, with tiny chunks."""
         if not self.flow.read_paused and not self.transport.is_closing():
             self.transport.pause_reading()
             self.loop.call_soon(self._read_on)
@@ -208,14 +218,14 @@ class BoundedHttp(HttpToolsProtocol):
             self._refuse()
 
     def _is_head_too_large(self) -> bool:
-        """Counts only where it may be: that takes a microsecond."""
+        """Check the size. Summing takes a microsecond, so it is skipped for short input."""
         if self._chunk_bytes + self._later_bytes <= HEAD_BYTES_MAX:
             return False
         known = sum(len(name) + len(value) + 4 for name, value in self.headers)
         return len(self.url) + known > HEAD_BYTES_MAX
 
     def _refuse(self) -> None:
-        """Say why, unless an earlier request waits for its answer, and hang up."""
+        """Send the error, unless an earlier response is still pending, and close."""
         if self._owes_answer():
             self.transport.close()
         elif self._refused is None:
@@ -229,7 +239,7 @@ class BoundedHttp(HttpToolsProtocol):
         return bool(self.pipeline) or not (self.cycle is None or self.cycle.response_complete)
 
     def _linger(self) -> None:
-        """Who is still sending when the connection is closed may never read the answer."""
+        """Half-close, because a client that is still sending could lose the response to a reset."""
         if self.transport.can_write_eof():
             self.transport.write_eof()
             self._head_since = self.loop.time()
@@ -238,11 +248,11 @@ class BoundedHttp(HttpToolsProtocol):
             self.transport.close()
 
     def handle_websocket_upgrade(self) -> None:
-        """To a head that it cannot take, as one with a line over 8 KiB, websockets says nothing."""
-        if self._owes_answer():  # which would come in the middle of the other protocol
+        """Upgrade, and send a 400 where websockets rejects silently, as for lines over 8 KiB."""
+        if self._owes_answer():  # that response would corrupt the WebSocket stream
             self.transport.close()
             return
-        self._all.left(self)  # from here on the connection has another protocol
+        self._all.left(self)  # the WebSocket protocol takes over the connection
         super().handle_websocket_upgrade()
         websocket: Any = self.transport.get_protocol()
         if websocket.conn.handshake_exc is not None and not self.transport.is_closing():
@@ -261,7 +271,7 @@ class BoundedHttp(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         if self.parser.should_upgrade() and self._offers_another_protocol():
-            return  # the head comes again, without that
+            return  # the head is parsed again without the Upgrade header
         self._all.asks(self)
         self._refused = self._why_not()
         if self._refused is not None or len(self.pipeline) >= PIPELINED_MAX:
@@ -272,7 +282,7 @@ class BoundedHttp(HttpToolsProtocol):
             _close_unless_continued(self.cycle)
 
     def on_chunk_header(self) -> None:
-        """What follows is a part of the body, or, after the last one, headers again."""
+        """Assume a head until body data arrives: the last chunk is followed by trailers."""
         self._in_head = True
         self._chunks += 1
         if self._chunks > CHUNKS_MAX:
@@ -297,8 +307,11 @@ class BoundedHttp(HttpToolsProtocol):
             super().on_message_complete()
 
     def _offers_another_protocol(self) -> bool:
-        """As Java's client does, HTTP/2. A server may ignore that (RFC 9110, section 7.8), but the
-        parser takes the body for the other protocol's."""
+        """Detect an upgrade other than WebSocket, such as the HTTP/2 offer of Java's client.
+
+        A server may ignore it (RFC 9110, section 7.8), but the parser would treat the body as data
+        of the new protocol.
+        """
         return not self._should_upgrade() and any(name == b"upgrade" for name, _ in self.headers)
 
     def _head_without_upgrade(self) -> bytes:
@@ -327,8 +340,8 @@ class BoundedHttp(HttpToolsProtocol):
         self._all.lasts(self)
 
     def _pour(self, scope: object, sink: Callable[[bytes], None]) -> None:
-        """Through ASGI each piece would wait for a turn of the loop, and pass six coroutines."""
-        if scope is self.scope:  # else its body is over, and another request has begun
+        """Bypass ASGI, where each piece waits for a loop iteration and passes six coroutines."""
+        if scope is self.scope:  # otherwise the body ended and another request has begun
             self._sink = sink
 
     def _yield(self) -> None:
@@ -336,7 +349,7 @@ class BoundedHttp(HttpToolsProtocol):
             self._all.rests(self)
 
     def on_response_complete(self) -> None:
-        """As uvicorn's, without a timer for each connection."""
+        """Do what uvicorn does, but without a keep-alive timer for each connection."""
         self.server_state.total_requests += 1
         if self.transport.is_closing():
             return
@@ -350,12 +363,15 @@ class BoundedHttp(HttpToolsProtocol):
 
 
 class BoundedWebSocket(WebSocketsSansIOProtocol):
-    """uvicorn's, closed when it is not read. It counts as idle until whoever serves it has called
-    ``lasts`` of its scope: he may have to wait for an API key."""
+    """WebSocket protocol that disconnects slow readers and limits what a client may send.
+
+    The connection counts as idle until the application, which may be waiting for an API key, calls
+    ``lasts`` from the scope.
+    """
 
     _all: Connections | None = None
     _said = 0
-    """Bytes, since the last look."""
+    """Bytes received since the last deadline check."""
 
     def waits(self, connections: Connections) -> None:
         self._all = connections
@@ -367,7 +383,7 @@ class BoundedWebSocket(WebSocketsSansIOProtocol):
         self._all.asks(self)
 
     def data_received(self, data: bytes) -> None:
-        if self._all is not None:  # else it is the head of the request
+        if self._all is not None:  # otherwise this is the upgrade request
             self._said += len(data)
             if self._said > SAID_BYTES_MAX:
                 self.transport.abort()
@@ -375,8 +391,7 @@ class BoundedWebSocket(WebSocketsSansIOProtocol):
         super().data_received(data)
 
     async def send(self, message: Any) -> None:
-        """Neither what the client breaks nor a refusal is an error for the log, where anybody could
-        have as many as he likes."""
+        """Send without logging client faults or refusals, with which anyone could flood the log."""
         if self.close_sent:
             raise ClientDisconnected
         await super().send(message)
@@ -394,14 +409,14 @@ class BoundedWebSocket(WebSocketsSansIOProtocol):
 
 
 class _Refused(Exception):
-    """Makes the parser stop."""
+    """Raised in a callback to stop the parser."""
 
 
 class Holding:
-    """A transport that holds a write back until the next one, or the end of the loop's turn.
+    """Write-coalescing transport: defers a write until the next one or the next loop iteration.
 
-    That is good for a whole answer too: a write wakes its client, which may take our core and its
-    caches. So all answers of a turn are made first, and then sent.
+    This also helps complete responses. A write wakes the client, which may take over our core and
+    its caches, so all responses of an iteration are computed first and then sent.
     """
 
     __slots__ = ("_beneath", "_held", "_taking", "_transport", "_written", "is_closing")
@@ -416,22 +431,24 @@ class Holding:
         self._taking = MinimumRate()
 
     def is_late(self, now: float) -> bool:
-        """Whether the other end takes what is for it too slowly."""
+        """Return True if the client reads too slowly."""
         taken, left = self.progress()
         return not self._taking.is_kept(now, taken, owing=left > 0)
 
     def is_taken(self) -> bool:
-        """Whether the other end has all that is for it, or will without our doing."""
+        """Return True if no output is waiting for the client."""
         return self.progress()[1] == 0
 
     def progress(self) -> tuple[int, int]:
-        """Bytes that the other end has taken, and bytes that wait for it. With TLS a transport does
-        not count what it has handed to the one beneath; where that waits, something waits in the
-        kernel too."""
+        """Return the bytes that the client has taken, and the bytes still waiting.
+
+        A TLS transport does not count what it passed to the underlying one, so the kernel is asked:
+        whenever that transport has a backlog, the kernel has one too.
+        """
         if self._beneath is not None:
-            with contextlib.suppress(OSError, ValueError):  # it is closed; the latter is uvloop's
+            with contextlib.suppress(OSError, ValueError):  # closed; uvloop raises the latter
                 known = self._beneath.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _PROGRESS.size)
-                if len(known) == _PROGRESS.size:  # an old kernel knows less
+                if len(known) == _PROGRESS.size:  # old kernels return fewer fields
                     taken, left = _PROGRESS.unpack(known)
                     return taken, left
         left = self._transport.get_write_buffer_size()
@@ -463,7 +480,7 @@ class Holding:
 
     def _put(self, data: bytes) -> None:
         self._written += len(data)
-        if not self.is_closing():  # uvloop raises then
+        if not self.is_closing():  # uvloop raises on a closed transport
             self._transport.write(data)
 
     def __getattr__(self, name: str) -> Any:
@@ -492,7 +509,7 @@ def _too_large() -> KotobaError:
 
 
 def _answer(error: KotobaError) -> bytes:
-    """The whole answer to a request that the application never sees."""
+    """Serialize the response to a request that is refused before it reaches the application."""
     document = {"type": f"/problems/{error.code}", "title": error.title, "status": error.status}
     body = orjson.dumps({**document, **error.fields()})
     headers = [

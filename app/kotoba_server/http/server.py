@@ -1,4 +1,7 @@
-"""uvicorn inside a running event loop: no signal handlers, no logging set-up, ports of our own."""
+"""Embedded uvicorn server: runs in an existing event loop, with its own accept loop.
+
+It installs no signal handlers and does not configure logging.
+"""
 
 from __future__ import annotations
 
@@ -30,11 +33,12 @@ Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 ASGIApp = Callable[[Scope, Receive, Send], Awaitable[None]]
 Reception = Callable[[Connections, ServerRegistry], Any]
-"""Makes what is at our end of a new connection: a :class:`~kotoba_server.http.connections.TrackedConnection` that has
-``shutdown()``, and enters itself and its tasks in the server's state as uvicorn's protocols do."""
+"""Protocol factory for a port. The protocol is a ``TrackedConnection`` that has ``shutdown()`` and,
+like uvicorn's protocols, adds itself and its tasks to the registry.
+"""
 
 MESSAGE_BYTES_MAX: Final = 4 << 10
-"""Of a WebSocket's client: they have little to say."""
+"""Limit on a WebSocket message from a client, which needs only short ones."""
 DRAIN_LOOK_S: Final = 0.01
 
 GRACE_S: Final = 1
@@ -47,8 +51,11 @@ LOOK_TICKS: Final = 10
 
 
 class EmbeddedServer:
-    """Serves ``app`` at one address in the running loop until :meth:`close`; with TLS if ``ssl``
-    is given. ``places``: connections at a time, else what clients may have of the open files."""
+    """Serves ``app`` in the running loop until :meth:`close`, with TLS if ``ssl`` is given.
+
+    ``places`` limits concurrent connections. It defaults to the clients' share of the file
+    descriptors.
+    """
 
     def __init__(
         self,
@@ -78,16 +85,18 @@ class EmbeddedServer:
         self._supervisor = supervisor or Supervisor()
         self._serving: asyncio.Task[None] | None = None
         self._ports: dict[str, tuple[list[socket.socket], Reception]] = {}
-        """Bound, by their addresses; nobody can connect yet."""
+        """Ports that are bound but not yet listening, by address."""
         self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
 
     def answer_promptly(self, prompt: Prompt | None) -> None:
-        """On connections from now on, ``prompt`` is offered each plain request before the app."""
+        """Set the fast-path handler, which sees simple requests on new connections first."""
         self._server.prompt = prompt
 
     async def bind(self, address: str, reception: Reception | None = None) -> list[str]:
-        """Take the port, and let nobody connect yet; the IP addresses that are bound. With
-        ``reception`` it is one more port, for another protocol. Raises CannotListen."""
+        """Bind a port without listening, and return the bound IP addresses.
+
+        With ``reception`` it is an additional port for another protocol. Raises CannotListen.
+        """
         if address in self._ports:
             raise CannotListen(f"address {address} is in use", address=address)
         sockets = await _bind(address)
@@ -95,7 +104,7 @@ class EmbeddedServer:
         return [opened.getsockname()[0] for opened in sockets]
 
     async def listen(self, address: str) -> None:
-        """Returns when connections are accepted, at all ports. Raises CannotListen."""
+        """Start accepting connections on all bound ports. Raises CannotListen."""
         assert self._serving is None
         if address not in self._ports:
             await self.bind(address)
@@ -112,14 +121,16 @@ class EmbeddedServer:
         }
 
     async def drain(self, streams: Callable[[], int]) -> None:
-        """Take no new requests; returns when none is under way but ``streams()``, which end in
-        other ways, or after :data:`GRACE_S`."""
+        """Refuse new requests, and wait at most :data:`GRACE_S` for those in flight.
+
+        ``streams()`` counts the peer streams, which are closed separately and not waited for.
+        """
         if self._serving is None:
             return
         await self._stop_accepting()
         state = self._server.server_state
         for connection in list(state.connections):
-            connection.shutdown()  # an idle one closes, a busy one after its answer
+            connection.shutdown()  # closes now if idle, otherwise after the response
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(GRACE_S):
                 while self._is_answering(streams()):  # noqa: ASYNC110 (uvicorn has no event for it)
@@ -141,10 +152,10 @@ class EmbeddedServer:
         await self._stop_accepting()
         self._server.should_exit = True
         await serving
-        # uvicorn cancels what is left after the grace, but does not wait for it.
+        # uvicorn cancels the tasks that outlast the grace period, but does not await them.
         if left := list(self._server.server_state.tasks):
             await asyncio.wait(left, timeout=0.1)
-        # Who does not read what was for him would keep us for ever.
+        # A client that does not read its output would block shutdown indefinitely.
         for connection in list(self._server.server_state.connections):
             connection.transport.abort()
 
@@ -159,7 +170,7 @@ class EmbeddedServer:
 
 
 class _Server(uvicorn.Server):
-    """Accepts by itself, so that a connection is counted before anything is known of it."""
+    """uvicorn server with its own accept loop, so that a connection counts from its arrival."""
 
     def __init__(self, config: uvicorn.Config, places: int) -> None:
         super().__init__(config)
@@ -174,11 +185,11 @@ class _Server(uvicorn.Server):
         )
 
     async def accept(self, listener: socket.socket, reception: Reception) -> None:
-        """Let in who comes to ``listener``, until cancelled."""
+        """Accept connections on ``listener`` until cancelled."""
         for number in itertools.count(1):
             try:
                 accepted = await _next_at(listener)
-            except OSError:  # the client is gone already, or another took the last descriptor
+            except OSError:  # the client is gone, or no descriptor is left
                 await asyncio.sleep(ACCEPT_AGAIN_S)
                 continue
             try:
@@ -201,13 +212,13 @@ class _Server(uvicorn.Server):
                 ssl=tls,
                 ssl_handshake_timeout=HEAD_S_MAX if tls is not None else None,
             )
-        except OSError:  # it is gone, or speaks no TLS
+        except OSError:  # the client is gone, or its TLS handshake failed
             accepted.close()
         finally:
             self.connections.arriving.pop(guest, None)
 
     async def turn_away(self) -> None:
-        """End the connections that are not yet ready for a request."""
+        """Close the connections that are still being established."""
         self.connections.end_arriving()
         await asyncio.gather(*self._connecting, return_exceptions=True)
 
@@ -218,13 +229,16 @@ class _Server(uvicorn.Server):
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Signals belong to the program that we run in."""
+        """Leave signals to the embedding program."""
         yield
 
 
 async def _next_at(listener: socket.socket) -> socket.socket:
-    """At once where somebody waits. uvloop alone lets in one for each turn of the loop: of a
-    hundred who come to a busy node together, the last would wait for a hundred long turns."""
+    """Accept a connection, without yielding if one is pending.
+
+    uvloop accepts one per loop iteration, so on a busy server the last of a hundred simultaneous
+    clients would wait for a hundred long iterations.
+    """
     while True:
         try:
             accepted, _ = listener.accept()
@@ -236,7 +250,7 @@ async def _next_at(listener: socket.socket) -> socket.socket:
 
 
 async def _somebody_waits(listener: socket.socket) -> None:
-    """Not ``sock_accept``: cancelled in the turn in which somebody came, it loses him."""
+    """Wait for a connection. ``sock_accept`` loses one that arrives as it is cancelled."""
     loop, waits = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(listener, waits.set)
     try:
@@ -246,7 +260,7 @@ async def _somebody_waits(listener: socket.socket) -> None:
 
 
 async def _bind(address: str) -> list[socket.socket]:
-    """A bound socket for every IP address of the host that ``address`` names."""
+    """Return a bound socket for every IP address of the host in ``address``."""
     try:
         host, port = parse_address(address)
     except ValueError as error:
@@ -265,7 +279,7 @@ async def _bind(address: str) -> list[socket.socket]:
             problem = error
             if error.errno == errno.EADDRINUSE:
                 break
-    # `localhost` may have an IPv6 address that the machine lacks: one that works is enough.
+    # `localhost` may resolve to an IPv6 address that the host lacks. One working address is enough.
     if sockets and (problem is None or problem.errno != errno.EADDRINUSE):
         return sockets
     _close(sockets)

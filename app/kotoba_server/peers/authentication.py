@@ -1,31 +1,32 @@
-"""How nodes prove to each other that they know the cluster's secret, which itself never travels.
+"""Peer authentication: mutual HMAC challenge-response. The cluster secret is never sent.
 
-A node draws a *challenge* when it starts, and a new one now and then. Who asks it something sends
-an HMAC of that challenge, of a number used once, of the path and of the body's digest; the answer
-comes with an HMAC of that proof, of the status and of the answer's digest. So both sides prove
-themselves, at every call. Who knows no challenge, or an old one, is told the newest with a 401 and
-asks again: one more round trip for each peer and start. No clock is compared, and nobody has to be
-known before, so the same holds while a cluster forms. A stream proves itself once, by the session
-that it was given in the answer to its hello; its frames cost nothing more.
+A server draws a *challenge* at startup and renews it periodically. A caller sends a *proof*: an
+HMAC of the challenge, a nonce, the path and the body's digest. The response carries an HMAC of that
+proof, the status and the response's digest, so every call authenticates both sides. A caller with a
+missing or expired challenge gets the current one in a 401 and retries, which costs one round trip
+per peer and start. No clocks are compared and no membership is needed, so this also works during
+bootstrap. A stream authenticates once, with the session from the response to its hello; its frames
+carry no overhead.
 
-Defended, also without TLS:
+Guaranteed even without TLS:
 
-- Who does not know the secret can neither ask nor answer, however much of the traffic was seen:
-  a proof is good for one request, at one node, in one life of its process.
-- No web page can ask: browsers send no header of ours without a preflight, which is refused.
+- Without the secret, neither requests nor responses can be forged, however much traffic was
+  observed. A proof is valid for one request, at one server, until that process restarts.
+- A web page cannot call a server: browsers send custom headers only after a preflight, which is
+  refused.
 
-Not defended without TLS:
+Not guaranteed without TLS:
 
-- Who listens reads everything, and may try to guess a weak secret in peace; deriving the key takes
-  some 50 ms for each guess, and long random secrets are beyond that.
-- Who sits in the middle, and can change what travels, may cut and forge the frames of a stream that
-  has proven itself, and relay calls to another node than the one that was meant.
-- All nodes share one secret: one of them can pose as another one. Certificates tell them apart.
+- An eavesdropper reads everything and can guess a weak secret offline. Key derivation takes about
+  50 ms per guess, so long random secrets are safe.
+- A man in the middle can cut or forge frames of an authenticated stream, and relay calls to a
+  server other than the intended one.
+- All servers share one secret, so one can impersonate another. Certificates prevent that.
 
-While the secret is exchanged a node accepts a second one. It asks by its own alone, and answers by
-the one that it was asked by.
+During secret rotation a server accepts a second secret. It signs requests with its own, and a
+response with the secret that the request used.
 
-Without a secret all this goes on with a key that everybody knows, and proves nothing.
+Without a secret the same protocol runs with a publicly known key and authenticates nothing.
 """
 
 from __future__ import annotations
@@ -48,45 +49,46 @@ PROOF_HEADER: Final = "kotoba-proof"
 CHALLENGE_HEADER: Final = "kotoba-challenge"
 
 CALLS_PER_CHALLENGE: Final = 10_000
-"""So many proofs are remembered, and those of the challenge before: 3 MB. Then a new one is
-drawn."""
+"""Proofs accepted before a new challenge is drawn. Those of the current and the previous challenge
+are kept to detect replays: 3 MB.
+"""
 
 _NONCE_BYTES: Final = 16
 
 
 class VerifiedProof(NamedTuple):
-    """A proof that was accepted: for a body with this digest, to be answered with this proof."""
+    """An accepted proof, with the digest that the request body must have."""
 
     proof: bytes
     digest: bytes
     secret: ClusterSecret
-    """The one that the asker knows."""
+    """The secret that the caller used, which also signs the response."""
 
     def is_for(self, body: bytes) -> bool:
         return hmac.compare_digest(self.digest, _digest(body))
 
 
 class ClusterSecret:
-    """What all nodes know. All proofs are printable, for they travel in headers."""
+    """The key shared by all servers. Its proofs are printable, because they travel in headers."""
 
     def __init__(self, secret: str) -> None:
         self._key = _key_of(secret)
 
     def ask(self, challenge: bytes, path: str, body: bytes) -> bytes:
-        """The proof for one request."""
+        """Return the proof for one request."""
         claim = b"%s.%s.%s" % (challenge, token_hex(_NONCE_BYTES).encode(), _digest(body))
         return b"%s.%s" % (claim, self.of_claim(claim, path))
 
     def of_claim(self, claim: bytes, path: str) -> bytes:
-        """``claim``: the challenge, the number used once, and the digest of the body."""
+        """Sign ``claim``, which consists of the challenge, the nonce and the body's digest."""
         return self._mac(b"ask", claim, path.encode())
 
     def answer(self, proof: bytes, status: int, body: bytes) -> bytes:
-        """The proof for the answer to the request that came with ``proof``."""
+        """Return the proof for the response to the request that carried ``proof``."""
         return self._mac(b"answer", proof, b"%d" % status, _digest(body))
 
     def stream(self, session: bytes) -> bytes:
-        """The proof for the stream that was given ``session``."""
+        """Return the proof for the stream that was given ``session``."""
         return self._mac(b"stream", session.hex().encode())
 
     def _mac(self, *parts: bytes) -> bytes:
@@ -94,21 +96,23 @@ class ClusterSecret:
 
 
 class PeerAuthenticator:
-    """What a node remembers to judge the proofs of those who ask it."""
+    """Issues challenges, verifies the proofs of incoming requests and rejects replays."""
 
     def __init__(self, *secrets: ClusterSecret) -> None:
         self._secrets = secrets
         self._seen: dict[bytes, set[bytes]] = {}
-        """The proofs of the newest challenge and of the one before, which may be under way."""
+        """Accepted proofs of the current challenge and of the previous one, which stays valid for
+        requests in flight.
+        """
         self._draw()
 
     @property
     def challenge(self) -> bytes:
-        """The newest one."""
+        """The current challenge."""
         return next(reversed(self._seen))
 
     def admit(self, proof: bytes, path: str) -> VerifiedProof | None:
-        """None for one that is wrong, old or used. Each is admitted once."""
+        """Accept a proof once. Return None if it is wrong, expired or replayed."""
         claim, _, mac = proof.rpartition(b".")
         challenge, _, rest = claim.partition(b".")
         seen = self._seen.get(challenge)

@@ -1,4 +1,4 @@
-"""Requests to other nodes, each with its proof, and answers that are believed for theirs."""
+"""Authenticated RPC client: signs each request to a peer and verifies the response."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from kotoba_server.peers.handshake import error_of
 __all__ = ["Calls"]
 
 _TRIES: Final = 2
-"""The first may only bring the challenge."""
+"""The first attempt may only fetch the challenge."""
 
 
 class Calls:
-    """What this node asks others, over ``client``."""
+    """Sends authenticated requests to other servers through ``client``."""
 
     def __init__(
         self, secret: ClusterSecret, client: httpx.AsyncClient, scheme: str = "http"
@@ -27,13 +27,16 @@ class Calls:
         self._client = client
         self._scheme = scheme
         self._challenges: dict[str, bytes] = {}
-        """The newest that each address has told."""
+        """The latest challenge from each address."""
 
     async def post(
         self, address: str, path: str, body: bytes, *, timeout: float | None = None
     ) -> bytes:
-        """What ``address`` answers. Raises the error that it answers with, Refused where it has
-        another secret, NoNode where something else answers, and httpx's errors."""
+        """Return the response body from ``address``.
+
+        Raises the error in the response, Refused if the peer has another secret, NoNode if the
+        responder is not a cluster server, and httpx's errors.
+        """
         for _ in range(_TRIES):
             challenge = self._challenges.get(address, b"")
             content = body if challenge else b""  # it would be refused unread
@@ -46,7 +49,7 @@ class Calls:
                     timeout=httpx.USE_CLIENT_DEFAULT if timeout is None else timeout,
                 )
             except httpx.TransportError:
-                # Who has started again refuses a large body unread: that may look like this.
+                # A restarted peer refuses a large body unread, which can look like this.
                 self._challenges.pop(address, None)
                 raise
             newest = response.headers.get(CHALLENGE_HEADER, "")

@@ -1,8 +1,8 @@
-"""An event loop that a silent name server does not hold up.
+"""DNS resolution that keeps an unresponsive name server from blocking other lookups.
 
-A node dials a missing peer again and again, and the name of a dead container may take many seconds
-not to be found. libuv looks up two names at a time, also for callers who gave up long ago: the
-names of living peers would wait behind them, and so would the end of the process.
+A server redials a missing peer repeatedly, and resolving a dead container's name can take many
+seconds to fail. libuv resolves two names at a time, even for callers that have given up. Lookups of
+live peers, and process exit, would wait behind them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ __all__ = ["LookupLoop"]
 
 
 class LookupLoop(uvloop.Loop):
-    """All who ask the same share one look-up, in a thread that nobody waits for at the end."""
+    """Event loop in which identical concurrent lookups share one daemon thread."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -45,7 +45,7 @@ class LookupLoop(uvloop.Loop):
         return found
 
     def _look_up(self, question: tuple[Any, ...]) -> None:
-        """A failure is a result too: there may be nobody left to hear of it."""
+        """Deliver a failure as a result, because no caller may be left to retrieve an exception."""
         found: object
         try:
             found = socket.getaddrinfo(*question)

@@ -1,9 +1,9 @@
-"""An httpx transport for requests whose body never ends.
+"""Full-duplex httpx transport for requests with an endless body.
 
-The stock transport reads nothing before the body is sent: a refusal stays unseen until then, and
-the death of the other side until the third write into a dead socket. This one keeps an eye on the
-connection while it writes: the response may come early, and a lost connection ends the request
-within milliseconds. One connection a request; HTTP/1.1 with a chunked body.
+The stock transport reads nothing until the body is sent, so it misses a refusal, and notices a dead
+peer only at the third write. This one reads while it writes: the response may arrive early, and a
+lost connection ends the request within milliseconds. It uses HTTP/1.1 with a chunked body and one
+connection per request.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ SocketOption = tuple[int, int, int]
 
 
 def socket_options(user_timeout_ms: int) -> list[SocketOption]:
-    """No delay; and unacknowledged bytes end a connection after ``user_timeout_ms``.
+    """Return TCP_NODELAY, and a timeout of ``user_timeout_ms`` for unacknowledged bytes.
 
-    Without the second one a network that swallows everything is noticed after 15 minutes.
+    Without the timeout, a network that drops all packets is noticed only after 15 minutes.
     """
     options: list[SocketOption] = [(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)]
     if hasattr(socket, "TCP_USER_TIMEOUT"):
@@ -38,14 +38,14 @@ def socket_options(user_timeout_ms: int) -> list[SocketOption]:
 
 
 def port_of(url: httpx.URL) -> int:
-    """httpx leaves out the port that its scheme has anyway."""
+    """Return the port, which httpx omits when it is the scheme's default."""
     return url.port or (443 if url.scheme == "https" else 80)
 
 
 class DuplexTransport(httpx.AsyncBaseTransport):
-    """Sends a request's body until a response, or the end of the connection, comes.
+    """Sends a request body until a response arrives or the connection ends.
 
-    A request's extension ``certified`` is the node id that the other side's certificate must name.
+    The request extension ``certified`` is the server name that the peer's certificate must contain.
     """
 
     def __init__(
@@ -85,7 +85,7 @@ class DuplexTransport(httpx.AsyncBaseTransport):
 
 
 class _Exchange(asyncio.Protocol):
-    """One connection: a request going out, and whatever comes back meanwhile."""
+    """One connection, which writes a request and parses the response concurrently."""
 
     def __init__(self) -> None:
         loop = asyncio.get_running_loop()
@@ -104,14 +104,14 @@ class _Exchange(asyncio.Protocol):
         return response
 
     async def pump(self, request: httpx.Request) -> None:
-        """Write the request; what goes wrong in its body ends the exchange."""
+        """Write the request. An error from its body fails the exchange."""
         assert self._transport is not None
         try:
             self._transport.write(_head_of(request))
             assert isinstance(request.stream, httpx.AsyncByteStream)
             body: AsyncIterator[bytes] = aiter(request.stream)
             async for chunk in body:
-                # In one piece: with TLS each piece would be a record, enciphered by itself.
+                # One write, because TLS would encrypt each piece as a separate record.
                 self._transport.write(b"%x\r\n%b\r\n" % (len(chunk), chunk))
                 if not self._writable.is_set():
                     await self._writable.wait()
@@ -122,13 +122,13 @@ class _Exchange(asyncio.Protocol):
     def close(self) -> None:
         self._answer.cancel()
         if self._transport is not None:
-            # Not close(): that would wait until everything queued for a stopped peer is sent.
+            # close() would wait until everything queued for a suspended peer is sent.
             self._transport.abort()
 
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # A cast, no assert: uvloop's transports do not derive from asyncio's.
+        # A cast instead of an assert: uvloop's transports do not derive from asyncio's.
         self._transport = cast("asyncio.Transport", transport)
 
     def data_received(self, data: bytes) -> None:
@@ -177,6 +177,6 @@ def _head_of(request: httpx.Request) -> bytes:
 
 
 def _retrieve(answer: asyncio.Future[httpx.Response]) -> None:
-    """An error that nobody waits for any more is no news."""
+    """Retrieve the exception, so that asyncio does not log one that has no waiter."""
     if not answer.cancelled():
         answer.exception()

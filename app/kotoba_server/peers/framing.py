@@ -1,7 +1,6 @@
-"""Length-prefixed frames in a stream of bytes: 4 bytes of length, big-endian, then the frame.
+"""Framing of peer streams: a 4-byte big-endian length, then the frame.
 
-Pure: chunks in, frames out. An empty frame is a keep-alive; it says that the sender lives and is
-not handed on.
+This module does no I/O. An empty frame is a keep-alive and is not delivered.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from cluster_core.errors import TooLarge
 __all__ = ["FRAME_BYTES_MAX", "KEEP_ALIVE", "FrameReader", "frame_header"]
 
 FRAME_BYTES_MAX: Final = 64 << 20
-"""Four times the largest body that a client may send: room for what surrounds it."""
+"""Four times the largest client request body, which leaves room for its envelope."""
 
 KEEP_ALIVE: Final = b"\0\0\0\0"
 
@@ -21,12 +20,12 @@ _HEADER: Final = 4
 
 
 def frame_header(frame: bytes) -> bytes:
-    """The four bytes that go before ``frame``."""
+    """Return the length prefix of ``frame``."""
     return len(frame).to_bytes(_HEADER, "big")
 
 
 class FrameReader:
-    """Cuts chunks into frames; a frame may begin in one chunk and end many chunks later."""
+    """Splits a sequence of chunks into frames. A frame may span many chunks."""
 
     __slots__ = ("_held", "_missing")
 
@@ -37,7 +36,7 @@ class FrameReader:
         # in chunks of 64 KiB costs one copy and not eighty.
 
     def feed(self, chunk: bytes) -> list[bytes]:
-        """The frames that ``chunk`` completes. Raises TooLarge, and is of no use after that."""
+        """Return the frames that ``chunk`` completes. After TooLarge the reader is unusable."""
         if self._held:
             self._held.append(chunk)
             if len(chunk) < self._missing:

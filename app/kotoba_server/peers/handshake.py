@@ -1,4 +1,4 @@
-"""What travels between two nodes before a frame does: hellos, and errors as problem documents."""
+"""Wire format of the peer handshake: paths, hello messages and problem documents."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ STREAM: Final = "/internal/v1/stream"
 CALL: Final = "/internal/v1/call/"
 
 NODE_HEADER: Final = "kotoba-node"
-"""Who sends a stream."""
+"""Names the sender of a stream."""
 
 encode = msgspec.msgpack.Encoder().encode
 decode_hello = msgspec.msgpack.Decoder(Hello).decode
@@ -42,7 +42,7 @@ def problem_of(error: KotobaError) -> dict[str, Any]:
 
 
 def error_of(response: httpx.Response) -> KotobaError:
-    """The error that another node answered with."""
+    """Rebuild the error from a peer's response."""
     try:
         fields = response.json()
     except ValueError:

@@ -1,16 +1,14 @@
-"""The two streams between this node and one peer, and what they say about the peer.
+"""Peer links: the two streams between this server and one peer, and the peer's liveness.
 
-Rules, in one place:
-
-- The *outgoing* stream stands from the moment its request is on the wire after an accepted hello
-  until its connection is lost. Whatever was queued is then dropped: frames travel at most once.
-- The *incoming* stream is lost when its body ends, when a newer one replaces it, or when nothing
-  was heard on it for ``silence_s``. Newer is what was announced by a later hello; a hello alone
-  changes nothing, for anybody who may ask can say one.
-- The peer is *up* while both stand: one that cannot answer would let requests wait for their
-  time-outs. Every change is reported once.
-- Silence also ends the outgoing stream: a stopped process accepts bytes for ever. The end of the
-  incoming stream does not, for else two nodes could tear down each other's streams in turn.
+- The *outgoing* stream is open from when its request is sent, after an accepted hello, until its
+  connection is lost. Queued frames are then dropped: delivery is at most once.
+- The *incoming* stream is lost when its body ends, a newer stream replaces it, or it is silent for
+  ``silence_s``. A stream is newer if a later hello announced it. A hello alone changes nothing,
+  because any holder of the secret can send one.
+- The peer is *up* while both streams are open; otherwise requests to it would only time out. Each
+  change is reported once.
+- Silence also ends the outgoing stream, because a suspended process keeps accepting bytes. The end
+  of the incoming stream does not, or two servers could tear down each other's streams in turn.
 """
 
 from __future__ import annotations
@@ -50,30 +48,32 @@ __all__ = ["QUEUE_BYTES_MAX", "Inbound", "LinkContext", "Outbox", "PeerLink"]
 log = logging.getLogger("kotoba.transport")
 
 QUEUE_BYTES_MAX: Final = 32 << 20
-"""What may wait for one peer; beyond it frames are dropped, the newest first."""
+"""Send queue limit for one peer. New frames are dropped beyond it."""
 
 SMALL_BYTES: Final = 8 << 10
 RESERVE_BYTES: Final = 1 << 20
-"""As much more for frames up to SMALL_BYTES: a peer that is behind with what was written is still
-to hear the heartbeats, and to be answered."""
+"""Extra queue space for frames up to SMALL_BYTES, so that a lagging peer still gets heartbeats and
+responses.
+"""
 
 BACKOFF_S_MIN: Final = 0.05
 BACKOFF_S_MAX: Final = 1.0
 
 _LOST: Final = "lost"
-"""The reason for which there is no stream to a peer that is not there. How that shows differs from
-one attempt to the next, and says nothing new."""
+"""Common log reason for an unreachable peer. The symptom varies between attempts and would
+otherwise be logged each time.
+"""
 
 ANNOUNCED_MAX: Final = 16
-"""Streams that hellos announced and that have not come. Of one peer one is under way at a time; the
-rest is room for hellos that were somebody else's."""
+"""Announced streams that have not arrived yet. A peer opens one at a time; the rest is room for
+hellos that others sent in its name.
+"""
 
 
 class Outbox:
-    """Frames that wait for one stream: an endless body with one chunk for each loop turn.
+    """Send queue of one stream: an endless request body with one chunk per event-loop iteration.
 
-    A chunk for each frame would cost fourteen times as much (measured: 11,000 frames a second
-    against 195,000).
+    One chunk per frame would be far slower (measured: 11,000 frames a second against 195,000).
     """
 
     __slots__ = ("_on_open", "_parts", "_waiting", "bytes_queued", "dropped", "idle")
@@ -85,10 +85,10 @@ class Outbox:
         self.bytes_queued = 0
         self.dropped = 0
         self.idle = True
-        """Whether nothing was queued since somebody last set this."""
+        """True if no frame was queued since the last keep-alive check."""
 
     def put(self, frame: bytes) -> bool:
-        """Queue ``frame``; False when there is no room, and it is dropped."""
+        """Queue ``frame``, or drop it and return False if the queue is full."""
         size = len(frame)
         room = QUEUE_BYTES_MAX if size > SMALL_BYTES else QUEUE_BYTES_MAX + RESERVE_BYTES
         if self.bytes_queued + size > room and self.bytes_queued:
@@ -127,7 +127,7 @@ class Outbox:
 
 
 class Inbound:
-    """One incoming stream, run by ``task``; its frames count while it is its link's inbound."""
+    """An incoming stream, served by ``task``. Only a link's current stream delivers frames."""
 
     __slots__ = ("_task", "ended", "reader", "refusal")
 
@@ -136,26 +136,26 @@ class Inbound:
         self.ended = False
         self.reader = FrameReader()
         self.refusal: TooLarge | None = None
-        """What it was ended for, where its sender is to hear that."""
+        """The error to report to the sender when the stream ends."""
 
     def end(self) -> None:
-        """Have its handler return; what it has read and not delivered is dropped."""
+        """Make the handler return, dropping what was read but not delivered."""
         if not self.ended:
             self.ended = True
-            if self._task is not asyncio.current_task():  # which looks before it waits again
+            if self._task is not asyncio.current_task():  # that task checks before it waits
                 self._task.cancel()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkContext:
-    """What all links of a node share."""
+    """Dependencies shared by all links of a server."""
 
     receiver: Receiver
     calls: Calls
     streams: httpx.AsyncClient
     secret: ClusterSecret
     hello: Callable[[], Hello]
-    """Ours, as it is now."""
+    """Returns this server's current hello."""
     random: Random
     silence_s: float
     supervisor: Supervisor
@@ -163,22 +163,22 @@ class LinkContext:
 
 
 class PeerLink:
-    """Keeps a stream to one peer, and judges whether the peer is up."""
+    """Maintains the streams to and from one peer, and reports whether the peer is up."""
 
     def __init__(self, peer: NodeId, known: Peer, context: LinkContext) -> None:
         self.peer = peer
         self.address = known.address
         self.store_id = known.store_id
         self.outbox: Outbox | None = None
-        """Of the stream that stands."""
+        """The queue of the open outgoing stream."""
         self.inbound: Inbound | None = None
         self.dropped = 0
         self.protocol = 0
-        """What was agreed on with the peer when it last answered a hello."""
+        """The protocol version negotiated in the last hello."""
         self._context = context
         self._loop = asyncio.get_running_loop()
         self._announced: deque[bytes] = deque(maxlen=ANNOUNCED_MAX)
-        """The proofs of streams that may still come, the newest last."""
+        """Proofs of announced streams, oldest first."""
         self._heard = self._loop.time()
         self._proven = False
         self._up = False
@@ -188,10 +188,10 @@ class PeerLink:
         self._scope: asyncio.Timeout | None = None
         self._task = context.supervisor.start(f"stream to {peer}", self._run)
 
-    # What the owner calls
+    # Called by the transport
 
     def send(self, frame: bytes) -> bool:
-        """Whether ``frame`` was queued; it may be lost all the same."""
+        """Return True if ``frame`` was queued. It may still be lost."""
         if self.outbox is not None and len(frame) <= FRAME_BYTES_MAX and self.outbox.put(frame):
             return True
         self.dropped += 1
@@ -199,16 +199,16 @@ class PeerLink:
 
     @property
     def silent_at(self) -> float:
-        """When the peer will be taken for dead, if nothing comes; never without a stream."""
+        """The time at which a silent peer is declared down; infinite without a stream."""
         if self.outbox is None and self.inbound is None:
             return math.inf
         return self._heard + self._context.silence_s
 
     def tick(self, now: float, late_s: float) -> None:
-        """Keep the stream from being silent, and notice that the peer is.
+        """Send a keep-alive if the stream is idle, and detect a silent peer.
 
-        ``late_s``: how much later than planned this call comes. If this process stood still, what
-        its peers sent waits unread in the sockets: that is no silence of theirs.
+        ``late_s`` is the delay of this call. While this process was stalled, the peer's frames
+        waited unread in the socket, so that time does not count as silence.
         """
         self._heard += late_s
         if self.outbox is not None:
@@ -221,13 +221,12 @@ class PeerLink:
             self._break_stream()
 
     def greeted(self, proof: bytes) -> None:
-        """A hello of the peer was accepted: a stream with ``proof`` may come."""
+        """Record an accepted hello: a stream with ``proof`` may now arrive."""
         self._announced.append(proof)
         self._kick.set()
 
     def open_inbound(self, task: asyncio.Task[None], proof: bytes) -> Inbound:
-        """A stream has come, and older ones are over. Raises Refused for one that no hello
-        announced, or that is older itself."""
+        """Accept a stream and end older ones. Raises Refused if it is unannounced or outdated."""
         if not any(hmac.compare_digest(proof, one) for one in self._announced):
             raise Refused("this stream was not announced, or a newer one came")
         while self._announced.popleft() != proof:
@@ -240,7 +239,7 @@ class PeerLink:
         return self.inbound
 
     def take(self, inbound: Inbound, chunk: bytes) -> None:
-        """Hand on the frames that ``chunk`` completes. Never raises: the server calls it."""
+        """Deliver the frames that ``chunk`` completes. Never raises: the HTTP parser calls it."""
         if inbound.ended:
             return
         try:
@@ -255,11 +254,11 @@ class PeerLink:
             try:
                 self._context.receiver.on_frames(self.peer, frames)
             except Exception:
-                # Frames may be lost, streams may not: the others of this chunk's sender count.
+                # Losing frames is allowed; the stream must survive to deliver later ones.
                 log.exception("%d frames of %s were lost", len(frames), self.peer)
 
     def heard(self) -> None:
-        """Something came on the incoming stream."""
+        """Record activity on the incoming stream."""
         self._heard = self._loop.time()
         self._proven = True
 
@@ -269,7 +268,7 @@ class PeerLink:
             self._lose_inbound()
 
     def move(self, address: str) -> None:
-        """The peer is to be reached elsewhere from now on."""
+        """Reconnect to the peer at a new address."""
         if address != self.address:
             log.info("%s moves from %s to %s", self.peer, self.address, address)
             self.address = address
@@ -277,11 +276,11 @@ class PeerLink:
             self._kick.set()
 
     def lose(self) -> None:
-        """The peer is none any more: whoever counted on it hears that it is down."""
+        """Report a removed peer as down."""
         self._lose_inbound()
 
     def close(self) -> asyncio.Task[None]:
-        """End both streams and report nothing more; the task ends soon."""
+        """End both streams without further reports. The returned task finishes soon."""
         self._closed = True
         if self.inbound is not None:
             self._lose_inbound()
@@ -322,25 +321,25 @@ class PeerLink:
             delay = min(2 * delay, BACKOFF_S_MAX)
 
     async def _attempt(self) -> None:
-        """One connection, from its hello to its end, whatever the end is."""
+        """Run one connection from its hello until it ends for any reason."""
         outbox = Outbox(lambda: self._stand(outbox))
         try:
             session = await self._greet()
             async with asyncio.timeout(None) as self._scope:
                 raise await self._stream(session, outbox)
         except TimeoutError:
-            pass  # Somebody broke the stream on purpose, and has said why.
+            pass  # The stream was broken on purpose, and the reason is already logged.
         except (httpx.HTTPError, ConnectionError) as error:
             reason = str(error) or type(error).__name__
             self._note(f"is out of reach: {reason}", logging.INFO, _LOST)
-        except Unavailable as error:  # it has only begun, or is about to end
+        except Unavailable as error:  # the peer is starting or stopping
             log.debug("%s at %s is not ready for us: %s", self.peer, self.address, error.detail)
         except Unreachable as error:
             self._note(f"is out of reach: {error.detail}", logging.INFO)
         except KotobaError as error:
             self._note(f"refuses us: {error.detail}", logging.WARNING)
         except Exception:
-            # The next attempt is the only way back to this peer.
+            # Keep the loop alive: only another attempt can reconnect this peer.
             report_failure(log, "the stream to %s at %s failed", self.peer, self.address)
         finally:
             self._scope = None
@@ -349,7 +348,7 @@ class PeerLink:
             self._judge()
 
     async def _greet(self) -> bytes:
-        """Say hello, and judge who answers; returns the session of our stream."""
+        """Send a hello, verify the responder, and return the session for the outgoing stream."""
         ours = self._context.hello()
         if self.address == (ours.peer_address or ours.address):
             raise Unreachable("this node has its address now")
@@ -365,7 +364,7 @@ class PeerLink:
         return welcome.session
 
     async def _stream(self, session: bytes, outbox: Outbox) -> KotobaError | ConnectionError:
-        """Returns only when the peer ends it, with what it says."""
+        """Stream until the peer ends the request, and return its reason."""
         proof = self._context.secret.stream(session)
         response = await self._context.streams.post(
             f"{self._context.scheme}://{self.address}{STREAM}",
@@ -385,7 +384,7 @@ class PeerLink:
         self._judge()
 
     async def _pause(self, seconds: float) -> None:
-        """Wait; past the shortest wait, not longer than until the peer says hello by itself."""
+        """Back off. After the minimum delay, a hello from the peer ends the wait early."""
         await asyncio.sleep(min(seconds, BACKOFF_S_MIN))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds - BACKOFF_S_MIN):
@@ -397,8 +396,7 @@ class PeerLink:
             scope.reschedule(self._loop.time())
 
     def _note(self, what: str, level: int, reason: str | None = None) -> None:
-        """Say why there is no stream, once for each reason; ``what`` is one itself, where nothing
-        else is given."""
+        """Log why there is no stream, once per ``reason``, which defaults to ``what``."""
         reason = reason or what
         if reason != self._noted:
             self._noted = reason

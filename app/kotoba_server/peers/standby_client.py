@@ -1,7 +1,7 @@
-"""The way from a node to the cluster that it follows: HTTP, with a key and TLS.
+"""HTTP client with which a standby cluster reads from its primary, using an API key and TLS.
 
-Only addresses of ``--primary-addresses`` are ever asked, no proxy of the environment is used and no
-redirect followed: the key goes nowhere else.
+It contacts only the configured primary addresses, uses no proxy from the environment and follows no
+redirect, so the key is sent nowhere else.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ FOLLOWERS_PATH: Final = "/v1/followers"
 QUESTION_TYPE: Final = "application/msgpack"
 
 ANSWER_BYTES_MAX: Final = 20 << 20
-"""The largest page, and what an answer has before it."""
+"""The largest segment plus the response header that precedes it."""
 
 CONNECT_S: Final = 2.0
 

@@ -1,16 +1,20 @@
-"""The mesh over HTTP: httpx on the way out, bare ASGI on the way in.
+"""Peer transport over HTTP: httpx for outgoing requests, FastAPI for incoming ones.
 
 ::
 
-    POST /internal/v1/hello          may I open a stream? A refusal is an answer that can be read
-    POST /internal/v1/stream         a body that never ends: length-prefixed frames, one way
-    POST /internal/v1/call/<method>  one request of its own: forming, joining
+    POST /internal/v1/hello          announces a stream; a refusal is a readable response
+    POST /internal/v1/stream         an endless body of length-prefixed frames, in one direction
+    POST /internal/v1/call/<method>  a single RPC, as during bootstrap and join
 
-Two nodes have a stream in each direction; acknowledgements ride on the other one. Whoever asks here
-proves that it knows the cluster's secret, and so does the answer: ``authentication.py`` says how, and what
-that defends. The same server serves the public application on every other path, unless peers have
-an address of their own: then each serves its own paths alone. With TLS they always have one, and
-both sides show the certificate of a node there.
+``hello`` and ``call`` are FastAPI endpoints (``routes.py``). The stream bypasses the router: it
+carries all Raft traffic, and takes its bytes directly from the HTTP parser.
+
+Two servers have one stream in each direction; acknowledgements travel on the opposite one. Requests
+and responses prove knowledge of the cluster secret (``authentication.py``).
+
+The same port serves the public application on all other paths, unless peers have a separate
+address; then each port serves only its own paths. With TLS peers always have a separate address,
+and both sides present a server certificate.
 """
 
 from __future__ import annotations
@@ -64,18 +68,21 @@ PREFIX: Final = "/internal/"
 HELLO_TIMEOUT_S: Final = 1.0
 
 KEEP_ALIVE_TICKS: Final = 3
-"""Between two looks whether a stream was silent since: so whoever holds it for dead after ten has
-missed three signs of life."""
+"""Interval between checks for an idle stream. A peer that declares the stream dead after ten ticks
+has missed three keep-alives.
+"""
 
 
 class HttpTransport:
     """:class:`~cluster_core.common.ports.Transport` over HTTP/1.1.
 
-    ``app`` answers every path but ``/internal/``; it may be set until :meth:`listen`. An empty
-    ``secret`` accepts everybody: for development only. Peers may ask by ``accepted_secret`` as
-    well, while one is exchanged for the other. A peer that is silent for an election timeout is
-    down; to be heard, something is sent at least every third tick. ``peer_address`` is where peers
-    are served, apart from everybody else; with ``tls`` there is no other place for them.
+    ``app`` serves every path outside ``/internal/`` and may be set until :meth:`listen`. An empty
+    ``secret`` accepts any peer and is for development only. ``accepted_secret`` is also accepted,
+    for secret rotation. ``peer_address`` is a separate address for peers; with ``tls`` they are
+    served only there.
+
+    A peer that is silent for an election timeout is down, so an idle stream sends keep-alives,
+    checked every third tick.
     """
 
     def __init__(
@@ -94,7 +101,7 @@ class HttpTransport:
         self.supervisor = Supervisor()
         """The cluster that uses this transport adopts it."""
         self.prompt: Prompt | None = None
-        """Is offered plain requests before ``app``, and may be set as long."""
+        """Fast-path handler that sees simple requests before ``app``. Set it before listening."""
         self._secret = ClusterSecret(secret)
         also = [ClusterSecret(accepted_secret)] if accepted_secret else []
         authenticator = PeerAuthenticator(self._secret, *also)
@@ -108,9 +115,9 @@ class HttpTransport:
         self._tls = tls
         self._public: EmbeddedServer | None = None
         self._internal: EmbeddedServer | None = None
-        """Serves the peers; the same as the public one where they have no address of their own."""
+        """Serves peers. It is the public server unless peers have a separate address."""
         self._hello: Hello | None = None
-        """Ours, as soon as we know who we are."""
+        """This server's hello; None until its identity is known."""
         self._wanted: dict[NodeId, Peer] = {}
         self._links: dict[NodeId, PeerLink] = {}
         self._ending: set[asyncio.Task[None]] = set()
@@ -120,8 +127,10 @@ class HttpTransport:
         self._closed = False
 
     async def bind(self, address: str) -> list[str]:
-        """Take the ports ahead of :meth:`listen`; the IP addresses at which this node will be
-        reached. Raises CannotListen."""
+        """Bind the ports before :meth:`listen` and return the bound IP addresses.
+
+        Raises CannotListen.
+        """
         assert self._public is None
         for_clients, from_peers = (
             (None, None) if self._tls is None else (self._tls.for_clients, self._tls.from_peers)
@@ -143,7 +152,7 @@ class HttpTransport:
         return bound
 
     async def bind_beside(self, address: str, reception: Reception) -> list[str]:
-        """After :meth:`bind`, and as that: a port for clients that speak another protocol."""
+        """Bind an additional client port for another protocol. Call :meth:`bind` first."""
         assert self._public is not None
         return await self._public.bind(address, reception)
 
@@ -194,7 +203,7 @@ class HttpTransport:
         return sum(link.inbound is not None for link in self._links.values())
 
     async def close(self) -> None:
-        """End all streams, then the server; within about a second. Idempotent."""
+        """Close all streams, then the HTTP servers, within about a second. Idempotent."""
         self._closed = True
         tasks = [link.close() for link in self._links.values()]
         self._links.clear()
@@ -211,7 +220,7 @@ class HttpTransport:
                 await server.close()
 
     def dropped(self) -> dict[NodeId, int]:
-        """Frames to each peer that were dropped: it was not connected, or its queue was full."""
+        """Count the frames dropped for each peer because it was disconnected or its queue full."""
         return {
             peer: link.dropped + (link.outbox.dropped if link.outbox is not None else 0)
             for peer, link in self._links.items()
@@ -220,7 +229,7 @@ class HttpTransport:
     # Outgoing
 
     def _follow_peers(self) -> None:
-        """Make the links those that are wanted, as soon as we know who we are."""
+        """Open and close links to match the wanted peers, once this server has an identity."""
         if self._hello is None or self._closed:
             return
         wanted = {k: v for k, v in self._wanted.items() if k != self._hello.node_id}
@@ -274,7 +283,7 @@ class HttpTransport:
             raise Unreachable("this node is stopping")
         if self._clients is None:
             tls = None if self._tls is None else self._tls.to_peers
-            # trust_env: a proxy of the environment has no business between the nodes.
+            # trust_env: traffic between servers must not use a proxy from the environment.
             requests = httpx.AsyncClient(
                 transport=httpx.AsyncHTTPTransport(
                     verify=tls or False, socket_options=self._socket_options
@@ -304,9 +313,11 @@ class HttpTransport:
     # Incoming
 
     def asgi(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
-        """The ASGI application of this node: ours under ``/internal/``, else the public one.
+        """ASGI entry point: dispatch ``/internal/`` to peer handlers, and the rest to ``app``.
 
-        No coroutine, like the next: each time that a request goes on, it passes all above it."""
+        Neither this nor :meth:`_serve_clients` is a coroutine, because each resumption of a request
+        passes through every coroutine above it.
+        """
         is_internal = scope["type"] == "http" and scope["path"].startswith(PREFIX)
         return (self._serve_peers if is_internal else self._serve_clients)(scope, receive, send)
 
@@ -318,7 +329,7 @@ class HttpTransport:
             await send({"type": "websocket.close"})
             return
         if scope["method"] != "POST" or _header(scope, "origin"):
-            # Browsers send Origin with every POST; by which name a peer knows us is its business.
+            # Browsers send Origin with every POST. Host is not checked: a peer may use any name.
             detail = "this is between the nodes of a cluster"
             await refusal_response(403, "Forbidden", detail)(scope, receive, send)
         elif scope["path"] == STREAM:
@@ -341,8 +352,10 @@ class HttpTransport:
         return await self._receiver.on_call(method, body, certified=certified)
 
     def _on_hello(self, body: bytes, secret: ClusterSecret, *, certified: NodeName | None) -> bytes:
-        """Accept a hello, or raise why not. ``certified``: the name in the peer's certificate,
-        where the server speaks TLS and has put it into the scope."""
+        """Accept a hello, or raise the reason for refusing it.
+
+        ``certified`` is the name in the peer's certificate, or None without TLS.
+        """
         try:
             hello = decode_hello(body)
         except UNREADABLE:
@@ -358,7 +371,7 @@ class HttpTransport:
         return encode(Welcome(self._hello, session))
 
     async def _receive_stream(self, scope: Scope, receive: Receive) -> None:
-        """Hand on what comes until the stream ends: by its sender, a newer one, or us."""
+        """Deliver frames until the sender, a newer stream or this server ends the stream."""
         link = self._links.get(_header(scope, NODE_HEADER).decode("latin-1"))
         if link is None:
             raise Refused("this stream was not announced")
@@ -381,7 +394,7 @@ class HttpTransport:
 
 
 async def _receive_body(link: PeerLink, inbound: Inbound, scope: Scope, receive: Receive) -> None:
-    """Each piece to ``link``: by the server itself where it can, behind what it has had for us."""
+    """Pass the body to ``link``: first what ASGI has buffered, then directly from the parser."""
     take = partial(link.take, inbound)
     while (message := await receive())["type"] != "http.disconnect":
         take(message["body"])
@@ -399,7 +412,7 @@ async def _serve_nothing(scope: Scope, receive: Receive, send: Send) -> None:
 
 
 def _check_certificate(node_id: NodeId, certified: NodeName | None) -> None:
-    """A member may be itself only. ``certified`` is None where there is no TLS."""
+    """Refuse a peer whose certificate names another server. ``certified`` is None without TLS."""
     if certified not in (None, name_of(node_id)):
         raise Refused(f"the certificate is of {certified}, not of {node_id}")
 
