@@ -353,7 +353,7 @@ async def test_the_application_gets_all_other_paths() -> None:
         response = await client.get(f"http://{a.address}/v1/status")
         assert (response.status_code, response.text) == (404, "<html>not here</html>")
         assert "server" not in response.headers
-        assert "date" not in response.headers
+        assert "date" in response.headers
 
 
 async def test_an_address_in_use_is_a_clear_error() -> None:
