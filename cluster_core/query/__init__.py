@@ -1,0 +1,3 @@
+"""JSON query executor: lookups, traversals and shortest paths on top of
+:mod:`cluster_core.scan`.
+"""

@@ -1,4 +1,4 @@
-"""Queries that name vertices by unique keys: who owns them is read from the same snapshot."""
+"""Unique-key resolution: replaces keys in a query with their vertices, from the same snapshot."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ __all__ = ["KeyLookup", "KeyedQuery", "with_owners"]
 
 
 class KeyedQuery(msgspec.Struct, frozen=True):
-    """A query in which some digests only stand for keys."""
+    """A query in which some digests are placeholders for unique keys."""
 
     query: Query
     keys: dict[Digest, NodeKey]
 
 
 class KeyLookup(NamedTuple):
-    """A key, and since when its index can answer."""
+    """A unique key, and the timestamp from which its index is usable."""
 
     named: NodeKey
     key: UniqueKey
@@ -36,8 +36,11 @@ class KeyLookup(NamedTuple):
 async def with_owners(
     query: Query, sought: Mapping[Digest, KeyLookup], gather: ScatterGather
 ) -> Query:
-    """``query`` with the vertices that own the keys. Raises NotFound where there is none and the
-    query cannot do without, and InvalidRequest for a time before the index was ready."""
+    """Return ``query`` with each key replaced by the vertex that owns it.
+
+    Raises NotFound if a required vertex is missing, and InvalidRequest for a timestamp before the
+    index was ready.
+    """
     for one in sought.values():
         if gather.point.timestamp < one.since:
             since = format_timestamp(one.since)

@@ -1,4 +1,4 @@
-"""execute: the entry of the query engine."""
+"""Query execution: the entry point for JSON queries, with lookups, history and neighbours."""
 
 from __future__ import annotations
 
@@ -59,13 +59,14 @@ async def execute(
     deadline: float,
     sought: Mapping[Digest, KeyLookup] = NOTHING_SOUGHT,
 ) -> QueryResult:
-    """Answer ``query`` from the snapshot ``point``; ``deadline`` is a time of the event loop.
-    ``sought`` are digests in it that stand for unique keys.
+    """Execute ``query`` on the snapshot ``point``, until ``deadline`` in event-loop time.
 
-    A query with a cursor must come with the point that ``cursor_timestamp`` names. Raises
-    InvalidRequest, NotFound (neighbours, history), TooLarge (a bound was met and the rows so
-    far would mislead), OutcomeUnknown at the deadline, ReadAgain (execute once more, at its time),
-    and what the host raises. Cancelling the call ends the work on this node at its next pause.
+    ``sought`` maps placeholder digests to unique keys. A query with a cursor must use the point
+    that ``cursor_timestamp`` returns.
+
+    Raises InvalidRequest, NotFound (neighbours, history), TooLarge (a limit was reached and a
+    partial result would mislead), OutcomeUnknown at the deadline, ReadAgain (retry at its
+    timestamp), and the host's errors. Cancellation stops local work at its next yield.
     """
     check_query(query, limits)
     begin_s = host.steady_s()
@@ -119,7 +120,7 @@ async def _answer(query: Query, gather: ScatterGather) -> ResultBuilder:
 
 
 async def _get(query: Get, gather: ScatterGather) -> ResultBuilder:
-    """First where a vertex (or an edge of the hinted source) would be, then everywhere."""
+    """Search a vertex's home partition, then that of the source hint, then all partitions."""
     asked = list(dict.fromkeys(query.cids))
     known: dict[Digest, Stored] = {}
     if not query.exact:
@@ -128,7 +129,7 @@ async def _get(query: Get, gather: ScatterGather) -> ResultBuilder:
             await _get_at_home(asked, gather.home(query.source), gather, known)
     unknown = [digest for digest in asked if digest not in known]
     all_located = await _get_anywhere(unknown, query.exact, gather, known)
-    # A deletion that is known is not looked for elsewhere, and is no row.
+    # A known deletion ends the search but gives no row.
     live = [digest for digest in query.cids if digest in known and known[digest].record]
     shown = _as_many_as_fit(live, known, gather)
     answer = ResultBuilder(rows=list(await decode_rows(known[digest] for digest in shown)))
@@ -155,7 +156,7 @@ async def _get_at_home(
 async def _get_anywhere(
     digests: Sequence[Digest], exact: bool, gather: ScatterGather, known: dict[Digest, Stored]
 ) -> bool:
-    """False where not all of them could be looked for."""
+    """Search all partitions. Return False if the byte budget ended the search early."""
     located, is_whole = await gather.locate(digests, exact=exact)
     known.update((digest, one.version) for digest, one in located.items())
     return is_whole
@@ -173,7 +174,7 @@ def _as_many_as_fit(
 
 
 class _Named(NamedTuple):
-    """An entity's newest or named version, and where it lives."""
+    """An entity's newest or named version, and its partition."""
 
     partition: int
     version: Stored
@@ -208,7 +209,7 @@ def _entity(stored: Stored) -> Entity | None:
 
 
 async def _blocks(query: Blocks, gather: ScatterGather) -> ResultBuilder:
-    """First where each is said to be, or where it would be as the first version of a vertex."""
+    """Search the hinted partition first, or the one that a vertex with this CID would be in."""
     asked = dict(zip_longest(query.cids, query.sources))
     places = [gather.home(source or digest) for digest, source in asked.items()]
     records = await gather.records(list(asked), partitions=places, exact=True)
@@ -227,7 +228,7 @@ async def _blocks(query: Blocks, gather: ScatterGather) -> ResultBuilder:
 
 
 async def _neighbours(query: Neighbours, gather: ScatterGather) -> ResultBuilder:
-    """Reads the page and one entry more, however many edges there are."""
+    """Read one page plus one entry, regardless of the vertex's degree."""
     after = position_of(query, gather.point.timestamp) or b""
     if not all(await gather.marks([query.vertex], VERTEX)):
         cid = cid_text(query.vertex)
@@ -245,7 +246,7 @@ async def _neighbours(query: Neighbours, gather: ScatterGather) -> ResultBuilder
 
 
 def _position(edge: Entity, query: Neighbours) -> bytes:
-    """Where the entry of an edge is in the order of the page."""
+    """Return the position of an edge's adjacency entry in the page order."""
     assert isinstance(edge, Edge)
     outward = edge.source == query.vertex and query.direction != "in"
     table, far = (keys.OUT, edge.target) if outward else (keys.IN, edge.source)
@@ -255,7 +256,7 @@ def _position(edge: Entity, query: Neighbours) -> bytes:
 async def _edges_of(
     result: ExpandResult, vertex: Digest, gather: ScatterGather
 ) -> tuple[list[Entity], bool]:
-    """The edges, and whether there was no room for all of them."""
+    """Return the edges, and True if the byte budget truncated them."""
     home = gather.home
     edges = result.ins.edges + result.outs.edges
     partitions = list(map(home, result.ins.fars)) + [home(vertex)] * len(result.outs.edges)

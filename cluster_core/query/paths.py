@@ -1,6 +1,6 @@
-"""shortest_path: breadth first from both ends, or Dijkstra's algorithm where edges have weights.
+"""Shortest path: bidirectional breadth-first search, or Dijkstra's algorithm with weights.
 
-A path that a budget hides is not "no path": both raise TooLarge when one ends.
+Both raise TooLarge when a budget runs out, because "no path" could then be wrong.
 """
 
 from __future__ import annotations
@@ -39,32 +39,30 @@ from cluster_core.scan.tasks import Stored
 __all__ = ["shortest_path"]
 
 AHEAD_MAX: Final = 128
-"""Vertices that are read ahead at a time for Dijkstra's algorithm: those that come next, so that
-not every vertex costs a round trip."""
+"""Vertices prefetched at a time in Dijkstra's algorithm, to avoid a round trip per vertex."""
 AHEAD_ENTRIES_MAX: Final = 1_024
-"""Entries that each cluster node reads ahead at a time: a hub that comes next is not read to its
-end for it."""
+"""Entries prefetched per server at a time, so that a supernode is not read speculatively."""
 RUN_MAX: Final = 1_024
-"""Arcs that are sorted in one go, in less than 1 ms."""
+"""Arcs sorted at once, in less than 1 ms."""
 PIECE_MIN: Final = 256
-"""Entries of a level that are read at first, about 2 ms: then the other side has its turn."""
+"""Size of a level's first batch, about 2 ms. The other side may continue after it."""
 TURN_STEPS: Final = 1_000
-"""Edges and labels handled in Dijkstra's algorithm between two pauses, at about 2 us each."""
+"""Edges and labels that Dijkstra's algorithm handles between yields, at about 2 µs each."""
 SLICE: Final = 20_000
-"""Vertices handled between two pauses where the work on each is one step of a dict."""
+"""Vertices handled between yields when each costs one dict operation."""
 
 
 class _Step(NamedTuple):
-    """An edge of a path, and where its record is."""
+    """An edge of a path, with the source vertex that locates its record."""
 
     vertex: EntityId
-    """The end that is nearer to where the search began."""
+    """The end nearer to the start of the search."""
     edge: EntityId
     source: EntityId
 
 
 async def shortest_path(query: ShortestPath, gather: ScatterGather) -> ResultBuilder:
-    """One row or none."""
+    """Return one row with a shortest path, or no row."""
     ends = [query.source, query.target]
     if not all(await gather.marks(ends, VERTEX)):
         return ResultBuilder(rows=[])
@@ -99,7 +97,7 @@ async def _answer(
         detail = f"the path is larger than {size_max} bytes"
         raise TooLarge.beyond("query_bytes_max", size_max, detail)
     if not (_all_live(nodes) and _all_live(edges)):
-        return ResultBuilder(rows=[])  # an eventual read, which may see an edge before its ends
+        return ResultBuilder(rows=[])  # an eventual read may see an edge before its ends
     row = PathRow(
         nodes=[as_vertex(stored) for stored in nodes if stored],
         edges=[as_edge(stored) for stored in edges if stored],
@@ -126,8 +124,11 @@ def _check_bounds(visited: int, gather: ScatterGather) -> None:
 
 
 class _Followed:
-    """Edges that a search has followed, at 16 bytes each. Of thousands a path has a few: to look
-    for those in the end is far cheaper than to note for every vertex how it was reached."""
+    """A batch of followed edges, at 16 bytes each.
+
+    A path uses few of them, so searching the batches at the end is much cheaper than recording a
+    predecessor for every vertex.
+    """
 
     def __init__(self, entries: Entries) -> None:
         self.count = len(entries.entries.fars)
@@ -141,7 +142,7 @@ class _Followed:
         ends = list(accumulate(self._counts))
         at = -1
         while (at := self._fars.find(far, at + 1)) >= 0:
-            if at % ID_BYTES == 0:  # else it is the end of one id and the beginning of the next
+            if at % ID_BYTES == 0:  # otherwise the match straddles two ids
                 vertex = self._vertices[bisect_right(ends, at // ID_BYTES)]
                 yield _Step(
                     vertex, self._edges[at : at + ID_BYTES], vertex if self._outward else far
@@ -149,25 +150,25 @@ class _Followed:
 
 
 class _Side:
-    """The search from one end, level by level, each a piece at a time."""
+    """One side of the bidirectional search, which advances level by level in batches."""
 
     def __init__(self, start: EntityId, hop: Hop, gather: ScatterGather) -> None:
         self._start = start
         self.seen = {start}
-        """The vertices of whole levels."""
+        """The vertices of completed levels."""
         self.reached: dict[EntityId, bytes] = {}
-        """Those of the level at work, as keys."""
+        """The vertices of the current level, as keys."""
         self.frontier = [start]
         self.depth = 0
         self.cost = 1
-        """Of the level at work: vertices whose edges are read, and edges that were."""
+        """Work on the current level: frontier vertices plus edges read so far."""
         self._gather = gather
         self._hop = hop
         self._expansion: Expansion | None = None
         self._levels: list[list[_Followed]] = []
 
     async def advance(self) -> bool:
-        """Read a piece of the next level; True when it is whole."""
+        """Read one batch of the next level. Return True if the level is complete."""
         if self._expansion is None:
             self._levels.append([])
             self._expansion = Expansion(
@@ -191,7 +192,7 @@ class _Side:
         self._levels[-1].append(_Followed(entries))
 
     async def meeting(self, other: _Side) -> EntityId | None:
-        """The smallest vertex of this level that the other side knows."""
+        """Return the smallest frontier vertex that the other side has seen."""
         smallest: list[EntityId] = []
         for chunk in in_chunks(self.frontier, SLICE):
             if common := other.seen.intersection(chunk):
@@ -200,8 +201,10 @@ class _Side:
         return min(smallest, default=None)
 
     async def trail(self, vertex: EntityId) -> list[tuple[EntityId, _Step]]:
-        """The steps back to the start, each with the vertex that it reaches: by the smallest edge
-        of the first level that leads there."""
+        """Return the steps back to the start, each with the vertex that it reaches.
+
+        Each step is the smallest edge of the first level that leads to that vertex.
+        """
         trail = []
         while vertex != self._start:
             step = await self._step_to(vertex)
@@ -224,11 +227,13 @@ class _Side:
 
 
 async def _fewest_edges(query: ShortestPath, gather: ScatterGather) -> list[_Step] | None:
-    """When whole levels a and b were searched without meeting, the distance is more than a + b;
-    so the first level that meets the other side ends a shortest path, whichever vertex it is.
+    """Bidirectional breadth-first search.
 
-    Both sides read on, the one that has read less first: the edges of a hub are not read to their
-    end while the other side has few, whatever its frontier looks like.
+    If a and b complete levels were searched without meeting, the distance exceeds a + b. Any vertex
+    at which a level first meets the other side is therefore on a shortest path.
+
+    The side that has read less goes next, so a supernode's edges are not read to the end while the
+    other side is cheap.
     """
     if query.source == query.target:
         return []
@@ -247,7 +252,7 @@ async def _fewest_edges(query: ShortestPath, gather: ScatterGather) -> list[_Ste
 
 async def _join(meeting: EntityId, near: _Side, far: _Side) -> list[_Step]:
     path = [step for _, step in reversed(await near.trail(meeting))]
-    # The far side's steps lead to the target's side: turned around, each leaves where it arrived.
+    # The far side searched from the target, so its steps are reversed.
     path += [_Step(vertex, step.edge, step.source) for vertex, step in await far.trail(meeting)]
     return path
 
@@ -256,7 +261,7 @@ async def _join(meeting: EntityId, near: _Side, far: _Side) -> list[_Step]:
 
 
 class _Arc(NamedTuple):
-    """An edge as a way to go; the tuple's order is that of a run: the lightest first."""
+    """A traversable edge. Tuples sort by weight, which is the order within a run."""
 
     weight: float
     far: EntityId
@@ -265,26 +270,28 @@ class _Arc(NamedTuple):
 
 
 class _Label(NamedTuple):
-    """One way to a vertex; the tuple's order is the queue's: the lightest, then the shortest."""
+    """A path to a vertex. Tuples sort by weight, then hops, which is the queue's order."""
 
     weight: float
     hops: int
     vertex: EntityId
     edge: EntityId
     parent: int
-    """The label that it goes on from, by its place among those that were expanded."""
+    """Index of the predecessor among the expanded labels."""
     run: Sequence[_Arc]
-    """Where its last arc is from, at ``place``: the next one there follows it in the queue."""
+    """The run that has its last arc at ``place``. The run's next arc replaces it in the queue."""
     place: int
 
 
 class _Dijkstra:
-    """Dijkstra's algorithm with the bound on edges: a vertex is expanded again where a heavier way
-    has fewer edges, since that may still reach where the lighter one may not.
+    """Dijkstra's algorithm with a hop limit.
 
-    The arcs of a vertex are held once, in sorted runs, and of each run that a label goes on by only
-    the lightest arc that is left is in the queue. So an expansion costs one label and one place in
-    the queue for each run, however often a hub is expanded and however many edges it has.
+    A vertex is expanded again if a heavier path reaches it in fewer hops, since that path may get
+    further within the limit.
+
+    A vertex's arcs are stored once, in sorted runs, and only the lightest remaining arc of each run
+    is queued. An expansion thus costs one label and one queue entry per run, even for a supernode
+    that is expanded repeatedly.
     """
 
     def __init__(self, query: ShortestPath, weight: str, gather: ScatterGather) -> None:
@@ -294,12 +301,12 @@ class _Dijkstra:
         self._arcs = _Arcs(hop, gather)
         self._expanded: list[_Label] = []
         self._fewest: dict[EntityId, int] = {}
-        """Of each vertex that was expanded, the fewest edges that lead there."""
+        """For each expanded vertex, the fewest hops with which it was reached."""
         self._queue: list[_Label] = []
         self._time_slice = TimeSlice(TURN_STEPS)
 
     async def search(self) -> tuple[list[_Step] | None, float]:
-        """The steps of a lightest path and the sum of its weights."""
+        """Return the steps of a lightest path and its total weight."""
         source, target = self._query.source, self._query.target
         label = _Label(0, 0, source, b"", -1, (), 0)
         while label.vertex != target:
@@ -330,8 +337,7 @@ class _Dijkstra:
         return self._arcs.held + len(self._queue) + len(self._expanded)
 
     async def _read(self, vertex: EntityId) -> None:
-        """The arcs of ``vertex``; those of the vertices that come next along with them, where that
-        leaves half of each bound to what the search cannot do without."""
+        """Read the arcs of ``vertex``, and prefetch others while half of each budget remains."""
         limits = self._gather.limits
         reads = [self._arcs.read(vertex)]
         if 2 * self._gather.scanned < limits.query_scanned_max and (
@@ -341,7 +347,7 @@ class _Dijkstra:
         await together(reads)
 
     def _coming(self, vertex: EntityId) -> list[EntityId]:
-        """About those that are expanded next, after ``vertex``."""
+        """Estimate the vertices that will be expanded after ``vertex``."""
         front = self._queue[:AHEAD_MAX]
         share = AHEAD_MAX // max(1, len(front))
         fars = [
@@ -353,7 +359,7 @@ class _Dijkstra:
         return [far for far in dict.fromkeys(fars) if far not in (vertex, self._query.target)]
 
     def _pop(self) -> _Label:
-        """The first of the queue. What follows it in its run takes its place."""
+        """Pop the first label, and queue the next arc of its run."""
         label = self._queue[0]
         following = self._following(label.parent, label.run, label.place + 1)
         if following is None:
@@ -361,8 +367,9 @@ class _Dijkstra:
         return heapreplace(self._queue, following)
 
     def _following(self, parent: int, run: Sequence[_Arc], place: int) -> _Label | None:
-        """The label of the first arc of ``run`` at ``place`` or behind it that leads to a vertex
-        which was not expanded with as few edges."""
+        """Return the label of the first arc, from ``place`` on, whose target has not been expanded
+        with as few hops.
+        """
         near = self._expanded[parent]
         hops = near.hops + 1
         for at in range(place, len(run)):
@@ -381,7 +388,7 @@ class _Dijkstra:
 
 
 def _length_of(total: float) -> float:
-    """An int where 64 bits hold it, as of every value; else a float."""
+    """Keep an integer total if it fits in 64 bits, like any value; otherwise use a float."""
     if isinf(total):
         why = "the weights of the lightest path add up to more than a number can be"
         raise InvalidRequest(why, errors=[{"where": "weight", "why": why}])
@@ -396,20 +403,20 @@ def _check_held(held: int, gather: ScatterGather) -> None:
 
 
 class _Arcs:
-    """The arcs of vertices: of parallel edges the lightest, which is as good as any of them."""
+    """Loads and caches the arcs of vertices. Of parallel edges it keeps only the lightest."""
 
     def __init__(self, hop: Hop, gather: ScatterGather) -> None:
         self.runs: dict[EntityId, list[list[_Arc]]] = {}
-        """Of each vertex that was read to its end, all its arcs, each run sorted."""
+        """The sorted runs of arcs of each completely read vertex."""
         self.held = 0
-        """Arcs in all the runs."""
+        """Total number of arcs in the runs."""
         self._hop = hop
         self._gather = gather
         self._tried: set[EntityId] = set()
-        """What was read ahead, to its end or not: once is enough."""
+        """Vertices for which a prefetch was tried. It is never repeated."""
 
     async def read(self, vertex: EntityId) -> None:
-        """Raises TooLarge when a bound ends before the vertex does."""
+        """Read all arcs of ``vertex``. Raises TooLarge if a budget runs out first."""
         arcs: dict[EntityId, _Arc] = {}
 
         def consume(entries: Entries) -> None:
@@ -421,7 +428,7 @@ class _Arcs:
         await self._keep(vertex, arcs)
 
     async def read_ahead(self, vertices: Iterable[EntityId]) -> None:
-        """One piece at most of each: those that it ends with are as if they were read."""
+        """Prefetch one batch per server, and keep the vertices that it covers completely."""
         fresh = [
             vertex for vertex in vertices if vertex not in self.runs and vertex not in self._tried
         ]
@@ -433,7 +440,7 @@ class _Arcs:
                 self._collect(arcs, Entries(ones, False, result.ins))
                 self._collect(arcs, Entries(ones, True, result.outs))
             except _NoWeight:
-                continue  # to be told when the search comes there
+                continue  # reported if the search reaches that edge
             for vertex in whole:
                 await self._keep(vertex, arcs[vertex])
 
@@ -461,7 +468,7 @@ class _Arcs:
 
 
 class _NoWeight(Exception):
-    """An edge has a weight that is none."""
+    """An edge's weight is negative or not a number."""
 
     def __init__(self, edge: EntityId, source: EntityId) -> None:
         super().__init__(edge.hex())

@@ -1,8 +1,8 @@
-"""traverse: breadth first, a hop at a time, the frontier of each hop grouped by cluster node.
+"""Breadth-first traversal, one hop at a time, with each frontier grouped by server.
 
-Adjacency entries name the far end, so a hop without conditions reads no record; those of the rows
-are read once, at the end. A hop that has rows ends as soon as there are more than the limit, so of
-a hub only as many edges are read as are wanted.
+Adjacency entries name the neighbour, so a hop without conditions reads no records; those of the
+result are read once, at the end. A hop that produces rows stops as soon as it exceeds the limit, so
+only as many edges of a supernode are read as needed.
 """
 
 from __future__ import annotations
@@ -43,16 +43,16 @@ from cluster_core.scan.tasks import Stored
 __all__ = ["traverse"]
 
 PIECE_MIN: Final = 256
-"""Entries that are read at first where a few rows are wanted: about 2 ms."""
+"""Size of the first batch when few rows are needed: about 2 ms."""
 SLICE: Final = 20_000
-"""Ids handled between two pauses where the work on each is one step of a set or a dict."""
+"""Ids handled between yields when each costs one set or dict operation."""
 
 _Link = bytes
-"""An edge as it is told from all others: its id and its source's."""
+"""The unique identity of an edge: its id followed by its source's id."""
 
 
 async def traverse(query: Traverse, gather: ScatterGather) -> ResultBuilder:
-    """The rows, or as many of them as the limit and the budgets allow."""
+    """Return as many rows as the limit and the budgets allow."""
     walk = _WALKS[query.return_](query, gather)
     start = list(map(id_of, await _existing(dict.fromkeys(query.start), gather, b"")))
     await walk.begin(start)
@@ -65,7 +65,7 @@ async def traverse(query: Traverse, gather: ScatterGather) -> ResultBuilder:
 
 
 async def _existing(names: Iterable[Name], gather: ScatterGather, where: bytes) -> list[Name]:
-    """Those that are vertices and satisfy ``where``."""
+    """Return the names that are existing vertices and satisfy ``where``."""
     passed: list[Name] = []
     for chunk in in_chunks(names, SLICE):
         marks = await gather.marks(chunk, VERTEX, where)
@@ -74,32 +74,36 @@ async def _existing(names: Iterable[Name], gather: ScatterGather, where: bytes) 
 
 
 class _Place(NamedTuple):
-    """A row before its record is read."""
+    """A result row whose record has not been read yet."""
 
     depth: int
     id: EntityId
     partition: int
     link: _Link = b""
-    """What reached it, where the query asks for it."""
+    """The edge that reached it, if requested."""
 
 
 class _Walk(ABC):
-    """What all traversals share: what was seen, and the bounds. Where one of them has nothing to do
-    at a step (B027), it leaves the method as it is."""
+    """Base class of traversals: the visited set and the limits.
+
+    Hooks with an empty body (B027) are optional.
+    """
 
     def __init__(self, query: Traverse, gather: ScatterGather) -> None:
         self.query = query
         self.gather = gather
         self.seen: set[EntityId] = set()
-        """Every vertex reached, at the depths before the one at work."""
+        """The vertices reached at earlier depths."""
         self.rows: list[_Place] = []
-        """In the order of the answer, at most one more than the limit: that tells of more."""
+        """Rows in result order. One row beyond the limit shows that there are more."""
         self.reached: dict[EntityId, _Link] = {}
-        """New vertices of this hop, with ``via`` each with the smallest link that leads there."""
+        """The new vertices of this hop; with ``via``, each with the smallest edge that reaches
+        it.
+        """
         self.passed: list[EntityId] = []
-        """Those of them that count."""
+        """The new vertices that satisfy ``where_node``."""
         self._fresh: list[EntityId] = []
-        """Those of them that were reached since the last look."""
+        """The new vertices that have not been filtered yet."""
         self._where_node = encode_where(query.where_node)
         self._hop = Hop(
             direction=query.direction,
@@ -109,7 +113,7 @@ class _Walk(ABC):
 
     @property
     def wanted(self) -> int:
-        """How many more rows there is a use for."""
+        """The number of rows still needed."""
         return self.query.limit + 1 - len(self.rows)
 
     async def begin(self, start: list[EntityId]) -> None:
@@ -122,11 +126,10 @@ class _Walk(ABC):
 
     @abstractmethod
     async def answer(self) -> ResultBuilder:
-        """What was found."""
+        """Build the result."""
 
     async def smallest(self, ids: Iterable[bytes]) -> list[bytes]:
-        """The first of ``ids`` in order, as many as are wanted, without holding up the event loop
-        for millions of them."""
+        """Return the smallest ``wanted`` ids in order, yielding between chunks."""
         best: list[bytes] = []
         for chunk in in_chunks(ids, SLICE):
             best = nsmallest(self.wanted, best + chunk)
@@ -136,7 +139,7 @@ class _Walk(ABC):
     async def records(
         self, kind: int, bytes_left: int = 0
     ) -> tuple[list[tuple[_Place, Stored]], str | None]:
-        """The rows with their records, and the bound that cut them."""
+        """Return the rows with their records, and the limit that truncated them."""
         places = self.rows[: self.query.limit]
         found = await self.gather.records(
             [place.id for place in places],
@@ -150,7 +153,7 @@ class _Walk(ABC):
         return live, "bytes" if len(found) < len(places) else bound  # type: ignore[return-value]
 
     async def hop(self, frontier: list[EntityId], depth: int) -> list[EntityId]:
-        """Take the rows of ``depth``; returns the next frontier."""
+        """Take the rows of ``depth``, and return the next frontier."""
         for chunk in in_chunks(self.reached, SLICE):
             self.seen.update(chunk)
             await self.gather.spend(len(chunk))
@@ -161,8 +164,7 @@ class _Walk(ABC):
         return self.passed
 
     async def _expand(self, frontier: list[EntityId], depth: int) -> None:
-        """Follow the edges of ``frontier``: all of them, or where this depth has rows, until there
-        are enough."""
+        """Follow the edges of ``frontier``, stopping early once this depth has enough rows."""
         has_rows = depth >= self.query.min_depth
         missing = self.wanted
         piece = max(missing, PIECE_MIN) if has_rows else ENTRIES_MAX
@@ -192,27 +194,27 @@ class _Walk(ABC):
                 reached[far] = link
 
     def followed(self, entries: Entries) -> None:  # noqa: B027
-        """Edges that were followed in this hop."""
+        """Hook for each batch of edges followed in this hop."""
 
     async def _look(self) -> None:
-        """Which of the vertices reached since the last look count."""
+        """Filter the newly reached vertices by ``where_node``."""
         fresh, self._fresh = self._fresh, []
         passed = await self._passing(fresh)
         self.passed += passed
         self.looked(fresh, passed)
 
     async def _passing(self, vertices: list[EntityId]) -> list[EntityId]:
-        """Those that satisfy ``where_node``."""
+        """Return the vertices that satisfy ``where_node``."""
         if not self._where_node:
             return vertices
         return await _existing(vertices, self.gather, self._where_node)
 
     def looked(self, fresh: list[EntityId], passed: list[EntityId]) -> None:  # noqa: B027
-        """Of the vertices ``fresh`` those that count are ``passed``."""
+        """Hook after filtering: ``passed`` is the subset of ``fresh`` that qualifies."""
 
     @abstractmethod
     def found(self) -> int:
-        """How many rows this hop has at least."""
+        """Return a lower bound on the rows of this hop."""
 
     @abstractmethod
     async def take(self, depth: int) -> None:
@@ -233,7 +235,7 @@ def _lives(stored: Stored | None) -> bool:
 
 
 class _VertexWalk(_Walk):
-    """Rows are vertices, by depth and id."""
+    """Traversal that returns vertices, by depth and id."""
 
     def found(self) -> int:
         return len(self.passed)
@@ -264,7 +266,7 @@ class _VertexWalk(_Walk):
 
 
 class _CountWalk(_VertexWalk):
-    """Vertices are counted, and no record is read for it."""
+    """Traversal that counts vertices without loading them."""
 
     def __init__(self, query: Traverse, gather: ScatterGather) -> None:
         super().__init__(query, gather)
@@ -282,18 +284,18 @@ class _CountWalk(_VertexWalk):
 
 
 class _EdgeWalk(_Walk):
-    """Rows are edges, by the depth of their far ends and id."""
+    """Traversal that returns edges, by the depth of their far ends and id."""
 
     def __init__(self, query: Traverse, gather: ScatterGather) -> None:
         super().__init__(query, gather)
         self._told: set[_Link] = set()
-        """Edges of the hops before this one."""
+        """The edges of earlier hops."""
         self._ends: dict[_Link, EntityId] = {}
         """The far end of each edge followed in this hop."""
         self._refused: set[EntityId] = set()
         """Vertices reached that do not satisfy ``where_node``."""
         self._fresh_fars: list[EntityId] = []
-        """Far ends of the edges that were followed since the last look."""
+        """Far ends of the edges followed since the last filtering."""
         self._found = 0
 
     async def hop(self, frontier: list[EntityId], depth: int) -> list[EntityId]:
@@ -323,7 +325,7 @@ class _EdgeWalk(_Walk):
         self._fresh_fars = []
 
     def _counts(self, far: EntityId) -> bool:
-        """A far end that was never entered fell to the bound on visited vertices."""
+        """A far end that is neither seen nor reached was dropped by the visited limit."""
         return far not in self._refused and (far in self.seen or far in self.reached)
 
     def found(self) -> int:
@@ -335,7 +337,7 @@ class _EdgeWalk(_Walk):
             self.rows.append(_Place(depth, link[:ID_BYTES], home(link[ID_BYTES:])))
 
     async def _counting(self) -> list[_Link]:
-        """Of this hop's edges those that lead to vertices that count."""
+        """Return this hop's edges whose far ends qualify."""
         counting: list[_Link] = []
         for chunk in in_chunks(self._ends.items(), SLICE):
             counting += [link for link, far in chunk if self._counts(far)]
@@ -354,7 +356,7 @@ class _EdgeWalk(_Walk):
 
 
 class _GraphWalk(_EdgeWalk):
-    """One row: the vertices of the start, the edges, and the vertices at their ends."""
+    """Traversal that returns one subgraph: the start vertices, the edges and their ends."""
 
     def __init__(self, query: Traverse, gather: ScatterGather) -> None:
         super().__init__(query, gather)

@@ -1,21 +1,20 @@
-"""The planner: how a query finds the entities that it filters.
+"""Access path selection: the rule-based planner that chooses an index for a JSON query.
 
-There are no statistics, so the choice follows from the query's shape alone, and ``explain`` can be
-understood without knowing the data:
+It uses no statistics, so the choice depends only on the query's shape and ``explain`` can be
+understood without knowing the data. In order of preference:
 
-1. A **property index** on one of the query's labels, where the condition (through ``and``, and
-   through ``or`` where all of it speaks of the property) bounds its property. The tightest bound
-   wins: single values (``eq``, ``in``) before closed ranges and ``starts_with`` before half-open
-   ranges. Among equals an index in the order of ``order_by`` wins, then the label that the query
-   names first, then the name of the property.
-2. A property index in the order of ``order_by``, when that is a single property, or of what a
-   count groups by, where it alone can count.
-3. The **label index** of the first label: name the rarest first.
-4. All nodes, or all edges: to count edges by label, in the label index.
+1. A **property index** on one of the query's labels whose property the condition bounds (through
+   ``and``, and through ``or`` if every branch bounds it). The tightest bound wins: single values
+   (``eq``, ``in``), then closed ranges and ``starts_with``, then half-open ranges. Ties go to an
+   index that provides ``order_by``, then to the label named first, then by property name.
+2. A property index that provides a single-property ``order_by``, or that alone can answer a grouped
+   count.
+3. The **label index** of the first label, so queries should name the rarest label first.
+4. A full scan of nodes or edges. Edges are counted by label from the label index.
 
-Every record found is checked against all of the query's labels and its condition, unless the index
-alone decides (then ``records_read`` is false: counts. Of each value that a count groups by, one
-record is read all the same: the index knows how values are ordered, not which they are).
+Every record found is checked against all labels and the condition, except in an index-only count
+(``records_read`` is false). A grouped one still reads one record per group, because index keys
+preserve the order of values but not the values themselves.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ __all__ = ["Explanation", "choose_access", "explain"]
 _HALF_OPEN: Final = 1
 _CLOSED: Final = 2
 _SINGLE_VALUES: Final = 3
-"""How tight the bounds of a property are."""
+"""Tightness of the bounds on a property; larger is tighter."""
 
 
 class _Candidate(NamedTuple):
@@ -53,18 +52,18 @@ class _Candidate(NamedTuple):
     tightness: int
     ordered: bool
     place: int
-    """Of the label in the query."""
+    """Position of the label in the query."""
 
     @property
     def rank(self) -> tuple[int, bool, int, str]:
-        """The smallest is the best."""
+        """Sort key: the smallest is the best candidate."""
         return -self.tightness, not self.ordered, self.place, self.definition.property
 
 
 def choose_access(
     query: FindNodes | FindEdges | Count, indexes: Sequence[IndexDefinition]
 ) -> Access:
-    """How to find what ``query`` looks at; ``indexes`` are those that its snapshot may use."""
+    """Choose the access path for ``query`` among the ``indexes`` that its snapshot may use."""
     labels = _labels_of(query)
     if not labels:
         counts_labels = _counts_edges_by_label(query)
@@ -97,7 +96,7 @@ def _labels_of(query: FindNodes | FindEdges | Count) -> tuple[str, ...]:
 
 
 def _counts_edges_by_label(query: FindNodes | FindEdges | Count) -> bool:
-    """Of nodes the label index does not know those without a label."""
+    """Only edges qualify, because the label index omits nodes without a label."""
     if not isinstance(query, Count) or query.of == "nodes":
         return False
     return query.group_by == GROUP_BY_LABEL and query.where is None
@@ -123,7 +122,7 @@ def _candidate(
 
 
 def _tightness(ranges: tuple[Range, ...]) -> int:
-    """0 for whole families of values, which exclude next to nothing."""
+    """Return 0 for ranges that span whole type families, which exclude almost nothing."""
     if all(map(is_single_value, ranges)):
         return _SINGLE_VALUES
     inside = [len(bound) > 1 for one in ranges for bound in one]
@@ -134,22 +133,22 @@ def _tightness(ranges: tuple[Range, ...]) -> int:
 
 
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):
-    """What :func:`explain` answers. See the module for the choice."""
+    """The plan of a query, as :func:`explain` reports it."""
 
     kind: str
     access: Literal["property_index", "label_index", "scan", "lookup", "adjacency"]
     index: str | None
-    """As ``statistics.index`` will name it."""
+    """The index name, as in ``statistics.index``."""
     ranges: int | None
-    """How many ranges of the property index are read in each partition."""
+    """Number of index ranges read in each partition."""
     filter: bool
-    """Whether a condition, or a further label, is checked on what the index finds."""
+    """True if a condition or another label is checked after the index lookup."""
     records_read: bool
-    """Whether entities are read at all: a count may need the index alone."""
+    """False for an index-only count."""
     order: Literal["index", "sort", "place"] | None
-    """The rows come in order from the index, are sorted, or come by partition and CID."""
+    """Source of the row order: the index, a sort, or storage order (partition and CID)."""
     partitions: int | None
-    """Partitions that are read; None where that depends on what is found."""
+    """Number of partitions read; None if that depends on the data."""
 
 
 def _kind_of(access: Access) -> Literal["property_index", "label_index", "scan"]:
@@ -159,7 +158,7 @@ def _kind_of(access: Access) -> Literal["property_index", "label_index", "scan"]
 
 
 def explain(query: Query, indexes: Sequence[IndexDefinition], partition_count: int) -> Explanation:
-    """The plan of ``query``, which is not executed."""
+    """Return the plan of ``query`` without executing it."""
     kind: str = query.__struct_config__.tag  # type: ignore[assignment]
     if not isinstance(query, FindNodes | FindEdges | Count):
         walks = isinstance(query, Traverse | ShortestPath) or kind == "neighbours"

@@ -1,8 +1,8 @@
-"""Cursors: where the next page begins, in which snapshot, and for which query.
+"""Pagination cursors: the position of the next page, bound to a snapshot and a query.
 
-A cursor is base64url text of ``timestamp (8) · fingerprint (8) · position``. The fingerprint is of
-the query without its cursor and limit, so that a cursor never continues another query. A cursor is
-not secret and not signed: a forged one reads only what a query may read.
+A cursor is the base64url text of ``timestamp (8) · fingerprint (8) · position``. The fingerprint
+covers the query without its cursor and limit, so a cursor cannot continue another query. Cursors
+are neither secret nor signed: a forged one reads only what a query may read.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ def encode_cursor(query: Paged, timestamp: Timestamp, position: bytes) -> str:
 
 
 def cursor_timestamp(query: Query) -> Timestamp | None:
-    """The snapshot that the query's cursor asks for; None without a cursor.
+    """Return the snapshot timestamp in the query's cursor, or None without a cursor.
 
-    Raises InvalidRequest for a cursor that we did not make, or made for another query.
+    Raises InvalidRequest if the cursor is malformed or belongs to another query.
     """
     if not isinstance(query, Paged) or query.cursor is None:
         return None
@@ -43,7 +43,7 @@ def cursor_timestamp(query: Query) -> Timestamp | None:
 
 
 def position_of(query: Paged, timestamp: Timestamp) -> bytes | None:
-    """Where the page begins; None at the beginning. The snapshot must be the cursor's own."""
+    """Return the page's start position, None for the first page. The snapshot must match."""
     if query.cursor is None:
         return None
     pinned, position = _decode(query, query.cursor)

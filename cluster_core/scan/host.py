@@ -1,4 +1,4 @@
-"""What the query engine asks of the cluster node that it runs on."""
+"""Query host interface: the services that the read layer needs from its server."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ __all__ = ["QueryHost", "ReadAgain", "ReadPoint"]
 
 
 class ReadPoint(msgspec.Struct, frozen=True, array_like=True):
-    """The snapshot that a query reads: the same on every node that works for it.
+    """The snapshot that a query reads, identical on every server that works for it.
 
-    ``applied`` holds, for partitions that are read strongly, the log index that a replica must have
-    applied before it may serve ``timestamp``. ``skip_intents`` is set by ``eventual`` reads, which
-    take what is there.
+    ``applied`` maps each strongly read partition to the log index that a replica must have applied
+    before it serves ``timestamp``. ``eventual`` reads set ``skip_intents`` and do not wait for
+    undecided transactions.
     """
 
     timestamp: Timestamp
@@ -29,7 +29,7 @@ class ReadPoint(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ReadAgain(Exception):
-    """A strong read met a transaction that committed above its time: it starts again there."""
+    """Read restart: a strong read met a later commit, and must be retried at its timestamp."""
 
     def __init__(self, timestamp: Timestamp) -> None:
         super().__init__(f"read again at {timestamp}")
@@ -37,7 +37,7 @@ class ReadAgain(Exception):
 
 
 class QueryHost(Protocol):
-    """A cluster node, seen from a query. All calls come from the event loop's thread."""
+    """The server, as seen by a query. All calls are made on the event loop's thread."""
 
     @property
     def node_id(self) -> NodeId: ...
@@ -52,30 +52,33 @@ class QueryHost(Protocol):
     def record_cache(self) -> RecordCache: ...
 
     def steady_s(self) -> float:
-        """Of the port ``Clock``."""
+        """Return monotonic seconds from the ``Clock`` port."""
         ...
 
     def indexes(self) -> Sequence[IndexDefinition]:
-        """The property indexes that are READY in every partition, as far as this node knows."""
+        """Return the property indexes that this server knows to be READY in every partition."""
         ...
 
     def serving_node(self, partition: int, point: ReadPoint) -> NodeId:
-        """A node with a replica of ``partition``: this one when it has one that may serve.
+        """Choose a server with a replica of ``partition``, preferring this one if it may serve.
 
-        Raises NoLeader where ``point`` was made for a replica here that has moved away since.
+        Raises NoLeader if ``point`` was made for a local replica that has since moved.
         """
         ...
 
     async def run_remote(self, node: NodeId, task: bytes) -> bytes:
-        """Run :func:`~cluster_core.scan.local.run_task_bytes` at ``node``.
+        """Run :func:`~cluster_core.scan.local.run_task_bytes` on the server ``node``.
 
-        Raises the KotobaError that it raised there, or one for a node that cannot be reached.
+        Raises the KotobaError raised there, or one for an unreachable server.
         """
         ...
 
     def unsettled(self, partitions: Iterable[int], point: ReadPoint) -> list[int]:
-        """Those of ``partitions`` where a read may have to wait. The replicas of all others have
-        applied what ``point`` names and have no intent: one that comes later is above it."""
+        """Return the ``partitions`` in which a read may have to wait.
+
+        All others have applied what ``point`` requires and have no intents; a later intent will be
+        above the read's timestamp.
+        """
         ...
 
     async def wait_applied(self, partition: int, index: int) -> None:
@@ -83,20 +86,25 @@ class QueryHost(Protocol):
         ...
 
     def require_history(self, partition: int, timestamp: Timestamp) -> object:
-        """Raise NoLeader where there is no local replica of ``partition``, and HistoryCollected
-        where it no longer keeps what a read at ``timestamp`` sees. Asked again when all is read: a
-        collection may overtake it, a snapshot may replace the replica, and one that moved away may
-        have come back. Then it gives another object than before."""
+        """Check that the local replica can serve ``timestamp``, and return its identity.
+
+        Raises NoLeader without a local replica, and HistoryCollected if the versions are no longer
+        kept. Call it again after reading, because garbage collection may overtake the read. A
+        different object then means that the replica was replaced by a snapshot, or moved away and
+        back.
+        """
         ...
 
     def horizon(self, partition: int) -> Timestamp:
-        """Of the local replica: what only reads below it see is given up, sooner or later."""
+        """Return the local replica's GC threshold. Versions visible only below it may be gone."""
         ...
 
     def detaching(self, partition: int) -> Set[EntityId]:
-        """Vertices, of any partition, that an undecided intent holds here with all their edges: an
-        edge of one of them is there, or not, only once the vertex is settled in this partition.
-        Mostly there is none."""
+        """Return the vertices, of any partition, whose edges here an undecided intent locks.
+
+        The existence of such an edge is known only once the vertex is settled in this partition.
+        The set is usually empty.
+        """
         ...
 
     async def settle(
@@ -107,13 +115,14 @@ class QueryHost(Protocol):
         *,
         past_holds: bool = False,
     ) -> None:
-        """Return when every intent prepared at or below ``timestamp`` on ``names`` is decided.
+        """Wait until every intent on ``names`` prepared at or below ``timestamp`` is applied or
+        aborted.
 
-        An intent is *on* an entity when it locks it: it may write its record, or an adjacency entry
-        of it (``source`` of OUT, ``target`` of IN). None means every intent of the partition, with
-        ``past_holds`` but those of :meth:`detaching` that write nothing themselves: for who looks
-        at no edge, or settles the ends of each that he meets. What
-        was decided is applied to the engine by then. Raises
-        :class:`ReadAgain` when one committed above ``timestamp`` and the read is strong.
+        An intent is *on* an entity if it locks it: it may write its record or one of its adjacency
+        entries (``source`` of OUT, ``target`` of IN). None means every intent in the partition.
+        ``past_holds`` then skips the intents of :meth:`detaching` that write nothing themselves; it
+        is for callers that read no edges, or settle the ends of each edge.
+
+        Raises :class:`ReadAgain` if the read is strong and an intent committed above ``timestamp``.
         """
         ...

@@ -1,13 +1,13 @@
-"""Tasks, run over the local engine.
+"""Local task execution: runs a read task against this server's replicas.
 
-Every task first waits until the replicas that it reads are as far as the read point says, and until
-the transactions in its way are decided; from then on nothing at or below the read's timestamp can
-change, so all of its reads, also those after a pause, belong to one snapshot.
+A task first waits until its replicas have reached the read point and conflicting intents are
+resolved. After that nothing at or below the read timestamp can change, so all its reads see one
+snapshot, even across yields.
 
-The loops let the event loop run every :data:`PAUSE_AFTER` stored pairs, about 2 ms, so a query
-never holds up the node's Raft groups, and it ends there when it is cancelled or its time is over.
-They read the engine's batches themselves instead of through ``storage/mvcc.py``, because an
-iterator that passes over many invisible versions could not pause.
+Loops yield to the event loop every :data:`PAUSE_AFTER` stored pairs, about 2 ms. A query therefore
+never stalls Raft, and cancellation or a timeout takes effect at the next yield. They read the
+engine's batches directly instead of through ``storage/mvcc.py``, because an iterator could not
+yield while skipping many invisible versions.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ async def _run(task: Task, work: TaskContext) -> Result:
 
 
 def partitions_of(task: Task) -> list[int]:
-    """The partitions that ``task`` reads, each once, in ascending order."""
+    """Return the distinct partitions that ``task`` reads, in ascending order."""
     if isinstance(task, HistoryTask):
         return [task.partition]
     return sorted(set(task.partitions))

@@ -1,4 +1,4 @@
-"""The task that follows edges: the inner loop of traversals, paths and pages of neighbours."""
+"""Edge expansion: reads adjacency lists for traversals, shortest paths and neighbour pages."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cluster_core.storage.cache import EVERY_LABEL, Labels, Run, span_of
 __all__ = ["expand"]
 
 CACHE_LIMIT_MIN: Final = 256
-"""Who wants fewer entries, for a page, gets them from the engine: no whole list is read for it."""
+"""Tasks with a smaller limit bypass the record cache, which would load the whole adjacency list."""
 
 _BLOCK: Final = 64 * ID_BYTES
 _SPLIT: Final = {
@@ -41,9 +41,9 @@ async def expand(task: ExpandTask, work: TaskContext) -> ExpandResult:
 async def _settle_far_ends(
     held: dict[int, set[EntityId]], work: TaskContext, result: ExpandResult
 ) -> bool:
-    """Wait where an edge was met that goes with the vertex at its other end. True: read again.
+    """Wait for pending detach-deletes of the neighbours found. Return True to read again.
 
-    ``held`` are such vertices from before the read, for a deletion may end in one of its pauses.
+    ``held`` lists such vertices as of before the read, since a deletion may finish during a yield.
     """
     if work.point.skip_intents or not any(held.values()):
         return False
@@ -57,12 +57,12 @@ async def _settle_far_ends(
 
 
 class _Column:
-    """The entries of one table, while they are gathered: ids are single or joined."""
+    """Accumulates the entries of one adjacency table. Ids may be single or concatenated."""
 
     def __init__(self, table: bytes, *, loops: bool) -> None:
         self.table = table
         self.loops = loops
-        """Whether it tells of self-loops, which are in both tables."""
+        """True if this table reports self-loops, which are stored in both."""
         self.counts: list[int] = []
         self.fars: list[bytes] = []
         self.edges: list[bytes] = []
@@ -75,8 +75,10 @@ class _Column:
 
 
 class _Piece:
-    """The entries that a task asks for, up to its limit: the same from warm lists as from the
-    engine. Far end and edge are in the entry itself, so no record is read."""
+    """Reads a task's adjacency entries up to its limit, from the record cache or the engine.
+
+    Both give the same result. An entry holds the neighbour and edge ids, so no record is read.
+    """
 
     def __init__(self, task: ExpandTask, work: TaskContext) -> None:
         self._task = task
@@ -86,11 +88,11 @@ class _Piece:
         self._outs = _Column(keys.OUT, loops=True)
         self._room = task.limit
         self._after = task.after
-        """Of the vertex at work, the position of the last entry that is told."""
+        """Position of the last entry returned for the current vertex."""
         self._bound: str | None = None
 
     async def read(self) -> ExpandResult:
-        """The hot loop of traversals: a warm list costs no await, and no step for each edge."""
+        """Hot loop of traversals: a cached list needs no await and no Python step per edge."""
         task, work, record_cache = self._task, self._work, self._work.host.record_cache
         columns = [self._ins] * task.inward + [self._outs] * task.outward
         for index, vertex in enumerate(task.vertices):
@@ -120,7 +122,7 @@ class _Piece:
         return ExpandResult(0, ins, outs, next_, after, self._bound)
 
     def _take_cached(self, column: _Column, vertex: EntityId, runs: tuple[Run, ...]) -> bool:
-        """False where the piece ends before they do."""
+        """Take entries from cached ``runs``. Return False if a limit cuts them short."""
         work = self._work
         for run in runs:
             label, fars, edges = run
@@ -148,7 +150,7 @@ class _Piece:
         return True
 
     async def _take_stored(self, column: _Column, group: GroupId, vertex: EntityId) -> bool:
-        """As :meth:`_take_warm`, at about 1 us an entry."""
+        """Like :meth:`_take_cached`, but from the engine, at about 1 µs per entry."""
         work = self._work
         prefix = keys.table_prefix(group, column.table) + vertex
         after = _key_after(group, vertex, self._after) if self._after else b""
@@ -185,12 +187,12 @@ def _labels(task: ExpandTask) -> Labels:
 
 
 def _key_after(group: GroupId, vertex: EntityId, position: bytes) -> bytes:
-    """The smallest key after an entry, from ``table · label · 0 · far · edge``."""
+    """Return the smallest key after the entry at ``table · label · 0 · far · edge``."""
     return keys.table_prefix(group, position[:1]) + vertex + position[1:] + keys.ALL_VERSIONS
 
 
 def _split(joined: bytes) -> list[EntityId]:
-    """In a fourth of the time that slices take."""
+    """Split concatenated ids, four times as fast as slicing."""
     ids: list[EntityId] = []
     for at in range(0, len(joined), _BLOCK):
         block = joined[at : at + _BLOCK]
@@ -199,7 +201,7 @@ def _split(joined: bytes) -> list[EntityId]:
 
 
 def _behind(position: bytes, head: bytes, fars: bytes, edges: bytes) -> tuple[bytes, bytes]:
-    """What comes after ``position`` of a run, whose positions begin with ``head``."""
+    """Return the part of a run after ``position``. The run's positions start with ``head``."""
     begin = ID_BYTES * bisect_right(
         range(0, len(fars), ID_BYTES),
         position,
@@ -209,7 +211,7 @@ def _behind(position: bytes, head: bytes, fars: bytes, edges: bytes) -> tuple[by
 
 
 def _without(vertex: EntityId, fars: bytes, edges: bytes) -> tuple[bytes, bytes]:
-    """A run without its edges to ``vertex``."""
+    """Return a run without its edges to ``vertex``."""
     others = [pair for pair in zip(_split(fars), _split(edges), strict=True) if pair[0] != vertex]
     return b"".join(far for far, _ in others), b"".join(edge for _, edge in others)
 

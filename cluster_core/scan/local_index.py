@@ -1,12 +1,12 @@
-"""Entities found through an index, in one partition.
+"""Index scans within one partition, on the label index or a property index.
 
-A property index is used only while the partition's own log says that it is complete at the read's
-time (``graph/indexes.py``). That is looked at *after* each scan was opened: entries of a dropped
-index are deleted behind the log entry that drops it, so a scan that was opened before it is whole.
-Where the index does not serve, :class:`IndexRefused` sends the task to the label index.
+A property index is used only if the partition's own log says that it is complete at the read
+timestamp (``graph/indexes.py``). This is checked *after* each scan is opened: a dropped index loses
+its entries only after the log entry that drops it, so a scan opened earlier is complete. Otherwise
+:class:`IndexRefused` makes the task fall back to the label index.
 
-The generators here never wait. They yield often, also nothing, so that whoever walks them can
-pause, and count what they read.
+The generators never wait. They count what they read and yield often, even empty batches, so that
+the caller can yield to the event loop.
 """
 
 from __future__ import annotations
@@ -39,20 +39,21 @@ __all__ = [
 ]
 
 COLLECT_MAX: Final = 50_000
-"""Entries of a partition that are put in the order of their ids; where more fit, whoever reads
-by id meets enough of them without the index."""
+"""Most index entries of a partition that are sorted by id. If more match, a scan in id order finds
+enough of them without the property index.
+"""
 
 _SUFFIX: Final = ID_BYTES + 8
-"""Id and timestamp, behind the value in an entry's key."""
+"""Length of the id and timestamp that follow the value in an entry's key."""
 _ID: Final = slice(-_SUFFIX, -8)
 _LABEL: Final = slice(len(keys.labels_prefix(0, EDGE)), -_SUFFIX - 1)
 
 Row = tuple[bytes, bytes, bytes]
-"""Place in the order of the query, key and record of the entity."""
+"""Sort position, key and record of an entity."""
 
 
 class IndexRefused(Exception):
-    """The property index does not serve here: take the label index."""
+    """The property index is unusable here; the task falls back to the label index."""
 
 
 def _require_usable(access: Access, partition: int, work: TaskContext) -> None:
@@ -69,7 +70,7 @@ def _require_usable(access: Access, partition: int, work: TaskContext) -> None:
 def entry_batches(
     access: Access, kind: int, partition: int, work: TaskContext
 ) -> Iterator[list[bytes]]:
-    """The keys of all entries that ``access`` names, in the order of the index."""
+    """Yield the keys of all entries that ``access`` selects, in index order."""
     for begin, end in _entry_ranges(access, kind, partition):
         yield from _entries(access, begin, end, partition, work)
 
@@ -104,12 +105,12 @@ def _entries(
 
 
 def entry_id(entry: bytes) -> EntityId:
-    """The entity in the key of an entry."""
+    """Return the entity id in an index entry's key."""
     return entry[_ID]
 
 
 def label_of(entry: bytes) -> str:
-    """The label in the key of an entry of the label index."""
+    """Return the label in a label index entry's key."""
     return entry[_LABEL].decode()
 
 
@@ -119,11 +120,11 @@ def label_of(entry: bytes) -> str:
 def ids_in_place(
     access: Access, kind: int, partition: int, after: EntityId, work: TaskContext
 ) -> Iterator[list[EntityId]]:
-    """The ids above ``after``, in ascending order."""
+    """Yield the ids above ``after`` in ascending order."""
     if access.index and not (len(access.ranges) == 1 and is_single_value(access.ranges[0])):
         yield from _sorted(access, kind, partition, after, work)
         return
-    # Of one label, or of one value, the entries lie in the order of their ids.
+    # The entries of one label, or of one value, are already in id order.
     for prefix, end in _entry_ranges(access, kind, partition):
         begin = prefix + after + keys.ALL_VERSIONS if after else prefix
         for entries in _entries(access, begin, end, partition, work):
@@ -149,7 +150,7 @@ def _sorted(
 def rows_in_order(
     access: Access, kind: int, order: OrderBy, partition: int, after: bytes, work: TaskContext
 ) -> Iterator[Row | None]:
-    """Entities in the order of the index's property, those whose place lies behind ``after``."""
+    """Yield the entities positioned after ``after``, ordered by the indexed property."""
     here = partition.to_bytes(2, "big")
     value, told = after[: -ID_BYTES - 2], after[-ID_BYTES - 2 :]
     if order.descending:
@@ -182,8 +183,11 @@ def rows_in_order(
 def _load(
     access: Access, partition: int, key: bytes, entity: EntityId, work: TaskContext
 ) -> tuple[bytes, bytes] | None:
-    """The entity of an entry. A read that does not wait for what is under way may find that it has
-    moved on to another value, where it is met again."""
+    """Load an entry's entity.
+
+    A read that skips intents may find that the value has changed. The entity is then omitted here
+    and found again under its new value.
+    """
     pair = work.load(partition, entity)
     if pair is not None and work.point.skip_intents:
         here = value_key(record_properties(pair[1]).get(access.property_name))
@@ -194,18 +198,21 @@ def _load(
 def value_of(
     access: Access, partition: int, key: bytes, entity: EntityId, work: TaskContext
 ) -> Value:
-    """The value of an entity that the index has under ``key``."""
+    """Return the property value of an entity that is indexed under ``key``."""
     pair = _load(access, partition, key, entity, work)
     if pair is None:
-        raise IndexRefused  # it has moved on to another value meanwhile
+        raise IndexRefused  # its value has changed meanwhile
     return record_properties(pair[1]).get(access.property_name)
 
 
 def values_forwards(
     access: Access, kind: int, partition: int, first: bytes, work: TaskContext
 ) -> Iterator[tuple[bytes, list[EntityId]]]:
-    """(value, ids) ascending from ``first``. A value with many entities comes in pieces, except
-    a cut one, which comes whole, since its entities have yet to be sorted."""
+    """Yield (value key, ids) in ascending order from ``first``.
+
+    The ids of one value may come in several batches. Those of a truncated key come together,
+    because they still have to be sorted by the full value.
+    """
     prefix = keys.values_prefix(group_of(partition), access.index, kind)
     first = first[:VALUE_BYTES_MAX]
     value, entities = b"", list[EntityId]()
@@ -231,8 +238,10 @@ def values_forwards(
 def _values_backwards(
     access: Access, kind: int, partition: int, first: bytes, work: TaskContext
 ) -> Iterator[tuple[bytes, list[EntityId]]]:
-    """As :func:`values_forwards`, descending. Each value is looked for from behind, and its
-    entities are then read forwards, by id: 20 us a value more than forwards."""
+    """Like :func:`values_forwards`, but descending.
+
+    Each value is found by a reverse seek and its ids are read forwards, at 20 µs extra per value.
+    """
     prefix = keys.values_prefix(group_of(partition), access.index, kind)
     top = keys.after(first[:VALUE_BYTES_MAX]) if first else b""
     for begin, end in reversed(access.ranges):

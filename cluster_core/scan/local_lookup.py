@@ -1,4 +1,4 @@
-"""Tasks that name entities: load, locate, history."""
+"""Point lookups on local replicas: load, locate, unique-key owners and version history."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ from cluster_core.storage.mvcc import read_at, versions
 __all__ = ["history", "load", "locate", "owners"]
 
 _BURST: Final = 64
-"""Look-ups between two looks at whether it is time to pause."""
+"""Lookups between checks of the time slice."""
 
 
 async def load(task: LoadTask, work: TaskContext) -> LoadResult:
-    """Entities by first CID, at about 6 us each, or versions, at 15."""
+    """Load entities by first CID, at about 6 µs each, or versions, at about 15 µs."""
     if task.exact:
-        # The CID of a version that an undecided transaction wrote is on nobody's list of locks.
+        # No lock names the CID of a version that an undecided transaction wrote.
         for partition in sorted(set(task.partitions)):
             await work.settle_all(partition, past_holds=True)
     else:
@@ -71,7 +71,7 @@ async def load(task: LoadTask, work: TaskContext) -> LoadResult:
 
 
 def _add_wanted(task: LoadTask, result: LoadResult, stored: Stored | None) -> int:
-    """Returns how many bytes the result grew by."""
+    """Append the requested column's value, and return the bytes added."""
     if task.want == "records":
         result.records.append(stored)
         return 0 if stored is None else len(stored.record)
@@ -88,7 +88,7 @@ def _add_wanted(task: LoadTask, result: LoadResult, stored: Stored | None) -> in
 
 
 async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
-    """None for a key that nobody has. Raises Unavailable where its index is dropped."""
+    """Look up key owners, None for an unused key. Raises Unavailable if the index is dropped."""
     await work.settle_each(task.partitions, [lock_of(key) for key in task.keys])
     result = LoadResult(0)
     for partition, key in zip(task.partitions, task.keys, strict=True):
@@ -104,7 +104,7 @@ async def owners(task: OwnersTask, work: TaskContext) -> LoadResult:
 
 
 async def locate(task: LocateTask, work: TaskContext) -> LocateResult:
-    """An entity lives in one partition, so what one of them knows is not looked for in the next."""
+    """Search the partitions in turn. An entity lives in only one, so a match ends its search."""
     found: list[Located] = []
     missing = list(dict.fromkeys(task.digests))
     for partition in sorted(set(task.partitions)):
@@ -119,7 +119,7 @@ async def locate(task: LocateTask, work: TaskContext) -> LocateResult:
 async def _locate_in(
     partition: int, digests: list[Digest], exact: bool, work: TaskContext, found: list[Located]
 ) -> list[Digest]:
-    """Appends to ``found``; returns what this partition does not know."""
+    """Append matches to ``found``, and return the digests that this partition does not know."""
     missing = []
     for digest in digests:
         stored = await _named(partition, digest, exact, work)
@@ -132,7 +132,7 @@ async def _locate_in(
 
 
 async def _named(partition: int, digest: Digest, exact: bool, work: TaskContext) -> Stored | None:
-    """The entity, or the version, that ``digest`` names here; see :class:`LocateTask`."""
+    """Return the entity or version that ``digest`` names here; see :class:`LocateTask`."""
     stored = await work.read_settled(partition, digest)
     if stored is None:
         entity = work.engine.get(DATA, keys.version(group_of(partition), digest))
@@ -146,21 +146,21 @@ async def _named(partition: int, digest: Digest, exact: bool, work: TaskContext)
 async def _version(
     partition: int, entity: EntityId, version: Digest, work: TaskContext
 ) -> Stored | None:
-    """The version ``version`` of ``entity``, unless it is newer than the read or not kept."""
+    """Return that version of ``entity``, unless it is newer than the read or collected."""
     for timestamp, record in versions(work.engine, keys.entity(group_of(partition), entity)):
         await work.spend(1)
         if record and record_version(entity, record) == version:
             return Stored(entity, timestamp, record) if timestamp <= work.timestamp else None
         if timestamp <= work.host.horizon(partition):
-            break  # what is below it may be collected already
+            break  # older versions may already be collected
     return None
 
 
 async def history(task: HistoryTask, work: TaskContext) -> HistoryResult:
-    """The versions, newest first; bound ``history`` where the older ones are not kept any more.
+    """Return the versions, newest first, with the bound ``history`` if older ones are gone.
 
-    Kept are those above the horizon and the newest below it, however far this replica's collection
-    has come: so every replica gives the same answer.
+    The result has the versions above the GC threshold and the newest one below it, regardless of
+    how far this replica has collected, so all replicas agree.
     """
     await work.settle(task.partition, [task.entity])
     await work.read_settled(task.partition, task.entity)
@@ -180,7 +180,7 @@ async def history(task: HistoryTask, work: TaskContext) -> HistoryResult:
             break
         result.versions.append(Stored(task.entity, timestamp, record))
         if is_first_version(record) or timestamp <= work.host.horizon(task.partition):
-            break  # what is below the first version was a namesake's
+            break  # older versions belong to another entity with the same id
     oldest = result.versions[-1] if result.versions else None
     if result.bound is None and oldest is not None and not is_first_version(oldest.record):
         result.bound = "history"

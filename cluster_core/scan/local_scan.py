@@ -1,4 +1,4 @@
-"""Tasks that scan partitions, or what an index finds there: the first rows in an order, counts."""
+"""Local scans and counts over partitions or indexes, including top-k for ``order_by``."""
 
 from __future__ import annotations
 
@@ -38,16 +38,16 @@ _pack_u16: Final = Struct(">H").pack
 
 _NULL: Final = order_key(None)
 _BURST_MAX: Final = 64
-"""Entities that are read before it is looked whether there are enough."""
+"""Entities loaded between checks of the limit."""
 
 
 def scan_position(partition: int, entity: Name) -> bytes:
-    """Where an entity lies in a scan without ``order_by``."""
+    """Return an entity's position in a scan without ``order_by``."""
     return _pack_u16(partition) + entity[:ID_BYTES]
 
 
 async def scan(task: ScanTask, work: TaskContext) -> ScanResult:
-    """The first rows after a position."""
+    """Return the first rows after the task's position."""
     try:
         return await _scan(task, work)
     except IndexRefused:
@@ -94,7 +94,7 @@ async def _scan_in_place(task: ScanTask, work: TaskContext) -> ScanResult:
 
 
 def _after_in(partition: int, after: bytes) -> EntityId | None:
-    """The id behind which a scan goes on in this partition; None when all of it is behind."""
+    """Return the id after which the scan resumes here, or None if this partition is finished."""
     here = _pack_u16(partition)
     if not after or after[:2] < here:
         return b""
@@ -104,8 +104,7 @@ def _after_in(partition: int, after: bytes) -> EntityId | None:
 def _in_place(
     task: ScanTask, partition: int, after: EntityId, work: TaskContext
 ) -> Iterator[tuple[list[tuple[bytes, bytes]], EntityId]]:
-    """Entities by id, those above ``after``; each time with the id up to which all were told, if
-    there was any."""
+    """Yield batches of entities above ``after`` in id order, each with the last id it covers."""
     if not task.access.label:
         begin = keys.table_prefix(group_of(partition), keys.ENTITY)
         start = begin + after + keys.ALL_VERSIONS if after else begin
@@ -126,7 +125,7 @@ def _stored(key: bytes, record: bytes) -> Stored:
 
 
 async def _scan_ordered(task: ScanTask, work: TaskContext) -> ScanResult:
-    """Keeps the best rows, and throws the worst away when they are twice as many as are wanted."""
+    """Top-k scan: keeps the best rows, and prunes when there are about twice as many as needed."""
     fits = fitting(task.kind, task.labels, task.where)
     best = _Best(task.limit + 1, work.budget.bytes)
     order = compile_order(task.order_by)
@@ -160,8 +159,7 @@ def _in_any_order(
 
 
 async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
-    """The index has the order of the query: each partition is read only as far as its rows are
-    among the first of all."""
+    """Merge the partitions' index streams, reading each only as far as the page requires."""
     result = ScanResult(0, [])
     streams: list[Iterator[Row | None]] = []
     heads: list[tuple[Row, int]] = []
@@ -198,7 +196,7 @@ async def _scan_along_index(task: ScanTask, work: TaskContext) -> ScanResult:
 async def _next_fitting(
     stream: Iterator[Row | None], fits: Callable[[bytes], bool], work: TaskContext
 ) -> Row | None:
-    """The next row; None at the end, or when the budget is spent."""
+    """Return the next matching row, or None at the end or when the budget is spent."""
     for row in stream:
         await work.yield_if_used_up()
         if work.exhausted:
@@ -209,10 +207,10 @@ async def _next_fitting(
 
 
 class _Best:
-    """The rows with the smallest places, at most ``count`` of them and at most ``size_max`` bytes.
+    """Top-k buffer: the first ``count`` rows in sort order, within ``size_max`` bytes.
 
-    ``ceiling`` is the smallest place that was ever thrown away: nothing at or above it comes back,
-    so what is left is the beginning of the order without a gap.
+    ``ceiling`` is the smallest position ever discarded. Nothing at or above it is accepted again,
+    so the rows are always a gapless prefix of the order.
     """
 
     def __init__(self, count: int, size_max: int) -> None:
@@ -268,7 +266,7 @@ async def count(task: CountTask, work: TaskContext) -> CountResult:
 
 
 async def _count(task: CountTask, work: TaskContext) -> CountResult:
-    """Where the index alone knows how many there are, 1 us each; where records are read, 8."""
+    """Count at about 1 µs per entity from the index alone, or 8 µs if records are read."""
     groups = _Groups(task.groups_max, work.budget.bytes)
     enter = _enter_entries if task.access.counts(task.group_by) else _enter_records
     for partition in sorted(set(task.partitions)):
@@ -277,20 +275,20 @@ async def _count(task: CountTask, work: TaskContext) -> CountResult:
             await work.yield_if_used_up()
             bound = groups.bound or ("scanned" if work.exhausted else None)
             if bound is not None:
-                # Of too many groups, or too large ones, nobody wants to see any.
+                # Groups that exceed a limit are an error, so none are returned.
                 counted = [] if groups.bound else groups.counted()
                 return CountResult(work.scanned, counted, bound)
     return CountResult(work.scanned, groups.counted())
 
 
 class _Groups:
-    """How many there are of each value."""
+    """Hash aggregation: a count for each group value, bounded in number and size."""
 
     def __init__(self, count_max: int, size_max: int) -> None:
         self._count_max = count_max
         self._size_max = size_max
         self._size = 0
-        """Of the keys: each is about as large as its value."""
+        """Total bytes of the keys, each about as large as its value."""
         self._counts: dict[bytes, int] = {}
         self._values: dict[bytes, Value] = {}
 
@@ -298,7 +296,7 @@ class _Groups:
         return key in self._counts
 
     def add(self, key: bytes, value: Value, count: int = 1) -> None:
-        """``key``: of ``order_key``. Values that compare as equal are told as the first of them."""
+        """``key`` is the value's ``order_key``. The first of equal values represents the group."""
         if key not in self._counts:
             if self.bound is not None:
                 return
@@ -311,7 +309,7 @@ class _Groups:
 
     @property
     def bound(self) -> str | None:
-        """What the groups are too much for; more are not taken then."""
+        """The limit that was exceeded, if any. No further groups are accepted then."""
         if len(self._counts) > self._count_max:
             return "groups"
         return "bytes" if self._size > self._size_max else None
@@ -323,7 +321,7 @@ class _Groups:
 def _enter_records(
     task: CountTask, partition: int, groups: _Groups, work: TaskContext
 ) -> Iterator[None]:
-    """As all generators here: it never waits, and yields often."""
+    """Count from records. Like all generators here, it never waits and yields often."""
     fits = fitting(task.kind, task.labels, task.where)
     for pairs in _in_any_order(task.access, task.kind, partition, work):
         for _, record in pairs:
@@ -351,7 +349,7 @@ def _enter_entries(
 def _enter_values(
     task: CountTask, partition: int, groups: _Groups, work: TaskContext
 ) -> Iterator[None]:
-    """One entity tells the value of all that are under one key, unless it is cut."""
+    """Count from the index. One record gives a key's value, unless the key is truncated."""
     access = task.access
     for key, entities in values_forwards(access, task.kind, partition, b"", work):
         if len(key) >= VALUE_BYTES_MAX:
@@ -366,7 +364,7 @@ def _enter_values(
 
 
 def _groups(group_by: str | None, record: bytes) -> Sequence[Value]:
-    """The groups that an entity belongs to: at least one."""
+    """Return the groups that an entity belongs to; there is at least one."""
     if group_by is None:
         return (None,)
     if group_by == GROUP_BY_LABEL:

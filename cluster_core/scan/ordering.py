@@ -1,4 +1,4 @@
-"""The order of rows: keys of :mod:`~cluster_core.graph.ordering`, joined as ``order_by`` says."""
+"""Sort keys for ``order_by``, built from the keys of :mod:`~cluster_core.graph.ordering`."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from cluster_core.scan.plan import OrderBy
 __all__ = ["COMPLEMENT", "compile_order", "order_key"]
 
 COMPLEMENT: Final = bytes(range(255, -1, -1))
-"""A translation table: the complement of a key sorts the other way around."""
+"""Translation table that reverses the sort order of a key."""
 
 
 def compile_order(order_by: tuple[OrderBy, ...]) -> Callable[[Mapping[str, Value]], bytes]:
-    """A function from properties to the key that sorts rows as ``order_by`` says."""
+    """Return a function from a row's properties to its sort key."""
     parts = tuple((order.property, order.descending) for order in order_by)
 
     def key(properties: Mapping[str, Value]) -> bytes:

@@ -1,18 +1,18 @@
-"""The query language, as values, and the check that a query is one that we can bound.
+"""Logical plans of the JSON query language, and their validation against the limits.
 
-Conditions on properties (``where``) read like this; a *family* is one of null, bool, number (int
-and float are one), string, bytes, link, list, and each of the six temporal types:
+In ``where`` conditions, a type *family* is one of null, bool, number (int and float), string,
+bytes, link, list, and each of the six temporal types:
 
-- A property that is missing counts as null (a stored property is never null itself).
-- ``eq`` and ``in`` compare inside a family; values of different families are never equal.
-- ``ne`` holds when the property is there and is not equal, so ``ne`` null means "is there".
-- ``lt le gt ge`` hold only between two values of one family; null has no order here.
+- A missing property counts as null. A stored property is never null.
+- ``eq`` and ``in`` compare within a family; values of different families are never equal.
+- ``ne`` holds if the property exists and is not equal, so ``ne`` null means "exists".
+- ``lt le gt ge`` hold only between two values of one family, and never for null.
 - ``starts_with`` compares strings with strings and bytes with bytes.
-- ``contains`` finds a piece in a string or in bytes, or an element in a list.
-- ``exists`` takes true (also the default) or false.
+- ``contains`` finds a substring in a string or in bytes, or an element in a list.
+- ``exists`` takes true (the default) or false.
 
 ``order_by`` uses one total order over all families: null < bool < number < string < bytes < link <
-list < temporal values. Ties are broken by digest, so every order is complete.
+list < temporal values. Ties are broken by digest.
 """
 
 from __future__ import annotations
@@ -61,16 +61,16 @@ CONDITIONS_MAX: Final = 1_000
 """Comparisons and combinations in one ``where``: each is evaluated for every record scanned."""
 CONDITION_DEPTH_MAX: Final = 50
 LITERALS_MAX: Final = 10_000
-"""In one ``where``, those in lists included: they are sorted and compiled at every node."""
+"""Literals in one ``where``, including list elements. Every server sorts and compiles them."""
 ORDER_BY_MAX: Final = 8
 GROUP_BY_LABEL: Final = "@label"
 GROUP_BY_SOURCE: Final = "@source"
 GROUP_BY_TARGET: Final = "@target"
-"""What ``Count.group_by`` takes beside the names of properties."""
+"""Values of ``Count.group_by`` other than property names."""
 
 
 class Comparison(msgspec.Struct, frozen=True, array_like=True, tag="is"):
-    """One property against one literal; the module's docstring says when it holds."""
+    """Compares one property with a literal, by the rules at the top of this module."""
 
     property: str
     op: Operator
@@ -78,19 +78,19 @@ class Comparison(msgspec.Struct, frozen=True, array_like=True, tag="is"):
 
 
 class AllOf(msgspec.Struct, frozen=True, array_like=True, tag="and"):
-    """``{"and": […]}``; of nothing: true."""
+    """Conjunction, ``{"and": […]}``. True if empty."""
 
     conditions: tuple[Where, ...]
 
 
 class AnyOf(msgspec.Struct, frozen=True, array_like=True, tag="or"):
-    """``{"or": […]}``; of nothing: false."""
+    """Disjunction, ``{"or": […]}``. False if empty."""
 
     conditions: tuple[Where, ...]
 
 
 class Negation(msgspec.Struct, frozen=True, array_like=True, tag="not"):
-    """``{"not": …}``: exactly where the condition does not hold."""
+    """Negation, ``{"not": …}``. True exactly when the condition is false."""
 
     condition: Where
 
@@ -104,12 +104,12 @@ class OrderBy(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Get(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="get"):
-    """Entities by CID. The rows come in the order of ``cids``; what does not exist is left out.
+    """Looks up entities by CID. Rows are in the order of ``cids``; missing entities are omitted.
 
-    The first CID of a vertex or an edge gives the entity as it is at the read's time. The CID of a
-    later version gives exactly that version, also when the entity has changed or gone since; with
-    ``exact`` the first CID, too, means the first version. ``source`` is a hint: the vertex where
-    the edges asked for begin, whose partition is tried first.
+    An entity's first CID returns its state at the read timestamp. The CID of a later version
+    returns exactly that version, even if the entity has since changed or been deleted; with
+    ``exact`` the first CID also means the first version. ``source`` is a hint: the source vertex of
+    the requested edges, whose partition is tried first.
     """
 
     cids: tuple[Digest, ...]
@@ -118,10 +118,9 @@ class Get(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="get"
 
 
 class FindNodes(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="find_nodes"):
-    """Vertices that have all of ``labels`` and satisfy ``where``, a page at a time.
+    """Pages through the vertices that have all of ``labels`` and satisfy ``where``.
 
-    Without ``order_by`` they come by partition and digest. All pages that follow from one cursor
-    show one snapshot.
+    Without ``order_by`` they are ordered by partition and digest. All pages read the same snapshot.
     """
 
     labels: tuple[str, ...] = ()
@@ -142,11 +141,11 @@ class FindEdges(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag
 
 
 class Count(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="count"):
-    """How many vertices (with all of ``labels``) or edges (with ``label``) satisfy ``where``.
+    """Counts the vertices with all ``labels``, or edges with ``label``, that satisfy ``where``.
 
-    ``group_by``: a property's name, or :data:`GROUP_BY_LABEL`; a vertex counts once for each of
-    its labels. Entities without the property, or without a label, form the group null. Edges are
-    also counted by :data:`GROUP_BY_SOURCE` or :data:`GROUP_BY_TARGET`, whose CID is the group.
+    ``group_by`` is a property name or :data:`GROUP_BY_LABEL`, where a vertex counts once per label.
+    Entities without the property or a label form the null group. Edges can also be grouped by
+    :data:`GROUP_BY_SOURCE` or :data:`GROUP_BY_TARGET`; the group is then that vertex's CID.
     """
 
     of: Literal["nodes", "edges"] = "nodes"
@@ -157,17 +156,19 @@ class Count(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="co
 
 
 class Traverse(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="traverse"):
-    """Breadth first from ``start``: every vertex once, at its smallest depth.
+    """Breadth-first traversal from ``start``, visiting each vertex once at its smallest depth.
 
-    ``where_edge`` says which edges may be followed. ``where_node`` says which vertices reached by
-    an edge count: the others are neither returned nor expanded. Vertices of ``start`` are expanded
-    always, and returned when ``min_depth`` is 0 and they satisfy ``where_node``.
+    ``where_edge`` selects the edges to follow. A reached vertex that fails ``where_node`` is
+    neither returned nor expanded. Start vertices are always expanded, and are returned if
+    ``min_depth`` is 0 and they satisfy ``where_node``.
 
-    ``return_`` "nodes": a row for each vertex, by depth and digest; with ``via`` also the edge with
-    the smallest digest among those that reach it from the depth before. "edges": a row for each
-    edge followed, once, by depth of its far end and digest. "graph": one row with all
-    of ``start``, those edges and the vertices at their ends. "count": how many vertices there are,
-    whatever ``limit`` says; a truncated one is a lower bound.
+    ``return_`` selects the rows:
+
+    - "nodes": one per vertex, by depth and digest. ``via`` adds the edge with the smallest digest
+      among those that reach it from the previous depth.
+    - "edges": one per edge followed, by the depth of its far end and digest.
+    - "graph": one row with all of ``start``, those edges and their end vertices.
+    - "count": the number of vertices, regardless of ``limit``; a lower bound if truncated.
     """
 
     start: tuple[Digest, ...]
@@ -187,11 +188,11 @@ class Traverse(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=
 class ShortestPath(
     msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="shortest_path"
 ):
-    """One shortest path of at most ``max_depth`` edges, or no row.
+    """Finds one shortest path of at most ``max_depth`` edges, or returns no row.
 
-    Without ``weight`` the fewest edges. With it the smallest sum of that property over the edges;
-    an edge without the property weighs 1, and one whose weight is no number or negative makes the
-    query invalid where the search comes to it, as does a sum that no float holds.
+    It minimizes the number of edges, or with ``weight`` the sum of that edge property. An edge
+    without the property weighs 1. The query is invalid if the search reaches a negative or
+    non-numeric weight, or if the sum overflows a float.
     """
 
     source: Digest
@@ -203,10 +204,9 @@ class ShortestPath(
 
 
 class Neighbours(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="neighbours"):
-    """The edges of one vertex, a page at a time: incoming before outgoing, by label, then
-    by the vertex at the other end.
+    """Pages through the edges of one vertex: incoming first, then by label and neighbour.
 
-    A self-loop is one row. Raises NotFound when the vertex does not exist.
+    A self-loop is one row. Raises NotFound if the vertex does not exist.
     """
 
     vertex: Digest
@@ -217,9 +217,9 @@ class Neighbours(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", ta
 
 
 class History(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="history"):
-    """All kept versions of an entity, newest first, deletion included. Any of its CIDs names it.
+    """Lists the retained versions of an entity, newest first, including its deletion.
 
-    Raises NotFound when there is none.
+    Any of its CIDs identifies it. Raises NotFound if there is no version.
     """
 
     digest: Digest
@@ -227,11 +227,11 @@ class History(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="
 
 
 class Blocks(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag="blocks"):
-    """The blocks of versions, in the order of ``cids``; what does not exist is left out.
+    """Fetches the blocks of versions in the order of ``cids``; missing ones are omitted.
 
-    ``sources``, where it is not empty, says of each version where it is: the vertex that it is a
-    version of, or where the edge begins. It is looked for there alone; where that is None, in every
-    partition. Of an answer that is truncated, all up to its last row is told.
+    ``sources``, if not empty, locates each version by its vertex, or by the source of its edge.
+    Only that partition is searched; for None, all are. A truncated result is complete up to its
+    last row.
     """
 
     cids: tuple[Digest, ...]
@@ -246,7 +246,7 @@ Problem = tuple[str, str]
 
 
 def check_query(query: Query, limits: LimitConfig) -> None:
-    """Raise InvalidRequest, with all that is wrong and where, unless ``query`` can be executed."""
+    """Raise InvalidRequest, listing every problem and its location, if ``query`` is invalid."""
     if found := list(_problems(query, limits)):
         problems = [{"where": where, "why": why} for where, why in found]
         detail = "; ".join(f"{p['where']}: {p['why']}" for p in problems[:5])
@@ -347,7 +347,7 @@ def _check_several(where: str, labels: tuple[str, ...], limits: LimitConfig) -> 
 
 
 def _check_label(where: str, label: str | None) -> Iterator[Problem]:
-    """No label has a NUL in it; behind one, an index would look for pieces of digests."""
+    """Reject NUL: it ends the label in index keys, so the rest would be matched against ids."""
     if label is not None and "\0" in label:
         yield where, f"{label[:80]!r} has a NUL in it"
     elif label is not None and (why := problem_of_text(label)) is not None:
@@ -372,14 +372,14 @@ def _check_order(order_by: tuple[OrderBy, ...]) -> Iterator[Problem]:
 
 
 class WhereSize:
-    """What was met of a ``where`` so far. Whoever converts one counts it first."""
+    """Measures a ``where`` condition against the size limits, before it is converted."""
 
     def __init__(self) -> None:
         self._conditions = 0
         self._literals = 0
 
     def add(self, depth: int, value: object) -> str | None:
-        """Count a condition with its literals (a list, or one) and say why it is too much."""
+        """Count one condition and its literals. Return the reason if a limit is exceeded."""
         self._conditions += 1
         self._literals += len(value) if isinstance(value, list) else 1
         if depth > CONDITION_DEPTH_MAX or self._conditions > CONDITIONS_MAX:
@@ -391,7 +391,7 @@ class WhereSize:
 
 
 def _check_where(where: str, root: Where | None) -> Iterator[Problem]:
-    """Walks with a list of its own: a deep condition must not meet Python's recursion limit."""
+    """Validate with an explicit stack, so that deep nesting cannot hit the recursion limit."""
     open_conditions = [] if root is None else [(where, root, 1)]
     size = WhereSize()
     while open_conditions:

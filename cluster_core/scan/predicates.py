@@ -1,8 +1,7 @@
-"""Conditions on properties, compiled to functions, because they run for every record scanned.
+"""Predicate compiler: turns ``where`` conditions into closures that filter scanned records.
 
-What each operator means is said in :mod:`cluster_core.scan.plan`. Conditions travel between nodes
-as bytes, and compiled ones are remembered by those bytes: a traversal sends the same again and
-again.
+:mod:`cluster_core.scan.plan` defines the operators. Conditions travel between servers as bytes,
+which also key the cache of compiled predicates, because a traversal sends the same one repeatedly.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ __all__ = ["Predicate", "compile_where", "encode_where", "predicate"]
 Predicate = Callable[[Mapping[str, Value]], bool]
 
 SMALL_BYTES_MAX: Final = 2 << 10
-"""Compiled, a literal takes some 30 times its bytes: all small ones kept are 16 MiB at most."""
+"""A compiled literal takes about 30 times its encoded size, so this cache holds at most 16 MiB."""
 
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "lt": operator.lt,
@@ -32,7 +31,7 @@ _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 
 
 def compile_where(where: Where) -> Predicate:
-    """The function that says whether properties satisfy ``where``."""
+    """Return a function that tests properties against ``where``."""
     match where:
         case Comparison():
             return _compile_comparison(where)
@@ -172,12 +171,12 @@ _decode_where = message_decoder(Where)
 
 
 def encode_where(where: Where | None) -> bytes:
-    """A condition for the wire; none is empty."""
+    """Encode a condition for the wire. No condition is encoded as empty bytes."""
     return b"" if where is None else encode_message(where)
 
 
 def predicate(encoded: bytes) -> Predicate | None:
-    """The compiled form of :func:`encode_where`'s bytes."""
+    """Return the compiled predicate for the bytes from :func:`encode_where`."""
     if not encoded:
         return None
     return _small(encoded) if len(encoded) <= SMALL_BYTES_MAX else _large(encoded)
@@ -189,5 +188,6 @@ def _compile(encoded: bytes) -> Predicate:
 
 _small: Final = lru_cache(maxsize=256)(_compile)
 _large: Final = lru_cache(maxsize=4)(_compile)
-"""A traversal that sends 10,000 literals again and again does not compile them (10 ms) each time;
-of such conditions, which take up to some megabytes, only the last few are kept."""
+"""Saves a traversal from recompiling 10,000 literals (10 ms) at each hop. Only a few large
+conditions are kept, because each may take megabytes.
+"""

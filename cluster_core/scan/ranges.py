@@ -1,8 +1,8 @@
-"""Which values of one property can satisfy a condition, as ranges of keys of an index.
+"""Index range derivation: the key ranges of one property that can satisfy a condition.
 
-Ranges are of :func:`~cluster_core.graph.indexes.value_key`: disjoint, ascending, ``begin <= key <
-end``. They never leave out a value that satisfies the condition; where they hold nothing else
-either, they are *exact*, and no record needs to be looked at.
+Ranges are over :func:`~cluster_core.graph.indexes.value_key`: disjoint, ascending, and half-open
+(``begin <= key < end``). They include every value that satisfies the condition. If they include no
+other value they are *exact*, and no record has to be checked.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ _NOT_NULL: Final[tuple[Range, ...]] = ((b"\2", b"\xff"),)
 _NULL: Final[tuple[Range, ...]] = ((b"\1", b"\2"),)
 
 RANGES_MAX: Final = 256
-"""Each is a scan of its own in each partition; more become the one range around them."""
+"""Each range is a separate scan in each partition. More are replaced by one covering range."""
 
 
 class Bounds(NamedTuple):
-    """``ranges`` None: the condition says nothing that an index on this property could use."""
+    """Key ranges for a property. ``ranges`` is None if the condition does not bound it."""
 
     ranges: tuple[Range, ...] | None
     exact: bool
@@ -50,7 +50,7 @@ _TRUE: Final = Bounds(None, True)
 
 
 def bounds_of(where: Where | None, name: str) -> Bounds:
-    """What ``where`` says of the property ``name``."""
+    """Return the bounds that ``where`` puts on the property ``name``."""
     found = _TRUE if where is None else _bounds(where, name)
     if found.ranges is not None and len(found.ranges) > RANGES_MAX:
         return Bounds(covering(list(found.ranges)), False)
@@ -58,7 +58,7 @@ def bounds_of(where: Where | None, name: str) -> Bounds:
 
 
 def covering(ranges: list[Range]) -> tuple[Range, ...]:
-    """No more than ``RANGES_MAX``, in order, that hold all of these."""
+    """Return at most ``RANGES_MAX`` sorted ranges that cover ``ranges``."""
     merged = _union(ranges)
     return ((merged[0][0], merged[-1][1]),) if len(merged) > RANGES_MAX else merged
 
@@ -119,12 +119,12 @@ def _points(values: Sequence[Value]) -> Bounds:
 
 
 def _beginning(value: str | bytes) -> Bounds:
-    begin = order_key(value)[:-2][:VALUE_BYTES_MAX]  # without the two bytes that end it
+    begin = order_key(value)[:-2][:VALUE_BYTES_MAX]  # without the two-byte terminator
     return Bounds(((begin, keys.after(begin)),), len(begin) < VALUE_BYTES_MAX)
 
 
 def _ordered(op: str, value: Value) -> Bounds:
-    """Inside the family of ``value``. Its own key goes to one side, whole."""
+    """Bound a comparison within the family of ``value``. A truncated key is always included."""
     low, high = family_range(value)
     key = value_key(value)
     exact = len(key) < VALUE_BYTES_MAX
@@ -136,13 +136,13 @@ def _ordered(op: str, value: Value) -> Bounds:
 
 
 def is_single_value(one: Range) -> bool:
-    """Whether a range is that of one value, whose entries lie in the order of their digests."""
+    """Return True if the range covers one value, whose entries are then in id order."""
     begin, end = one
     if end != keys.after(begin) or len(begin) >= VALUE_BYTES_MAX:
         return False
     if len(begin) == 1:
-        return begin < b"\4"  # null, false and true; else a whole family
-    # Of strings, bytes and links the two bytes that end a value; else it is what they begin with.
+        return begin < b"\4"  # null, false or true; otherwise a whole family
+    # A string, bytes or link key without its two-byte terminator is only a prefix.
     return begin[0] not in b"\5\6\7" or begin.endswith(b"\0\0")
 
 
@@ -159,7 +159,7 @@ def _union(ranges: list[Range]) -> tuple[Range, ...]:
 
 
 def _intersection(first: tuple[Range, ...], second: tuple[Range, ...]) -> tuple[Range, ...]:
-    """Both are walked once, side by side: each may have thousands."""
+    """Intersect in one merge pass, since each side may have thousands of ranges."""
     found: list[Range] = []
     left, right = 0, 0
     while left < len(first) and right < len(second):

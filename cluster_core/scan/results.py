@@ -1,4 +1,4 @@
-"""What a query answers."""
+"""Query results: row types and execution statistics."""
 
 from __future__ import annotations
 
@@ -27,9 +27,10 @@ __all__ = [
 
 
 class CountRow(msgspec.Struct, frozen=True, kw_only=True):
-    """``group`` is the property's value or the label, None for entities that have none.
+    """The count of one group.
 
-    Without ``group_by`` there is one row, and ``group`` means nothing.
+    ``group`` is the property value or label, or None for entities that have none. Without
+    ``group_by`` there is one row, and ``group`` is unused.
     """
 
     count: int
@@ -40,17 +41,17 @@ class TraversedVertex(msgspec.Struct, frozen=True, kw_only=True):
     node: Vertex
     depth: int
     via: Digest | None = None
-    """The edge that reaches it, where the query asks for it; None at depth 0."""
+    """The edge that reached the vertex, if requested; None at depth 0."""
 
 
 class TraversedEdge(msgspec.Struct, frozen=True, kw_only=True):
     edge: Edge
     depth: int
-    """Of the end that the edge was followed to."""
+    """Depth of the vertex that the edge led to."""
 
 
 class GraphRow(msgspec.Struct, frozen=True, kw_only=True):
-    """What was walked over."""
+    """The subgraph that a traversal visited."""
 
     nodes: list[Vertex]
     edges: list[Edge]
@@ -62,14 +63,13 @@ class PathRow(msgspec.Struct, frozen=True, kw_only=True):
     """From source to target."""
     edges: list[Edge]
     length: int | float
-    """How many edges; the sum of their weights where the query names a weight, as a float where 64
-    bits are too few for a whole one."""
+    """The number of edges, or the sum of their weights; a float if the sum exceeds 64 bits."""
 
 
 class VersionRow(msgspec.Struct, frozen=True, kw_only=True):
     timestamp: Timestamp
     entity: Entity | None
-    """None: at ``timestamp`` it was deleted."""
+    """None if the entity was deleted at ``timestamp``."""
 
 
 class BlockRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,27 +95,28 @@ ServedConsistency = Consistency | Literal["as_of", "follower"]
 
 class Statistics(msgspec.Struct, frozen=True, kw_only=True):
     partitions: int
-    """Partitions that were read."""
+    """Number of partitions read."""
     cluster_nodes: int
-    """Cluster nodes that read them."""
+    """Number of servers that read them."""
     scanned: int
-    """Stored pairs that they looked at."""
+    """Number of stored pairs examined."""
     elapsed_ms: float
     consistency: ServedConsistency = "strong"
-    """What was given; it may be more than was asked for."""
+    """The consistency provided, which may be stronger than requested."""
     staleness_ms: float | None = None
-    """How old the snapshot is at most, by the clock of the node that answers. 0 for a strong read;
-    None for one of a given time, and where it is not known."""
+    """Upper bound on the snapshot's age, by the responding server's clock. It is 0 for a strong
+    read, and None for a read at a given time or if unknown.
+    """
     index: str | None = None
-    """The label whose index was used, or ``label.property``; None where all was scanned."""
+    """The index used, as ``label`` or ``label.property``; None for a full scan."""
 
 
 class QueryResult(msgspec.Struct, frozen=True, kw_only=True):
-    """Rows of one kind, which the query decides.
+    """The result of a query. All rows have the type that the query determines.
 
-    ``cursor`` asks for the next page; with it alone the answer is not ``truncated``. An answer is
-    truncated when there is more that this query would have returned, and ``bound`` names what cut
-    it: limit, visited, scanned or bytes.
+    ``cursor`` requests the next page, and does not by itself make a result ``truncated``. A
+    truncated result lacks rows that the query would have returned, and ``bound`` names the cause:
+    limit, visited, scanned or bytes.
     """
 
     rows: list[Row]
@@ -125,14 +126,17 @@ class QueryResult(msgspec.Struct, frozen=True, kw_only=True):
     truncated: bool = False
     bound: str | None = None
     found: dict[Digest, int] = {}
-    """Of :class:`~cluster_core.scan.plan.Get`: the place in ``rows`` of each CID that exists."""
+    """For :class:`~cluster_core.scan.plan.Get`: the index in ``rows`` of each CID that exists."""
     asked_session: Timestamp = 0
-    """The session that the client came with."""
+    """The session token that the client sent."""
 
     @property
     def session(self) -> Timestamp:
-        """What the client's next read has to see: it never goes back, though a strong read of one
-        partition may be of an earlier time than the client's last write in another."""
+        """The session token for the client's next read.
+
+        It never decreases, although a strong read of one partition may have an earlier timestamp
+        than the client's last write to another.
+        """
         return max(self.timestamp, self.asked_session)
 
 

@@ -1,4 +1,4 @@
-"""find_nodes, find_edges, count: all partitions asked at the same time, the results merged."""
+"""Distributed scans and counts: query all partitions in parallel and merge the results."""
 
 from __future__ import annotations
 
@@ -27,14 +27,17 @@ __all__ = ["count", "find", "id_range"]
 
 class _Found(NamedTuple):
     place: bytes
-    """Where the row stands in the order of the query; no two rows stand at one."""
+    """The row's unique position in the query's order."""
     entity: Entity
     size: int
 
 
 async def find(query: FindNodes | FindEdges, gather: ScatterGather) -> ResultBuilder:
-    """One page. What a node holds back lies behind its last row, so rows of others that lie
-    behind that wait for the next page."""
+    """Return one page.
+
+    Rows that a server withheld sort after its last returned row, so rows of other servers beyond
+    that point are left for the next page.
+    """
     place_of = _placing(query, gather)
     after = await _begin(query, gather)
     results = await _scan_all(query, gather, after)
@@ -55,7 +58,7 @@ async def find(query: FindNodes | FindEdges, gather: ScatterGather) -> ResultBui
             horizons.append(placed[-1].place)
     bound = _first_bound(results)
     if query.order_by and bound == "scanned":
-        # The best rows of those that were looked at; there is no place to go on from.
+        # Only the best of the rows scanned are known, so there is no position to resume from.
         page, _ = _page(found, query.limit, gather.limits.query_bytes_max)
         return ResultBuilder(rows=[each.entity for each in page], bound=bound)
     horizon = min(horizons) if horizons else None
@@ -73,7 +76,7 @@ async def find(query: FindNodes | FindEdges, gather: ScatterGather) -> ResultBui
 
 
 def _page(found: list[_Found], limit: int, size_max: int) -> tuple[list[_Found], bool]:
-    """The first rows, and whether there were more."""
+    """Return the first rows, and True if there were more."""
     found.sort(key=lambda each: each.place)
     size = 0
     for index, each in enumerate(found):
@@ -101,15 +104,15 @@ def _position(entity: Entity, gather: ScatterGather) -> bytes:
 
 
 def _ordered(key: bytes, position: bytes) -> bytes:
-    """Where an entity lies in the order: equal ones by their ids."""
+    """Return an entity's sort position, with ties broken by id."""
     return key + position[2:] + position[:2]
 
 
 async def _begin(query: FindNodes | FindEdges, gather: ScatterGather) -> bytes:
-    """The place after which the page begins.
+    """Return the position after which the page begins.
 
-    A cursor names an entity, whatever the order: the key that places it can be as large as its
-    properties, and is computed anew from the snapshot.
+    A cursor always names an entity. Its sort key can be as large as its properties, so the key is
+    recomputed from the snapshot.
     """
     position = position_of(query, gather.point.timestamp)
     if position is None or not query.order_by:

@@ -1,7 +1,7 @@
-"""Gather: split work by partition, send it to where the partitions are served, put it together.
+"""Scatter-gather: splits reads by partition, sends them to replicas and combines the results.
 
-Local partitions are read directly; each other cluster node gets one request, all at the same time.
-A query keeps to the node that it first chose for a partition.
+Local partitions are read directly. Each other server gets one request, and all run in parallel. A
+query keeps using the server that it first chose for a partition.
 """
 
 from __future__ import annotations
@@ -60,44 +60,46 @@ __all__ = [
 ]
 
 CHUNK: Final = 2_048
-"""Entities in one request: its columns stay below 100 kB, and no step takes long."""
+"""Entities per request. This keeps its columns below 100 kB and every step short."""
 LOCATED_MAX: Final = 32
-"""Entities that are looked for everywhere at a time: of 1 MiB each, they are a whole answer."""
+"""Entities searched for in all partitions at once. At 1 MiB each they fill a whole response."""
 ENTRIES_MAX: Final = 8_192
-"""Adjacency entries in one answer, half a megabyte: a hub is read in pieces."""
+"""Adjacency entries per response, about half a megabyte. A supernode is read in batches."""
 PIECE_GROWTH: Final = 4
-"""A piece that did not bring enough is followed by one so many times as large."""
+"""Factor by which the batch size grows when a batch was not enough."""
 TASK_STEPS: Final = 20
-"""A task that finds nothing takes about as long as so many entries."""
+"""Fixed cost of a task, measured in entries."""
 
 T = TypeVar("T")
 R = TypeVar("R")
 
 
 class Hop(msgspec.Struct, frozen=True, kw_only=True):
-    """How to follow edges."""
+    """The edges to follow in one expansion, and the data to return for them."""
 
     direction: Direction
     labels: tuple[str, ...] | None = None
     where: bytes = b""
-    """Of ``encode_where``: a condition on the edge."""
+    """A condition on the edge, from ``encode_where``."""
     weight: str | None = None
     labelled: bool = False
 
 
 class Entries(msgspec.Struct, frozen=True):
-    """Part of a hop's result: entries of one table, those of ``vertices[0]`` first."""
+    """One batch of a hop's result: entries of one adjacency table, in the order of ``vertices``."""
 
     vertices: Sequence[EntityId]
     outward: bool
-    """The vertices are the sources; else the targets."""
+    """True if the vertices are the edges' sources, False if they are the targets."""
     entries: Adjacency
 
     def new_fars(
         self, seen: set[EntityId], reached: Mapping[EntityId, bytes]
     ) -> dict[EntityId, bytes]:
-        """The far ends that are in neither, each once, in their order. Most are new, so Python
-        takes a step only for the others."""
+        """Return the distinct neighbours that are in neither collection, in order.
+
+        Most are new, so the Python loop runs only over the others.
+        """
         fars = dict.fromkeys(self.entries.fars, b"")
         for far in (fars.keys() & seen) | (fars.keys() & reached.keys()):
             del fars[far]
@@ -105,19 +107,19 @@ class Entries(msgspec.Struct, frozen=True):
 
 
 def flip(direction: Direction) -> Direction:
-    """The direction in which the same edges are followed from their other ends."""
+    """Return the direction that follows the same edges from their other ends."""
     return {"out": "in", "in": "out"}.get(direction, "both")  # type: ignore[return-value]
 
 
 def in_chunks(items: Iterable[T], size: int) -> Iterator[list[T]]:
-    """``items`` in lists of ``size``; the last may be shorter."""
+    """Split ``items`` into lists of ``size``; the last may be shorter."""
     iterator = iter(items)
     while chunk := list(islice(iterator, size)):
         yield chunk
 
 
 class ScatterGather:
-    """The reads of one query, and what they have cost."""
+    """Dispatches the read tasks of one query, and accounts for their cost."""
 
     def __init__(
         self, host: QueryHost, point: ReadPoint, limits: LimitConfig, deadline: float
@@ -127,16 +129,16 @@ class ScatterGather:
         self.limits = limits
         self.scanned = 0
         self.bound: str | None = None
-        """The first budget that cut something: scanned, or visited where the caller says so."""
+        """The first budget that truncated a read: scanned, or visited if the caller sets it."""
         self.index: str | None = None
-        """The index that was used, where the caller says so."""
+        """The index that was used, set by the caller."""
         self._deadline = deadline
         self._time_slice = TimeSlice(PAUSE_AFTER)
         self._serving: dict[int, NodeId] = {}
 
     @property
     def partitions(self) -> int:
-        """How many partitions were read."""
+        """The number of partitions read."""
         return len(self._serving)
 
     @property
@@ -148,11 +150,11 @@ class ScatterGather:
         return self.scanned >= self.limits.query_scanned_max
 
     async def spend(self, steps: int) -> None:
-        """Let the event loop run when enough was done: a small query takes one turn of it."""
+        """Account for work, and yield after a time slice. A small query never yields here."""
         await self._time_slice.spend(steps)
 
     def home(self, name: Name) -> int:
-        """The partition of the vertex ``name``."""
+        """Return the partition of the vertex ``name``."""
         return partition_of(name, self.host.partition_count)
 
     def homes(self, names: Iterable[Name]) -> list[int]:
@@ -160,14 +162,14 @@ class ScatterGather:
         return [partition_of(name, count) for name in names]
 
     def by_node(self, partitions: Iterable[int]) -> dict[NodeId, list[int]]:
-        """Which cluster node serves which of ``partitions``."""
+        """Group ``partitions`` by the server that serves them."""
         nodes: dict[NodeId, list[int]] = {}
         for partition in partitions:
             nodes.setdefault(self.node_of(partition), []).append(partition)
         return nodes
 
     def share_out(self, vertices: list[EntityId]) -> dict[NodeId, list[EntityId]]:
-        """Which cluster node serves which of ``vertices``."""
+        """Group ``vertices`` by the server that serves them."""
         nodes: dict[NodeId, list[EntityId]] = {}
         for vertex, partition in zip(vertices, self.homes(vertices), strict=True):
             nodes.setdefault(self.node_of(partition), []).append(vertex)
@@ -190,8 +192,10 @@ class ScatterGather:
         bytes_left: int = 0,
         scanned_max: int = 0,
     ) -> R:
-        """Run ``task`` at ``node``, which serves all of its partitions. ``scanned_max``: what it
-        may look at (default: all that is left to the query)."""
+        """Run ``task`` on the server ``node``, which must serve all its partitions.
+
+        ``scanned_max`` limits the pairs it examines, and defaults to the query's remaining budget.
+        """
         scanned_left = max(1, self.limits.query_scanned_max - self.scanned)
         scanned = min(scanned_left, scanned_max or scanned_left)
         budget = Budget(scanned, bytes_left or self.limits.query_bytes_max)
@@ -221,7 +225,7 @@ class ScatterGather:
     async def ask_each(
         self, tasks: Mapping[NodeId, Task], kind: type[R], bytes_left: int = 0
     ) -> list[tuple[NodeId, R]]:
-        """Run one task at each node, at the same time; results in the order of the names."""
+        """Run one task per server in parallel. Results are ordered by server name."""
         nodes = sorted(tasks)
         results = await together([self.ask(node, tasks[node], kind, bytes_left) for node in nodes])
         return list(zip(nodes, results, strict=True))
@@ -237,11 +241,10 @@ class ScatterGather:
         bytes_left: int = 0,
         exact: bool = False,
     ) -> list[Stored | None]:
-        """The records of entities; a vertex's partition follows from its name. ``exact``: of
-        versions.
+        """Load the records of entities, or with ``exact`` of versions.
 
-        May be shorter than ``names``, when ``bytes_left`` (default: all that a query may return)
-        were not enough.
+        A vertex's partition follows from its name. The result is shorter than ``names`` if
+        ``bytes_left``, by default the query's whole byte budget, runs out.
         """
         places = self._places(names, partitions)
         left = bytes_left or self.limits.query_bytes_max
@@ -258,7 +261,7 @@ class ScatterGather:
         return records
 
     async def marks(self, names: Sequence[Name], kind: int, where: bytes = b"") -> list[bool]:
-        """Which of these vertices exist and satisfy ``where``."""
+        """Return for each vertex whether it exists and satisfies ``where``."""
         return await self._columns(
             names, self._places(names, None), LoadTask([], [], kind, where, "marks")
         )
@@ -266,7 +269,7 @@ class ScatterGather:
     async def digests(
         self, edges: Sequence[EntityId], partitions: Sequence[int]
     ) -> list[Digest | None]:
-        """The digests of edges; their ids are all that adjacency tells."""
+        """Load the digests of edges, since adjacency entries hold only their ids."""
         return await self._columns(edges, partitions, LoadTask([], [], EDGE, want="digests"))
 
     def _places(self, names: Sequence[Name], partitions: Sequence[int] | None) -> Sequence[int]:
@@ -284,7 +287,7 @@ class ScatterGather:
     async def _load_chunk(
         self, chunk: list[tuple[Name, int]], task: LoadTask, bytes_left: int
     ) -> tuple[list[Any], bool]:
-        """One column for ``chunk``, and whether some node's budget cut it."""
+        """Return one column for ``chunk``, and True if a server's budget truncated it."""
         indexes: dict[NodeId, list[int]] = {}
         for index, (_, partition) in enumerate(chunk):
             indexes.setdefault(self.node_of(partition), []).append(index)
@@ -308,7 +311,7 @@ class ScatterGather:
         return column[:whole], whole < len(chunk)
 
     async def owners(self, wanted: Sequence[UniqueKey]) -> list[Digest | None]:
-        """Who has each of these unique keys."""
+        """Return the owner of each unique key."""
         places = [partition_of_key(key, self.host.partition_count) for key in wanted]
         mine: dict[NodeId, list[int]] = {}
         for index, partition in enumerate(places):
@@ -326,8 +329,10 @@ class ScatterGather:
     async def locate(
         self, digests: Sequence[Digest], *, exact: bool = False
     ) -> tuple[dict[Digest, Located], bool]:
-        """Entities and versions by any of their CIDs, at whatever partition knows them; False
-        where those that were found fill an answer, and what came after them was not looked for."""
+        """Find entities and versions by any of their CIDs, in all partitions.
+
+        The flag is False if the matches filled the byte budget and the rest was not searched.
+        """
         found: dict[Digest, Located] = {}
         size = 0
         for chunk in in_chunks(digests, LOCATED_MAX):
@@ -359,8 +364,7 @@ class ScatterGather:
     async def expand(
         self, vertices: Iterable[EntityId], hop: Hop, consume: Callable[[Entries], None]
     ) -> None:
-        """Hand the edges of ``vertices`` to ``consume``, piece by piece, in any order; not all of
-        them where a budget ends."""
+        """Pass the edges of ``vertices`` to ``consume`` in unordered batches, within the budget."""
         expansion = Expansion(self, vertices, hop, consume, ENTRIES_MAX)
         while await expansion.read():
             pass
@@ -368,8 +372,10 @@ class ScatterGather:
     async def expand_ahead(
         self, vertices: list[EntityId], hop: Hop, limit: int
     ) -> list[tuple[list[EntityId], ExpandResult]]:
-        """One piece from each node that serves some of ``vertices``: up to ``limit`` edges of
-        those, and no more looks. It ends no budget of the query: what is cut was not asked for."""
+        """Prefetch one batch from each server, examining and returning at most ``limit`` edges.
+
+        Truncation does not mark the query as truncated, because these reads are speculative.
+        """
         nodes = self.share_out(vertices)
         results = await together(
             [self.expand_some(node, ones, hop, limit, b"", limit) for node, ones in nodes.items()]
@@ -385,7 +391,7 @@ class ScatterGather:
         after: bytes,
         scanned_max: int = 0,
     ) -> ExpandResult:
-        """Up to ``limit`` edges of ``vertices``, which ``node`` serves."""
+        """Read up to ``limit`` edges of ``vertices`` from the server ``node``."""
         task = ExpandTask(
             self.homes(vertices),
             vertices,
@@ -404,7 +410,7 @@ class ScatterGather:
         return result
 
     async def _read_in_records(self, ins: Adjacency, hop: Hop) -> Adjacency:
-        """What the serving node does for OUT: the records of IN live with the far ends."""
+        """Apply filter and weight to incoming edges, whose records are with their sources."""
         places = self.homes(ins.fars)
         marks = await self._columns(ins.edges, places, LoadTask([], [], EDGE, hop.where, "marks"))
         weights: list[Value] = []
@@ -415,8 +421,10 @@ class ScatterGather:
 
 
 class Expansion:
-    """The edges of vertices, read in rounds: in each, every cluster node that has some of them
-    gives one piece. Who has enough stops, and nobody reads all of a hub for it."""
+    """Reads the edges of a set of vertices in rounds, one batch per server and round.
+
+    The caller can stop when it has enough, without reading all the edges of a supernode.
+    """
 
     def __init__(
         self,
@@ -426,21 +434,21 @@ class Expansion:
         consume: Callable[[Entries], None],
         piece: int,
     ) -> None:
-        """``piece``: entries in the first piece of a node; later ones are larger."""
+        """``piece`` is the size of each server's first batch; later ones are larger."""
         self._gather = gather
         self._hop = hop
         self._consume = consume
         self._piece = min(piece, ENTRIES_MAX)
         self._chunks = in_chunks(vertices, CHUNK)
         self._left = self._next_chunk()
-        """What each node has yet to read of the chunk at work, and where it goes on."""
+        """For each server, its unread vertices of the current chunk and the resume position."""
 
     def _next_chunk(self) -> dict[NodeId, tuple[list[EntityId], bytes]]:
         served = self._gather.share_out(next(self._chunks, []))
         return {node: (vertices, b"") for node, vertices in served.items()}
 
     async def read(self) -> bool:
-        """A round. False when nothing is left to read, or a budget of the query has ended."""
+        """Read one round. Return False when nothing is left or a query budget is spent."""
         left = sorted(self._left.items())
         results = await together(
             [
@@ -482,7 +490,7 @@ def _only_marked(entries: Adjacency, marks: list[bool], weights: list[Value]) ->
 
 
 async def decode_rows(versions: Iterable[Stored]) -> list[Entity]:
-    """The entities of records, at about 3 us each, pausing."""
+    """Decode records, at about 3 µs each, yielding to the event loop between chunks."""
     entities: list[Entity] = []
     for chunk in in_chunks(versions, PAUSE_AFTER):
         entities += [decode_record(each.id, each.timestamp, each.record) for each in chunk]
@@ -503,10 +511,10 @@ def as_edge(stored: Stored) -> Edge:
 
 
 async def together(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
-    """All results, or the error that matters most; then the other calls are cancelled.
+    """Run ``calls`` concurrently. On failure, cancel the rest and raise the most relevant error.
 
-    No TaskGroup: before Python 3.13 one that fails leaves its caller marked as cancelled, and in
-    3.11.2 the next failure, or time-out, then ends that caller.
+    TaskGroup is avoided: before Python 3.13 a failed one leaves its caller marked as cancelled, and
+    in 3.11.2 the next failure or timeout then ends that caller.
     """
     if len(calls) <= 1:
         return [await call for call in calls]
@@ -523,6 +531,6 @@ async def together(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
 
 
 def _weightiest(errors: Sequence[BaseException]) -> BaseException:
-    """A ReadAgain with the latest time, since that asks for all of them; else the first error."""
+    """Prefer the ReadAgain with the latest timestamp, which covers the others; else the first."""
     again = [error for error in errors if isinstance(error, ReadAgain)]
     return max(again, key=lambda error: error.timestamp) if again else errors[0]

@@ -1,4 +1,4 @@
-"""What every task does alike: wait for transactions, read, count, and pause."""
+"""Task execution context: intent resolution, MVCC reads, budget accounting and time slicing."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from cluster_core.storage.mvcc import last_value
 __all__ = ["PAUSE_AFTER", "TaskContext", "fitting", "weight_of"]
 
 PAUSE_AFTER: Final = 500
-"""Stored pairs between two pauses: at 3 to 5 us for a record that is decoded, some 2 ms."""
+"""Stored pairs between yields: about 2 ms, at 3 to 5 µs per decoded record."""
 _PAIR_BYTES: Final = 2048
-"""A pair counts once more for each of these: a record of 1 MiB is a pause of its own."""
+"""A pair counts once more per this many bytes, so a 1 MiB record uses a whole time slice."""
 _pack_u64: Final = Struct(">Q").pack
 
 
 class TaskContext:
-    """What one task has spent, and what it may."""
+    """The snapshot, budget and resource usage of one running task."""
 
     __slots__ = (
         "budget",
@@ -54,7 +54,7 @@ class TaskContext:
         self.timestamp = point.timestamp
         self.budget = budget
         self.unsettled = unsettled
-        """See :meth:`QueryHost.unsettled`; mostly there is none."""
+        """See :meth:`QueryHost.unsettled`. Usually empty."""
         self.scanned = 0
         self.time_slice = TimeSlice(PAUSE_AFTER)
 
@@ -63,12 +63,12 @@ class TaskContext:
             await self.host.settle(partition, self.timestamp, names)
 
     async def settle_all(self, partition: int, *, past_holds: bool) -> None:
-        """All of ``partition``; see :meth:`QueryHost.settle`."""
+        """Wait for all intents in ``partition``; see :meth:`QueryHost.settle`."""
         if not self.point.skip_intents:
             await self.host.settle(partition, self.timestamp, None, past_holds=past_holds)
 
     async def settle_each(self, partitions: list[int], names: Sequence[Name]) -> None:
-        """``names`` lie in ``partitions``, place by place."""
+        """Wait for the intents on each name, in the partition at the same index."""
         if self.point.skip_intents or not self.unsettled:
             return
         grouped: dict[int, list[Name]] = {}
@@ -78,8 +78,10 @@ class TaskContext:
             await self.host.settle(partition, self.timestamp, grouped[partition])
 
     async def settle_ends(self, partition: int, ends: Iterable[Name]) -> bool:
-        """Wait for deletions of the vertices among ``ends`` that hold the edges just read in this
-        partition. True where there were any: read again."""
+        """Wait for pending detach-deletes of ``ends`` in this partition.
+
+        Returns True if there were any; the edges must then be read again.
+        """
         if self.point.skip_intents or not (detaching := self.host.detaching(partition)):
             return False
         held = sorted(detaching & set(map(id_of, ends)))
@@ -88,7 +90,7 @@ class TaskContext:
         return bool(held)
 
     async def spend(self, pairs: int, weight: int = 0) -> None:
-        """Count pairs that were read, and pause when it is time."""
+        """Count pairs that were read, and yield if the time slice is used up."""
         self.note(pairs, weight)
         await self.yield_if_used_up()
 
@@ -105,8 +107,11 @@ class TaskContext:
         return self.scanned >= self.budget.scanned
 
     def read(self, partition: int, name: Name) -> Stored | None:
-        """The entity at the read's timestamp; a deletion has no record, and below the horizon it is
-        none: this replica may have collected it, or not."""
+        """Return the entity at the read timestamp; a deletion has an empty record.
+
+        A deletion at or below the GC threshold gives None, whether or not this replica has
+        collected it.
+        """
         found = self.host.record_cache.record(group_of(partition), name, self.timestamp)
         if found is None or not self._is_of(partition, name, found[1]):
             return None
@@ -115,14 +120,14 @@ class TaskContext:
         return Stored(id_of(name), *found)
 
     def _is_of(self, partition: int, name: Name, record: bytes) -> bool:
-        """Whether what was found under the id of ``name`` is that entity, or its deletion."""
+        """Return True if the record under the id of ``name`` is that entity or its deletion."""
         if len(name) == ID_BYTES:
             return True
         key = keys.entity(group_of(partition), name)
         return is_named(name, record or last_value(self.engine, key, self.timestamp))
 
     async def read_settled(self, partition: int, name: Name) -> Stored | None:
-        """As :meth:`read`; of an edge also once its ends are settled in its partition."""
+        """Like :meth:`read`, but for an edge also wait for pending deletions of its ends."""
         stored = self.read(partition, name)
         if stored is None or not self.host.detaching(partition):
             return stored
@@ -130,7 +135,7 @@ class TaskContext:
         return self.read(partition, name) if waited else stored
 
     def load(self, partition: int, entity: EntityId) -> tuple[bytes, bytes] | None:
-        """Key and record of an entity at the read's timestamp; None when it is not there."""
+        """Return an entity's key and record at the read timestamp, or None if it is absent."""
         user_key = keys.entity(group_of(partition), entity)
         begin = user_key + _pack_u64(keys.TIMESTAMP_MAX - self.timestamp)
         pair = self.engine.first(DATA, begin, user_key + keys.ALL_VERSIONS)
@@ -140,9 +145,9 @@ class TaskContext:
         return pair
 
     def batches(self, begin: bytes, end: bytes) -> Iterator[tuple[int, list[tuple[bytes, bytes]]]]:
-        """What a read sees of ``[begin, end)``, as the engine hands it over.
+        """Scan ``[begin, end)`` at the read timestamp, one engine batch at a time.
 
-        Yields how many pairs were read, and the visible ones of them, with their timestamps.
+        Yields the number of pairs read and the visible ones, whose keys include their timestamps.
         """
         oldest = _pack_u64(keys.TIMESTAMP_MAX - self.timestamp)
         scan = self.engine.scan(DATA, begin, end)
@@ -165,12 +170,12 @@ def weight_of(visible: list[tuple[bytes, bytes]]) -> int:
 
 
 def fitting(kind: int | None, labels: list[str], where: bytes) -> Callable[[bytes], bool]:
-    """Whether a record is of this kind, has these labels and satisfies the condition."""
+    """Return a filter for records that have this kind and these labels and satisfy ``where``."""
     holds = predicate(where)
     if not labels and holds is None:
         return lambda record: kind is None or record_kind(record) == kind
     wanted = frozenset(labels)
-    # A record that does not contain the bytes of a label need not be decoded to be refused.
+    # A record that lacks the bytes of a label is rejected without decoding.
     needles = [label.encode() for label in sorted(wanted)]
 
     def fits(record: bytes) -> bool:

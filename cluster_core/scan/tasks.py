@@ -1,8 +1,8 @@
-"""Tasks: the work of a query that is done where the data is, and its results.
+"""Read tasks and their results: the RPC messages that push query work down to the data.
 
-They travel between cluster nodes as msgpack arrays. Lists of the same length belong together place
-by place (a *column* each): that is the form that msgpack reads and writes fastest. Entities travel
-as the records that are stored, so a node that only passes them on never decodes them.
+They travel between servers as msgpack arrays. Parallel lists form *columns*, the layout that
+msgpack handles fastest. Entities travel as stored records, so a server that only forwards them
+never decodes them.
 """
 
 from __future__ import annotations
@@ -52,26 +52,25 @@ __all__ = [
 _Position = bytes
 
 Kind = Annotated[int, msgspec.Meta(ge=VERTEX, le=EDGE)]
-"""Of entities; a task of another one cannot be read."""
+"""The entity kind. A task with any other value fails to decode."""
 
 
 def as_weight(value: Value) -> Value:
-    """The value of a weight as it travels: of one that is no number only that it is none (False),
-    since it may be as large as an entity."""
+    """Return a weight for the wire. A non-number, which may be large, is replaced by False."""
     return value if value is None or isinstance(value, int | float) else False
 
 
 class Budget(msgspec.Struct, array_like=True, frozen=True):
-    """What one task may spend. What ends it early says so in its result."""
+    """Resource limits of one task. Its result names the limit that ended it early."""
 
     scanned: int
-    """Stored pairs to look at."""
+    """Stored pairs to examine."""
     bytes: int
     """Bytes of records to return."""
 
 
 class Stored(msgspec.Struct, array_like=True, frozen=True):
-    """One version as it is stored; an empty record is a deletion."""
+    """One stored version. An empty record is a deletion."""
 
     id: EntityId
     timestamp: Timestamp
@@ -79,35 +78,37 @@ class Stored(msgspec.Struct, array_like=True, frozen=True):
 
 
 class Access(msgspec.Struct, array_like=True, frozen=True):
-    """How a scan finds entities. A partition where the property index is not what the planner took
-    it for reads the label index instead, with the same answer."""
+    """The access path of a scan.
+
+    If the chosen property index is unusable in a partition, the label index gives the same result.
+    """
 
     label: str = ""
-    """Through the label index, or a property index, of this label; empty: all there are."""
+    """The label whose label index or property index is read; empty for a full scan."""
     index: int = 0
-    """The property index; 0: none."""
+    """The id of the property index, or 0 for none."""
     property_name: str = ""
     ranges: tuple[tuple[bytes, bytes], ...] = ()
-    """Of value keys, disjoint and ascending, that hold all values wanted."""
+    """Disjoint, ascending ranges of value keys that cover all wanted values."""
     ordered: bool = False
-    """The index has the order that is asked for."""
+    """True if the index provides the requested order."""
     exact: bool = False
-    """What the index finds is what is asked for: no record needs to be looked at."""
+    """True if every index entry matches, so that no record has to be checked."""
     every_label: bool = False
-    """Through the label index of all labels: of edges, which have one each."""
+    """Scan the label index of all labels. Only for edges, which have exactly one label."""
 
     @property
     def name(self) -> str | None:
-        """What ``statistics.index`` says."""
+        """The name reported in ``statistics.index``."""
         if self.index:
             return f"{self.label}.{self.property_name}"
         return GROUP_BY_LABEL if self.every_label else self.label or None
 
     def counts(self, group_by: str | None) -> bool:
-        """Whether the entries alone say how many there are in each group."""
+        """Return True if index entries alone give the count of each group."""
         if group_by is None or not self.exact:
             return self.exact
-        if group_by.startswith("@"):  # no property, though one may be called so
+        if group_by.startswith("@"):  # not a property, even if one has this name
             return self.every_label and group_by == GROUP_BY_LABEL
         return bool(self.index) and group_by == self.property_name
 
@@ -116,24 +117,25 @@ class Access(msgspec.Struct, array_like=True, frozen=True):
 
 
 def _require_pairs(partitions: list[Partition], names: list[Name]) -> None:
-    """What is raised here says that the bytes of another node cannot be read."""
+    """Validate during decoding, where ValueError marks a peer's message as unreadable."""
     if len(partitions) != len(names):
         raise ValueError("each needs a partition")
 
 
 class LoadTask(msgspec.Struct, array_like=True, frozen=True, tag=1):
-    """Entities by their ids or their first CIDs, each in the partition that is known to hold it.
+    """Loads entities by id or first CID, each from a known partition.
 
-    ``exact``: versions by their CIDs, each in the partition of its entity.
+    With ``exact`` it loads versions by CID, each from its entity's partition.
 
-    ``want`` records: the records that satisfy ``where``. marks: only whether they do. digests: the
-    first CIDs of their entities. weights: the property ``weight``, as :func:`as_weight` has it.
+    ``want`` selects the result column. "records": the records that satisfy ``where``. "marks": only
+    whether they do. "digests": the entities' first CIDs. "weights": the property ``weight``, as
+    :func:`as_weight` returns it.
     """
 
     partitions: list[Partition]
     names: list[Name]
     kind: Kind | None = None
-    """``VERTEX`` or ``EDGE`` of ``graph/records.py``: an entity of another kind is none."""
+    """``VERTEX`` or ``EDGE`` from ``graph/records.py``. Other entities count as missing."""
     where: bytes = b""
     want: Literal["records", "marks", "digests", "weights"] = "records"
     weight: str | None = None
@@ -144,22 +146,23 @@ class LoadTask(msgspec.Struct, array_like=True, frozen=True, tag=1):
 
 
 class LocateTask(msgspec.Struct, array_like=True, frozen=True, tag=2):
-    """Whether one of these partitions knows an entity or a version by any of its CIDs."""
+    """Searches partitions for entities or versions by any of their CIDs."""
 
     partitions: list[Partition]
     digests: list[Digest]
     exact: bool = False
-    """The first CID, too, means the first version."""
+    """If True, the first CID means the first version."""
     thorough: bool = False
-    """Wait for every undecided transaction: the CID of a version that one of them wrote is on
-    nobody's list of locks."""
+    """Wait for all undecided transactions, because no lock names the CID of a version that one of
+    them wrote.
+    """
 
 
 class ScanTask(msgspec.Struct, array_like=True, frozen=True, tag=3):
-    """The first ``limit`` entities after ``after`` that fit, in the order of the query.
+    """Scans for the first ``limit`` matching entities after ``after``, in the query's order.
 
-    Without ``order_by`` a position is ``partition (2) · id``, with it
-    ``order key · id · partition``: edges of two partitions may have the same id.
+    A position is ``partition (2) · id``, or with ``order_by`` it is ``order key · id · partition``,
+    because edges in different partitions may share an id.
     """
 
     partitions: list[Partition]
@@ -173,7 +176,7 @@ class ScanTask(msgspec.Struct, array_like=True, frozen=True, tag=3):
 
 
 class CountTask(msgspec.Struct, array_like=True, frozen=True, tag=4):
-    """How many entities fit, in each group."""
+    """Counts the matching entities in each group."""
 
     partitions: list[Partition]
     kind: Kind
@@ -185,11 +188,10 @@ class CountTask(msgspec.Struct, array_like=True, frozen=True, tag=4):
 
 
 class ExpandTask(msgspec.Struct, array_like=True, frozen=True, tag=5):
-    """The edges of vertices, each vertex in its own partition: IN before OUT, by label, far end and
-    id.
+    """Reads the edges of vertices: IN before OUT, then by label, neighbour and edge id.
 
-    ``where`` and ``weight`` are read from the edge records, which live with the source: here they
-    work on OUT alone, and whoever asks does the rest for IN.
+    ``where`` and ``weight`` need the edge records, which are stored with the source. The task
+    applies them only to OUT; the caller handles IN.
     """
 
     partitions: list[Partition]
@@ -198,21 +200,20 @@ class ExpandTask(msgspec.Struct, array_like=True, frozen=True, tag=5):
     outward: bool
     labels: list[str] | None
     limit: int
-    """Entries to return; the result says where it stopped."""
+    """Maximum number of entries. The result says where it stopped."""
     after: _Position = b""
-    """Of the first vertex: ``table · label · 0 · far · edge``, the last entry that is
-    known already."""
+    """The last entry already read for the first vertex: ``table · label · 0 · far · edge``."""
     where: bytes = b""
     weight: str | None = None
     labelled: bool = False
-    """Tell the labels of the entries; not together with ``where`` or ``weight``."""
+    """Return the entries' labels. Cannot be combined with ``where`` or ``weight``."""
 
     def __post_init__(self) -> None:
         _require_pairs(self.partitions, self.vertices)
 
 
 class HistoryTask(msgspec.Struct, array_like=True, frozen=True, tag=6):
-    """The versions of one entity, newest first."""
+    """Reads the versions of one entity, newest first."""
 
     partition: Partition
     entity: EntityId
@@ -220,7 +221,7 @@ class HistoryTask(msgspec.Struct, array_like=True, frozen=True, tag=6):
 
 
 class OwnersTask(msgspec.Struct, array_like=True, frozen=True, tag=7):
-    """Who owns these unique keys, each in its own partition: a LoadResult with ``digests``."""
+    """Looks up the owners of unique keys. The result is a LoadResult with ``digests``."""
 
     partitions: list[Partition]
     keys: list[UniqueKey]
@@ -237,17 +238,17 @@ class TaskRequest(msgspec.Struct, array_like=True, frozen=True):
     point: ReadPoint
     budget: Budget
     timeout_ms: Milliseconds
-    """What is left of the query's time."""
+    """The query's remaining time."""
 
 
 # Results
 
 
 class LoadResult(msgspec.Struct, array_like=True, tag=1):
-    """The column that was wanted. A column shorter than ``names`` was cut by the bytes' budget.
+    """The requested column. It is shorter than ``names`` if the byte budget ran out.
 
-    In ``records`` None is an entity that this partition has never known, or that does not fit; in
-    ``digests`` also one that was deleted.
+    None in ``records`` means that the entity is unknown here or does not match. In ``digests`` it
+    may also mean deleted.
     """
 
     scanned: int
@@ -272,30 +273,31 @@ class ScanResult(msgspec.Struct, array_like=True, tag=3):
     scanned: int
     rows: list[Stored]
     more: bool = False
-    """There are rows that fit after the last of ``rows``."""
+    """True if matching rows follow the last of ``rows``."""
     bound: str | None = None
     """The budget that ended the scan: scanned or bytes."""
     stopped: _Position = b""
-    """Without ``order_by``, where the scan was when its budget ended; all before it is told."""
+    """Without ``order_by``: the position at which the budget ran out. All before it is covered."""
     refused: bool = False
-    """The property index did not serve; the label index did."""
+    """True if the scan fell back from the property index to the label index."""
 
 
 class CountResult(msgspec.Struct, array_like=True, tag=4):
     scanned: int
     groups: list[tuple[Value, int]]
     bound: str | None = None
-    """scanned; or with no groups at all: groups, when there are more than ``groups_max``, and
-    bytes, when they are larger than the budget."""
+    """The limit reached: scanned; or, with no groups returned, groups (more than ``groups_max``) or
+    bytes.
+    """
     refused: bool = False
     """As in :class:`ScanResult`."""
 
 
 class Adjacency(msgspec.Struct, array_like=True):
-    """Entries of one table, those of the first vertex first."""
+    """Entries of one adjacency table as columns, in the order of the task's vertices."""
 
     counts: list[int]
-    """Of each vertex."""
+    """The number of entries of each vertex."""
     fars: list[EntityId]
     edges: list[EntityId]
     weights: list[Value]
@@ -307,7 +309,7 @@ class ExpandResult(msgspec.Struct, array_like=True, tag=5):
     ins: Adjacency
     outs: Adjacency
     next: int | None = None
-    """The vertex at which the next task goes on, ``after`` this position."""
+    """Index of the vertex at which the next task resumes, from the position ``after``."""
     after: _Position = b""
     bound: str | None = None
 
@@ -319,7 +321,7 @@ class HistoryResult(msgspec.Struct, array_like=True, tag=6):
 
 
 class Again(msgspec.Struct, array_like=True, tag=7):
-    """A :class:`~cluster_core.scan.host.ReadAgain` on its way to the node that asked."""
+    """Wire form of :class:`~cluster_core.scan.host.ReadAgain`."""
 
     timestamp: Timestamp
 
