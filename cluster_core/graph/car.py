@@ -68,7 +68,7 @@ class CarWriter:
     def add(self, digest: Digest, block: bytes) -> None:
         """Append an encoded block. Raises BadBlock if it does not hash to ``digest``."""
         if sha256(block).digest() != digest:
-            raise BadBlock(f"the block of {cid_text(digest)} has another hash")
+            raise BadBlock(f"the block of {cid_text(digest)} does not match its CID")
         self._stream.write(_section_head(len(block)) + digest + block)
         self.blocks += 1
 
@@ -90,7 +90,7 @@ class CarWriter:
 _NO_ROOT: Final = bytes(32)
 _CID_BYTES: Final = len(PREFIX) + len(_NO_ROOT)
 _VARINT_BITS_MAX: Final = 63
-_NOT_OURS: Final = "this is no archive of blocks of this database"
+_NOT_OURS: Final = "this is not an archive of this database's blocks"
 
 
 def _header(roots: Iterable[Digest]) -> bytes:
@@ -121,4 +121,4 @@ def _read_varint(content: bytes, at: int) -> tuple[int, int]:
         number |= (byte & 0x7F) << shift
         if byte < 0x80:
             return number, at + shift // 7 + 1
-    raise BadBlock("the archive is cut")
+    raise BadBlock("the archive is truncated")

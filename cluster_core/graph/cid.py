@@ -49,7 +49,7 @@ def parse_cid(text: str, where: str = "cid") -> Digest:
             raw = b""
         if raw[:4] == PREFIX and len(raw) == 36 and encode_multibase("b", raw) == text:
             return raw[4:]
-    raise _refusal(where, f"{text[:80]!r} is no CID of this database (bafyrei…, 59 characters)")
+    raise _refusal(where, f"{text[:80]!r} is not a CID of this database (bafyrei…, 59 characters)")
 
 
 def is_cid(raw: bytes) -> bool:
@@ -83,7 +83,7 @@ def parse_any_cid(text: str, where: str = "") -> bytes:
     except ValueError:
         raw = b""
     if not is_cid(raw):
-        raise _refusal(where, f"{text[:80]!r} is no CID")
+        raise _refusal(where, f"{text[:80]!r} is not a CID")
     return raw
 
 

@@ -121,7 +121,7 @@ def _create_at(
         made = create(operation, nonce, partition_count)
         if made.partition == home:
             return made
-    raise InternalError(f"a creation came to partition {home}, which is not its own")
+    raise InternalError(f"a creation was routed to the wrong partition, {home}")
 
 
 def _create_node(

@@ -183,10 +183,10 @@ class _Sight:
         return self._records.get(user_key)
 
     def owner(self, user_key: bytes) -> Digest | None:
-        raise AssertionError("only evaluations ask")
+        raise AssertionError("not available during decomposition")
 
     def definition(self, index: int) -> IndexDefinition | None:
-        raise AssertionError("only evaluations ask")
+        raise AssertionError("not available during decomposition")
 
     def edges(self, prefix: bytes, limit: int) -> list[bytes]:
         return sorted(self._adjacency.get(prefix, ()))[:limit]

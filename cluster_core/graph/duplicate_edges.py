@@ -30,7 +30,7 @@ def require_only(view: View, edge: CreateEdge | PutEdge) -> None:
     alike = []
     keys_between = view.edges(prefix, ALIKE_MAX + 1)
     if edge.like and len(keys_between) > ALIKE_MAX:
-        raise TooLarge(f"more than {ALIKE_MAX} edges between two nodes cannot be told apart")
+        raise TooLarge(f"a merge can compare at most {ALIKE_MAX} edges between two nodes")
     for key in keys_between:
         found = view.newest(keys.entity(view.group, key[-ID_BYTES:]))
         if found is None or not found[1]:
@@ -41,7 +41,7 @@ def require_only(view: View, edge: CreateEdge | PutEdge) -> None:
             alike.append((record_created_at(record, timestamp), entity))
     if alike:
         cid = cid_text(min(alike)[1])
-        raise AlreadyExists(f"edge {cid} is there already", existing=cid)
+        raise AlreadyExists(f"edge {cid} already exists", existing=cid)
 
 
 def _properties(edge: CreateEdge | PutEdge) -> Mapping[str, Value]:

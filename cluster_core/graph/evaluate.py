@@ -161,7 +161,7 @@ def _put_edge(part: PutEdge, view: View) -> Outcome:
     key = keys.entity(group, digest)
     earlier = _earlier(view, key, digest)
     if part.known != (earlier is not None):
-        _conflict(f"edge {cid_text(digest)} was created, or forgotten, meanwhile")
+        _conflict(f"edge {cid_text(digest)} was concurrently created or garbage-collected")
     if earlier is not None:
         return _repeated(part, earlier)
     _require_vertex(view, part.source, "source")
@@ -262,7 +262,7 @@ def _change_edge(part: ChangeEdge, view: View, limits: LimitConfig) -> Outcome:
     content = decode_block(record_block(live.record))
     if part.having and not has_key(content["properties"], part.having):
         cid = cid_text(live.entity)
-        raise NotFound(f"edge {cid} has other values than those that led to it", cid=cid)
+        raise NotFound(f"edge {cid} no longer has the values by which it was found", cid=cid)
     if _changes_nothing(content["properties"], part.properties):
         return _unchanged(part, live)
     before = _indexed(view, EDGE, part.digest, content)
@@ -329,7 +329,7 @@ def _changed(
     digest, record = part.digest, live.record
     is_new = live.timestamp == NOT_YET and live.version == digest and "prev" not in content
     if is_new and not part.amends:
-        why = "is created by this transaction; say its ref to change it"
+        why = "is created by this transaction; use its ref to change it"
         raise invalid([{"where": "cid", "why": why}])
     block = next_block(content, digest, live.version)
     check_size(block, limits)
@@ -381,7 +381,7 @@ def _require_no_edges(view: View, digest: Digest) -> None:
     prefixes = (keys.out_prefix(view.group, digest), keys.in_prefix(view.group, digest))
     if any(view.edges(prefix, 1) for prefix in prefixes):
         cid = cid_text(digest)
-        raise HasEdges(f"node {cid} has edges; detach deletes them with it", cid=cid)
+        raise HasEdges(f"node {cid} has edges; use detach to delete them with it", cid=cid)
 
 
 def _drop_edge(part: DropEdge, view: View) -> Outcome:

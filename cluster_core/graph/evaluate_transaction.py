@@ -214,7 +214,7 @@ def _joined(earlier: Change, later: Change) -> Change:
 
 def _writes_too_much(limits: LimitConfig) -> TooLarge:
     bound = limits.transaction_bytes_max
-    detail = f"a transaction may write {bound} bytes in one partition"
+    detail = f"a transaction may write at most {bound} bytes in one partition"
     return TooLarge.beyond("transaction_bytes_max", bound, detail)
 
 

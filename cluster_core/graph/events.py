@@ -28,35 +28,38 @@ class EventType(StrEnum):
         member.meaning = meaning
         return member
 
-    NODE_JOINED = "NodeJoined", "`node_id` is a member from now on"
-    NODE_LEFT = "NodeLeft", "`node_id` is no member any more"
-    NODE_SUSPECTED = "NodeSuspected", "Neither this node nor those whom it asked hear `node_id`"
-    NODE_FAILED = "NodeFailed", "Nobody has heard `node_id` for fifteen seconds"
-    NODE_RECOVERED = "NodeRecovered", "`node_id` is heard again"
+    NODE_JOINED = "NodeJoined", "`node_id` joined the cluster"
+    NODE_LEFT = "NodeLeft", "`node_id` left the cluster"
+    NODE_SUSPECTED = (
+        "NodeSuspected",
+        "Neither this server nor the peers it asked can reach `node_id`",
+    )
+    NODE_FAILED = "NodeFailed", "No server has heard from `node_id` for fifteen seconds"
+    NODE_RECOVERED = "NodeRecovered", "`node_id` is reachable again"
     LEADER_ELECTED = (
         "LeaderElected",
         "`node_id` leads `partition` in `term`; without a partition, the meta group",
     )
-    PARTITION_MOVED = "PartitionMoved", "All replicas of `partition` are where they are wanted"
+    PARTITION_MOVED = "PartitionMoved", "All replicas of `partition` are on their target servers"
     CONFIG_CHANGED = (
         "ConfigChanged",
-        "It was decided that `node_id` leaves or stays, or where it stands: `detail` says which",
+        "The membership or location of `node_id` changed: `detail` says how",
     )
-    STORAGE_FULL = "StorageFull", "The disk of `node_id` is full: it takes no writes of clients"
-    STORAGE_RECOVERED = "StorageRecovered", "The disk of `node_id` has room again"
+    STORAGE_FULL = "StorageFull", "The disk of `node_id` is full: it rejects client writes"
+    STORAGE_RECOVERED = "StorageRecovered", "The disk of `node_id` has free space again"
     REPLICA_DIVERGED = (
         "ReplicaDiverged",
         "The replica of `partition` at `node_id` differs from the others, and is withdrawn",
     )
-    REPLICA_REBUILT = "ReplicaRebuilt", "That replica was made anew, and serves again"
-    FOLLOW_CHANGED = "FollowChanged", "Following has come to the state in `detail`"
-    RESTORE_CHANGED = "RestoreChanged", "A restore has come to the state in `detail`"
+    REPLICA_REBUILT = "ReplicaRebuilt", "The diverged replica was rebuilt and is serving again"
+    FOLLOW_CHANGED = "FollowChanged", "Standby replication entered the state in `detail`"
+    RESTORE_CHANGED = "RestoreChanged", "A restore entered the state in `detail`"
     CERTIFICATE_REFUSED = (
         "CertificateRefused",
-        "The new certificate of `node_id` is no good: it goes on with the old one",
+        "The new certificate of `node_id` is invalid: the server keeps using the old one",
     )
     BACKUP_FINISHED = "BackupFinished", "`node_id` has finished a backup: `detail` says which"
-    BACKUP_FAILED = "BackupFailed", "`node_id` has given up a backup: `detail` says which"
+    BACKUP_FAILED = "BackupFailed", "`node_id` has abandoned a backup: `detail` says which"
 
 
 class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
@@ -115,5 +118,5 @@ class SlowReader(Exception):
     """
 
     def __init__(self, last_resolved: Timestamp | None) -> None:
-        super().__init__(f"the reader was too slow; it has everything up to {last_resolved}")
+        super().__init__(f"the reader was too slow; it received all events up to {last_resolved}")
         self.last_resolved = last_resolved

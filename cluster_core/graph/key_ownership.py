@@ -99,7 +99,7 @@ def check_moves(part: PutVertex | ChangeVertex | DropVertex, moves: set[UniqueKe
     """Raise Conflict unless decomposition saw exactly the key changes ``moves``."""
     if part.moves != tuple(sorted(moves)):
         cid = cid_text(part.digest)
-        raise Conflict(f"the unique keys of node {cid} are others than were seen")
+        raise Conflict(f"the unique keys of node {cid} changed concurrently")
 
 
 def keys_of_content(view: View, content: dict[str, Any]) -> set[UniqueKey]:
@@ -128,7 +128,7 @@ def evaluate_ownership(part: ChangeKey | KeepKey | KeepVertex, view: View) -> Ou
             return _change_key(part, view)
         case KeepKey(key, owner):
             if owner_of(view, key) != owner:
-                raise KeyMoved("the key names another node by now; look again")
+                raise KeyMoved("the key now belongs to a different node; try again")
         case KeepVertex(digest, version):
             found = view.newest(keys.entity(view.group, digest))
             record = b"" if found is None else found[1]

@@ -169,7 +169,7 @@ def _check_key(node_key: NodeKey, where: str, problems: list[Problem]) -> None:
         problems.append({"where": where, "why": "must name the properties of a unique index"})
     for name, value in node_key.key.items():
         if value is None or (isinstance(value, list) and None in value):
-            problems.append({"where": f"{where}.{name}", "why": "null is no part of a key"})
+            problems.append({"where": f"{where}.{name}", "why": "a key must not contain null"})
 
 
 def _contradictions(
@@ -177,7 +177,7 @@ def _contradictions(
 ) -> list[Problem]:
     """Report properties that contradict the key. Repeating a key's value is allowed."""
     return [
-        {"where": f"{where}.{name}", "why": "is another value than that in key"}
+        {"where": f"{where}.{name}", "why": "differs from its value in key"}
         for name, value in given.items()
         if name in key and encode_content(value) != encode_content(key[name])
     ]

@@ -76,13 +76,13 @@ class ReadSet(msgspec.Struct, array_like=True, frozen=True, tag=13):
     def __post_init__(self) -> None:
         """Validate a read set from a peer. An error here surfaces as a decoding error."""
         if self.since >= keys.TIMESTAMP_MAX:
-            raise ValueError("nothing is after its snapshot")
+            raise ValueError("the snapshot timestamp is out of range")
         if not all((key[2:3], len(key)) in _ENTRY_SHAPES for key in self.entries):
-            raise ValueError("an entry is neither of an entity nor of a unique key")
+            raise ValueError("an entry is neither an entity key nor a unique key")
         if not all(
             len(key) >= keys.ADJACENCY_PREFIX and key[2] in _ADJACENCY for key in self.lists
         ):
-            raise ValueError("a list is not of the edges of a vertex")
+            raise ValueError("a list is not an adjacency prefix")
 
     @property
     def sifts_edges(self) -> bool:

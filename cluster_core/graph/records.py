@@ -291,7 +291,7 @@ def _first_digest(entity: EntityId, record: bytes) -> Digest:
         return entity + record[_DIGEST_REST]
     digest = digest_of(record_block(record))
     if not digest.startswith(entity):
-        raise StorageFailed("a record on this node's disk is damaged", private=entity.hex())
+        raise StorageFailed("a record on this server's disk is damaged", private=entity.hex())
     return digest
 
 

@@ -46,7 +46,7 @@ _INDEX_BYTES: Final = 4
 UniqueIndexes = Mapping[str, tuple[tuple[int, tuple[str, ...]], ...]]
 """The unique indexes of each label, as (id, properties)."""
 
-DROPPED: Final = "the unique index was dropped, and this is not known everywhere; try again"
+DROPPED: Final = "the unique index was dropped, but not all servers know yet; try again"
 """Error for a lookup by a server that has not seen the drop. The index may have a successor."""
 
 NO_UNIQUE_INDEXES: Final[UniqueIndexes] = MappingProxyType({})

@@ -81,7 +81,7 @@ def check_size(block: bytes, limits: LimitConfig) -> None:
     """Raise :class:`~cluster_core.errors.TooLarge` if an entity's block exceeds the limit."""
     if len(block) > limits.entity_bytes_max:
         bound = limits.entity_bytes_max
-        detail = f"an entity may take {bound} bytes, this takes {len(block)}"
+        detail = f"an entity may take {bound} bytes; this one takes {len(block)}"
         raise TooLarge.beyond("entity_bytes_max", bound, detail)
 
 
@@ -92,14 +92,14 @@ def check_items(properties: Mapping[str, object], items_max: int) -> None:
 
 def _check_items(items: int, items_max: int) -> None:
     if items > items_max:
-        detail = f"the lists of an entity may have {items_max} items, these have {items}"
+        detail = f"an entity may have at most {items_max} list items; this one has {items}"
         raise TooLarge.beyond("entity_items_max", items_max, detail)
 
 
 def _check_texts(size: int, bytes_max: int) -> None:
     """Reject oversized strings early, because the nonce search hashes the block many times."""
     if size > bytes_max:
-        detail = f"an entity may take {bytes_max} bytes, its texts alone take {size}"
+        detail = f"an entity may take {bytes_max} bytes; its strings alone take {size}"
         raise TooLarge.beyond("entity_bytes_max", bytes_max, detail)
 
 
@@ -126,7 +126,7 @@ def check_batch(operations: Sequence[Referring], limits: LimitConfig) -> None:
     """
     if len(operations) > limits.batch_operations_max:
         bound = limits.batch_operations_max
-        detail = f"a batch may have {bound} operations, this has {len(operations)}"
+        detail = f"a batch may have at most {bound} operations; this one has {len(operations)}"
         raise TooLarge.beyond("batch_operations_max", bound, detail)
     check_refs(operations)
 
@@ -221,7 +221,7 @@ def _problem_of_name(name: object, bytes_max: int) -> str | None:
     if not name:
         return "a name must not be empty"
     if "\0" in name:
-        return f"{name[:80]!r} has a NUL in it"
+        return f"{name[:80]!r} contains a NUL character"
     why = problem_of_text(name)
     if why is None and (len(name) if name.isascii() else len(name.encode())) > bytes_max:
         return f"{name[:80]!r} has more than {bytes_max} bytes"

@@ -125,7 +125,7 @@ def problem_of(value: object) -> str | None:
     if check is not None:
         return check(value)
     if type(value) is not list:
-        return f"{type(value).__name__} is not a type of value"
+        return f"{type(value).__name__} is not a supported value type"
     if _is_plain(value):
         return None
     for index, item in enumerate(value):
@@ -195,7 +195,7 @@ def problem_of_text(value: str) -> str | None:
 
 
 def _problem_of_link(value: Link) -> str | None:
-    return None if is_cid(value.cid) else "a link that is no CID"
+    return None if is_cid(value.cid) else "a link that is not a CID"
 
 
 def _no_problem(_value: object) -> None:
@@ -299,7 +299,7 @@ def _temporal_from_text(name: str, text: str, where: str) -> Temporal:
     try:
         return from_text(name, text)
     except ValueError as error:
-        raise invalid([{"where": where, "why": f"no temporal value: {error}"}]) from None
+        raise invalid([{"where": where, "why": f"invalid temporal value: {error}"}]) from None
 
 
 def _bytes_from_text(text: str, where: str) -> bytes:
@@ -345,7 +345,7 @@ def _encode_extension(value: Any) -> msgspec.msgpack.Ext:
         return msgspec.msgpack.Ext(_LINK_CODE, value.cid)
     if isinstance(value, Temporal):
         return msgspec.msgpack.Ext(_TEMPORAL_CODE, f"{value.name} {value}".encode())
-    raise NotImplementedError(f"{type(value).__name__} does not travel between nodes")
+    raise NotImplementedError(f"{type(value).__name__} cannot be sent between servers")
 
 
 def _decode_extension(code: int, data: memoryview) -> Link | Temporal:

@@ -113,7 +113,7 @@ class AtomicExecutor:
                 if not begun.again:
                     return _ended(begun)
             if not await backoff.pause(released):
-                raise Conflict("another transaction holds what this one needs; try again")
+                raise Conflict("another transaction holds a conflicting lock; try again")
             looks = wanted(item.operations, self._partition_count, again=True)
 
     def _indexes_at(self, item: TransactionItem) -> UniqueIndexes:

@@ -146,7 +146,7 @@ class Transaction:
         for index, partition in self.request.places:
             answer = self.answers.get(index)
             if answer is None:
-                raise Conflict("an answer was lost; try again")
+                raise Conflict("a participant's response was lost; try again")
             results.append(result_of(answer, partition, self.commit))
         return TransactionResult(results, self.commit)
 

@@ -131,7 +131,7 @@ class EdgeDeletion:
             for prefix in (keys.out_prefix(home, vertex), keys.in_prefix(home, vertex)):
                 await self._delete_listed(home, transaction, vertex, commit, prefix)
         except KotobaError as error:
-            log.debug("the edges of a vertex, next time: %s", error.detail)
+            log.debug("chunked edge deletion failed, will retry: %s", error.detail)
             return False
         finally:
             self._running.discard(transaction)

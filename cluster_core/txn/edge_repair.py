@@ -135,10 +135,10 @@ class EdgeRepair:
                 try:
                     await self._mend(replica, evaluation)
                 except KotobaError as error:
-                    log.debug("mending group %d, next time: %s", group, error.detail)
+                    log.debug("edge repair of group %d failed, will retry: %s", group, error.detail)
                 except Exception:
                     # A half edge does little harm, but ending this loop would leave them all.
-                    report_failure(log, "mending group %d failed", group)
+                    report_failure(log, "edge repair of group %d failed", group)
 
     def is_done(self, replica: Replica) -> bool:
         """Return True if the replica has applied the mark that its partition is repaired."""
@@ -152,7 +152,7 @@ class EdgeRepair:
             draft = self._draft(replica, evaluation)
             draft.put(keys.state(replica.group, MENDED), self._mark)
             await replica.propose(draft, self._deadline())
-            log.debug("group %d: its edges are whole", replica.group)
+            log.debug("edge repair of group %d is complete", replica.group)
 
     async def _await_intents(self, replica: Replica) -> None:
         """Wait for existing intents. A half in an intent of the old cluster is in no table yet, and
@@ -298,7 +298,7 @@ class EdgeRepair:
 
     def _draft(self, replica: Replica, evaluation: Evaluation) -> Draft:
         if replica.evaluation is not evaluation:
-            raise NoLeader("leadership was lost; the next leader goes on")
+            raise NoLeader("leadership was lost; the next leader will continue")
         draft = replica.draft()
         draft.advance(self._clock.now())
         return draft

@@ -72,7 +72,7 @@ whose entries remain as long as history is retained.
 PASS_VERTICES: Final = 50
 """Vertices examined between yields, at 20 µs each if they have few edge tombstones."""
 
-_LATE: Final = "another transaction holds what this one needs; try again"
+_LATE: Final = "another transaction holds a conflicting lock; try again"
 
 
 class _Begun(Enum):
@@ -295,7 +295,7 @@ class Executor:
         except LocksHeld as held:
             if job.item.found and evaluation.is_detaching(held.entity):
                 # The lock may be held until the last edge is deleted, but the key is free sooner.
-                job.error = KeyMoved("the node of this key is being deleted; look again")
+                job.error = KeyMoved("the node with this key is being deleted; try again")
                 return _Begun.ANSWERED
             job.blocked_by = evaluation.locks.released(held.entity)
             return _Begun.BLOCKED

@@ -93,10 +93,10 @@ def recall(evaluation: Evaluation, dedupe: bytes, fingerprint: bytes) -> Idempot
     entry = decode_remembered(value)
     if entry.fingerprint != fingerprint:
         raise IdempotencyKeyReused(
-            "this Idempotency-Key was used for another request; take a new key"
+            "this Idempotency-Key was used for a different request; use a new key"
         )
     if entry.refusal:
-        raise RefusedBefore("this request was refused before", entry.refusal)
+        raise RefusedBefore("an earlier attempt of this request failed", entry.refusal)
     return entry
 
 
@@ -120,9 +120,9 @@ def require_memory(replica: Replica, dedupe: bytes) -> None:
     """Raise Overloaded if the principal has used up its share of idempotency records."""
     if owner_of(dedupe) in replica.dedupe_refused:
         raise Overloaded(
-            "this partition remembers too many of your Idempotency-Keys (dedupe_entries_max); send "
-            "more operations in one batch, which takes one entry, or try again when the oldest are "
-            "forgotten, an hour after their use"
+            "this partition stores too many of your Idempotency-Keys (dedupe_entries_max); send "
+            "more operations per batch, since a batch needs one record, or try again when the "
+            "oldest keys expire, by default an hour after their use"
         )
 
 

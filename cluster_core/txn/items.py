@@ -75,7 +75,7 @@ class TransactionItem(msgspec.Struct, array_like=True, frozen=True):
 
     def __post_init__(self) -> None:
         if not self.operations and not self.dedupe:
-            raise ValueError("it has no operations")
+            raise ValueError("the transaction has no operations")
 
     def places(self) -> list[tuple[int, Partition]]:
         """Return the operation index and the entity's partition for each result."""

@@ -116,7 +116,7 @@ class KeyOwners:
                 async with asyncio.timeout_at(deadline):
                     await evaluation.locks.released(lock_of(left[0]))
             except TimeoutError:
-                raise Conflict("another transaction holds what this one needs") from None
+                raise Conflict("another transaction holds a conflicting lock") from None
         return [owners[key] for key in keys]
 
 

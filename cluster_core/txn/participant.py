@@ -194,7 +194,7 @@ def give_way(other: Intent | None, priority: Priority = (0, b"")) -> None:
 def _wait_or_die(entity: EntityId, holder: Priority, own: Priority) -> NoReturn:
     if own < holder:
         raise LocksHeld(entity)
-    raise Conflict("another transaction holds what this one needs; try again")
+    raise Conflict("another transaction holds a conflicting lock; try again")
 
 
 def _held_against(evaluation: Evaluation, parts: Sequence[Part], limits: LimitConfig) -> list[int]:
@@ -316,7 +316,9 @@ class Participant:
                 except LocksHeld as held:
                     round_.waiting[position] = evaluation.locks.released(held.entity)
                 except PartsRefused as refused:
-                    why = Conflict("some edges of this bundle have to go alone").fields()
+                    why = Conflict(
+                        "some edges of this bundle must be executed individually"
+                    ).fields()
                     round_.answers[position] = Prepared(0, why, refused=refused.operations)
                 except KotobaError as error:
                     failed[position] = error
@@ -344,7 +346,7 @@ class Participant:
         if known is not None:
             return Prepared(known.prepared)
         if evaluation.plain(keys.refusal(item.group, item.transaction)) is not None:
-            raise Conflict("this transaction was given up; try again")
+            raise Conflict("this transaction was aborted; try again")
         if item.begin <= begin_floor(evaluation):
             raise Conflict("this transaction began too long ago; try again")
         replica.require_open()
@@ -378,7 +380,7 @@ class Participant:
                 again.append(position)
                 continue
             future.cancel()
-            error = Conflict("another transaction holds what this one needs; try again")
+            error = Conflict("another transaction holds a conflicting lock; try again")
             round_.answers[position] = Prepared(0, error.fields())
         return again
 
@@ -428,7 +430,9 @@ class Participant:
         unresolved: set[GroupId] = set()
         for group, outcome in zip(by_group, outcomes, strict=True):
             if isinstance(outcome, KotobaError):
-                log.debug("intents of group %d, next time: %s", group, outcome.detail)
+                log.debug(
+                    "resolving intents in group %d failed, will retry: %s", group, outcome.detail
+                )
                 unresolved.add(group)
             elif outcome is not None:
                 raise outcome
@@ -441,7 +445,7 @@ class Participant:
         for transaction, _, commit in decided:
             intent = evaluation.intent(transaction)
             if intent is not None and 0 < commit < intent.prepared:
-                raise InternalError("a transaction is not committed before it is prepared")
+                raise InternalError("the commit timestamp precedes the prepare timestamp")
         draft = replica.draft()
         draft.advance(self._clock.now())
         for transaction, begin, commit in decided:

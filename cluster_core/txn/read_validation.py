@@ -52,7 +52,7 @@ def read_set_among(parts: Sequence[Part]) -> ReadSet | None:
 def require_untouched(evaluation: Evaluation, read_set: ReadSet) -> None:
     """Raise Outdated if the read set is stale, with ``wide`` if its lists are too long to check."""
     if read_set.since < max(evaluation.horizon, evaluation.mode.begins):
-        raise Outdated("what happened since its snapshot is no longer kept")
+        raise Outdated("the history since the statement's snapshot is no longer retained")
     footprint = Footprint(read_set)
     if (
         _has_newer_entry(evaluation, read_set)
@@ -60,7 +60,7 @@ def require_untouched(evaluation: Evaluation, read_set: ReadSet) -> None:
         or _has_newer_change(evaluation, footprint)
         or _has_newer_in_flight(evaluation, footprint)
     ):
-        raise Outdated("what it read has changed")
+        raise Outdated("data that the statement read has changed")
 
 
 def _has_newer_entry(evaluation: Evaluation, read_set: ReadSet) -> bool:
@@ -83,7 +83,7 @@ def _has_newer_list(evaluation: Evaluation, read_set: ReadSet) -> bool:
                 return True
             walked += 1
             if walked > WALKED_MAX:
-                raise Outdated("it read more edges than can be compared", wide=True)
+                raise Outdated("the statement read too many edges to validate", wide=True)
     return False
 
 
@@ -104,7 +104,7 @@ def _has_newer_change(evaluation: Evaluation, footprint: Footprint) -> bool:
         if any(sieve.admits(kind, labels) for sieve in read_set.sieves):
             suspects[keys.entity(group, change.entity)] = None
     if next(changes, None) is not None:
-        raise Outdated("more was written since its snapshot than can be compared")
+        raise Outdated("too many writes since the statement's snapshot to validate its reads")
     newest = ((user_key, evaluation.record(user_key)) for user_key in suspects)
     return _differs(evaluation, footprint, newest)
 
@@ -112,7 +112,7 @@ def _has_newer_change(evaluation: Evaluation, footprint: Footprint) -> bool:
 def _has_newer_in_flight(evaluation: Evaluation, footprint: Footprint) -> bool:
     since = footprint.read_set.since
     if footprint.read_set.sieves and evaluation.hides_version(since):
-        raise Conflict("this leader has yet to apply what was read")
+        raise Conflict("the leader has not yet applied the data that was read")
     return _differs(evaluation, footprint, evaluation.in_flight(since))
 
 

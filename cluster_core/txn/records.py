@@ -85,7 +85,7 @@ class PrepareItem(msgspec.Struct, array_like=True, frozen=True):
 
     def __post_init__(self) -> None:
         if self.bundle and len(self.operations) != len(self.parts):
-            raise ValueError("each part of a bundle is of an operation")
+            raise ValueError("each part of a bundle needs an operation index")
 
 
 class PrepareRequest(msgspec.Struct, array_like=True, frozen=True):

@@ -308,7 +308,11 @@ class Recovery:
         try:
             answer = await self._router.rpc.request(node, "txn.in_hand", body, deadline=deadline)
         except KotobaError as error:
-            log.debug("intents in group %d, next time: %s", replica.group, error.detail)
+            log.debug(
+                "querying coordinators for group %d failed, will retry: %s",
+                replica.group,
+                error.detail,
+            )
             return []
         in_hand = frozenset(_decode_transactions(answer))
         now = asyncio.get_running_loop().time()
@@ -354,7 +358,9 @@ class Recovery:
             item = (replica.group, transaction, begin, commit)
             await self._participant.resolve([item], deadline)
         except KotobaError as error:
-            log.debug("intent in group %d, next time: %s", replica.group, error.detail)
+            log.debug(
+                "intent recovery in group %d failed, will retry: %s", replica.group, error.detail
+            )
 
     async def recover_records(self, replica: Replica, old: Timestamp) -> None:
         """Recover the records of a led group that began by ``old`` and have no active
@@ -400,7 +406,9 @@ class Recovery:
         try:
             await self.decide(replica.group, transaction, record.begin, self._deadline())
         except KotobaError as error:
-            log.debug("record in group %d, next time: %s", replica.group, error.detail)
+            log.debug(
+                "record recovery in group %d failed, will retry: %s", replica.group, error.detail
+            )
 
     def _deadline(self) -> float:
         return in_ms(self._config.limits.timeout_ms)

@@ -92,7 +92,7 @@ class Sweep:
         try:
             await work(replica)
         except KotobaError as error:
-            log.debug("group %d, next time: %s", replica.group, error.detail)
+            log.debug("the sweep of group %d failed, will retry: %s", replica.group, error.detail)
         except Exception:
             # Only the sweep cleans up orphaned transactions, so it must survive any bug.
             report_failure(log, "the sweep of group %d failed", replica.group)

@@ -305,12 +305,12 @@ class TwoPhaseCommit:
     ) -> None:
         key = keys.record(transaction.home, transaction.id)
         if evaluation.plain(key) is not None or transaction.begin <= begin_floor(evaluation):
-            raise Conflict("this transaction was given up; try again")
+            raise Conflict("this transaction was aborted; try again")
         if evaluation.mode.name != "open":
             raise evaluation.mode.refusal()
         request = transaction.request
         if request.dedupe and recall(evaluation, request.dedupe, request.fingerprint) is not None:
-            raise Conflict("this request was answered meanwhile")
+            raise Conflict("a concurrent attempt completed this request")
         if request.batch:
             recall(evaluation, request.batch, request.fingerprint)  # raises if the key was reused
         commit = self._clock.now()
@@ -405,7 +405,7 @@ class TwoPhaseCommit:
                 self._abandon(transaction)
         except KotobaError:
             transaction.error = OutcomeUnknown(
-                "not decided in time; retry with the same Idempotency-Key"
+                "the transaction was not decided in time; retry with the same Idempotency-Key"
             )
 
     def _abandon(self, transaction: Transaction) -> asyncio.Task[None] | None:

@@ -31,7 +31,7 @@ BEYOND_SCHEMAS: Final = (
     "contradicts if_version",
     "names no earlier operation",
     "is the ref of an earlier operation",
-    "is another value than that in key",
+    "differs from its value in key",
     "must be as many as there are cids",
     "must be 0 to ",  # min_depth
     "goes without the others",  # a state, beside a zone or a role
@@ -62,11 +62,11 @@ BEYOND_SCHEMAS: Final = (
     "the cursor of another query",
     "belongs to another point in time",
     # Texts that no pattern describes.
-    "is no CID",
+    "is not a CID",
     "and not begin with backup-",  # the name of a pin
     "must be the whole path of a folder",
     "must have a path of letters",
-    "no temporal value: ",
+    "invalid temporal value: ",
     "an int outside of 64 bits",  # in a parameter, which may be any JSON; so are the next two
     "an object must be ",
     "half a surrogate pair",

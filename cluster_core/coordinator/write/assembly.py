@@ -178,7 +178,9 @@ class Assembler:
             raise invalid([{"where": "operations", "why": "must not be empty"}])
         bound = self._limits.transaction_operations_max
         if len(operations) > bound:
-            detail = f"a transaction may have {bound} operations, this has {len(operations)}"
+            detail = (
+                f"a transaction may have at most {bound} operations; this one has {len(operations)}"
+            )
             raise TooLarge.beyond("transaction_operations_max", bound, detail)
         check_refs(operations)
         values = 0
@@ -187,7 +189,7 @@ class Assembler:
             values += values_in(one.operation)
             if values > self._limits.transaction_values_max:
                 bound = self._limits.transaction_values_max
-                detail = f"a transaction may have {bound} properties and items, this has more"
+                detail = f"a transaction may have at most {bound} properties and list items"
                 raise TooLarge.beyond("transaction_values_max", bound, detail)
             with _Indexed(index):
                 check_operation(one.operation, self._limits, f"operations.{index}", one.refs)

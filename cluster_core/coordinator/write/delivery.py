@@ -295,13 +295,13 @@ def as_told(error: KotobaError) -> KotobaError:
     KeyMoved is internal too, but passes through so that ``merges.py`` can repeat its lookup.
     """
     if isinstance(error, NameTaken):
-        return Conflict("no free name was found for the new entity in time; try again")
+        return Conflict("no unused id was found for the new entity in time; try again")
     return error
 
 
 def unknown() -> OutcomeUnknown:
     return OutcomeUnknown(
-        "an earlier try may have been executed; retry with the same Idempotency-Key"
+        "an earlier attempt may have been executed; retry with the same Idempotency-Key"
     )
 
 

@@ -132,7 +132,9 @@ class Merges:
             portion = tries[at : at + AT_ONCE]
             if at and asyncio.get_running_loop().time() >= deadline:
                 for one in portion:
-                    one.hindrance = Overloaded("its turn did not come in time; try again")
+                    one.hindrance = Overloaded(
+                        "the operation did not start before the deadline; try again"
+                    )
             else:
                 await self._try(portion, eventual, deadline)
         return [one.outcome or one.hindrance for one in tries]
@@ -221,7 +223,7 @@ class Merges:
         nonce = self._random.randbytes(NONCE_BYTES) if is_creation else b""
         home = home_partition(operation, nonce, self._partition_count)
         if home is None:
-            why = "must be given where a node is named by a key"
+            why = "is required if a node is identified by a key"
             raise invalid([{"where": "source_cid", "why": why}])
         return Item(home, operation, nonce, found=tuple(found))
 
@@ -410,7 +412,7 @@ def _as_executed(operation: Operation | MergeEdge, edge: Digest) -> Operation:
     return operation
 
 
-LATE: Final = "others changed what was found each time; try again"
+LATE: Final = "concurrent writes kept changing the matched entities; try again"
 
 
 def _is_overtaken(one: _Try, executed: Operation, outcome: Outcome) -> bool:

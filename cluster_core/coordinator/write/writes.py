@@ -434,7 +434,7 @@ class Writes:
         if self._inflight + count > bound and self._inflight:
             self.failures[Overloaded.code] += 1
             name, limit = "inflight_requests_max", self._limits.inflight_requests_max
-            detail = f"{limit} writes are in flight at this node ({name})"
+            detail = f"{limit} writes are in flight on this server ({name})"
             raise Overloaded(detail, limit=limit, name=name)
         self._inflight += count
 

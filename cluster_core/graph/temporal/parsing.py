@@ -65,14 +65,14 @@ def from_text(name: str, text: str) -> Temporal:
     form, example, make = _FORMS[name]
     match = re.fullmatch(form, text, re.ASCII | re.VERBOSE)
     if match is None:
-        raise ValueError(f"{text[:80]!r} is no {name}, as {example!r} is")
+        raise ValueError(f"{text[:80]!r} is not a valid {name}; an example is {example!r}")
     return make(match)
 
 
 def from_stored_text(name: str, text: str) -> Temporal:
     """The inverse of ``str()``. It does not depend on time zone rules, which may have changed."""
     if name not in _FORMS:
-        raise ValueError(f"{name[:80]!r} is no temporal type")
+        raise ValueError(f"{name[:80]!r} is not a temporal type")
     text, _, zone = text.partition("[")
     value = from_text(name, text)
     if zone and isinstance(value, DateTime):
@@ -83,7 +83,7 @@ def from_stored_text(name: str, text: str) -> Temporal:
 def nanos_of(hour: int, minute: int, second: int, nanosecond: int) -> int:
     """Return the nanoseconds since midnight."""
     if not (0 <= hour < 24 and 0 <= minute < 60 and 0 <= second < 60):
-        raise ValueError(f"no clock shows {hour:02}:{minute:02}:{second:02}")
+        raise ValueError(f"{hour:02}:{minute:02}:{second:02} is not a valid time")
     return (hour * 3600 + minute * 60 + second) * SECOND_NS + nanosecond
 
 

@@ -170,7 +170,7 @@ class Duration(Temporal):
         self.seconds: Final = seconds + nanos // SECOND_NS
         self.nanos: Final = nanos % SECOND_NS
         if max(abs(months) * MONTH_S, abs(days) * DAY_S, abs(self.seconds)) >> 63:
-            raise ValueError("a duration has fewer than 2^63 seconds")
+            raise ValueError("a duration must be shorter than 2^63 seconds")
 
     @property
     def time_ns(self) -> int:
@@ -209,19 +209,19 @@ def split(amount: int, unit: int) -> tuple[int, int]:
 
 def _checked_days(days: int) -> int:
     if not DAYS_MIN <= days <= DAYS_MAX:
-        raise ValueError(f"years go from -{YEAR_MAX} to {YEAR_MAX}")
+        raise ValueError(f"the year must be from -{YEAR_MAX} to {YEAR_MAX}")
     return days
 
 
 def _checked_nanos(nanos: int) -> int:
     if not 0 <= nanos < DAY_NS:
-        raise ValueError("a time of day is before 24:00")
+        raise ValueError("a time of day must be before 24:00")
     return nanos
 
 
 def _checked_offset(offset_s: int) -> int:
     if abs(offset_s) > OFFSET_S_MAX:
-        raise ValueError("an offset is at most 18 hours")
+        raise ValueError("an offset must be at most 18 hours")
     return offset_s
 
 

@@ -35,7 +35,7 @@ def zone_from_text(text: str) -> Zone:
     hours, minutes, seconds = (int(part or 0) for part in match.groups()[1:])
     offset_s = hours * 3600 + minutes * 60 + seconds
     if offset_s > OFFSET_S_MAX:
-        raise ValueError("an offset is at most 18 hours")
+        raise ValueError("an offset must be at most 18 hours")
     return -offset_s if match[1] == "-" else offset_s
 
 
@@ -84,7 +84,9 @@ def _rules(name: str) -> tzinfo:
     from zoneinfo import ZoneInfo
 
     if name not in _names():
-        raise ValueError(f"{name[:80]!r} is no time zone: write '+01:00' or 'Europe/Stockholm'")
+        raise ValueError(
+            f"{name[:80]!r} is not a time zone; use a form like '+01:00' or 'Europe/Stockholm'"
+        )
     with files("tzdata").joinpath(f"zoneinfo/{name}").open("rb") as file:
         return ZoneInfo.from_file(file, name)
 

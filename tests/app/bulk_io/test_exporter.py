@@ -162,7 +162,7 @@ def test_a_block_with_another_hash_ends_it_and_leaves_no_file(
     graph.blocks[text_of(BOB)] = ALICE
     car = tmp_path / "graph.car"
     assert run(client_app, "kotoba", ["--url", graph.url, "export", f"--car={car}"]) == 1
-    assert f"the block of {text_of(BOB)} has another hash" in capsys.readouterr().err
+    assert f"the block of {text_of(BOB)} does not match its CID" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []
 
 

@@ -317,7 +317,7 @@ def test_an_update_by_the_cid_of_a_creation_is_refused() -> None:
     graph = SmallGraph(1)
     node = CreateNode()
     made = create(node, bytes(16), 1)
-    with pytest.raises(InvalidRequest, match="say its ref"):
+    with pytest.raises(InvalidRequest, match="use its ref"):
         Several(graph).execute(
             [
                 PlacedOperation(0, 0, node, bytes(16)),

@@ -278,7 +278,7 @@ async def test_a_graph_may_be_merged_again_and_again(cluster: KotobaCluster) -> 
 
 async def test_a_transaction_is_checked_as_an_operation_is(cluster: KotobaCluster) -> None:
     other = MergeNode(label="Person", key={"email": "ann"}, properties={"email": "bob"})
-    with pytest.raises(InvalidRequest, match="another value") as refused:
+    with pytest.raises(InvalidRequest, match="differs from its value in key") as refused:
         await cluster.execute_transaction([FindingOperation(merge("x")), FindingOperation(other)])
     assert refused.value.extra["index"] == 1
 
