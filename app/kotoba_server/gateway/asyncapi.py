@@ -1,6 +1,6 @@
-"""The AsyncAPI document of ``WS /v1/events``, made from the same models as the OpenAPI document.
+"""AsyncAPI document of ``WS /v1/events``, generated from the same models as OpenAPI.
 
-OpenAPI knows requests and answers; this says which messages come without being asked for.
+OpenAPI describes only requests and responses; this document describes the pushed messages.
 """
 
 from __future__ import annotations
@@ -50,10 +50,9 @@ _KEY: Final[dict[str, Any]] = {
 
 @cache
 def asyncapi_document() -> dict[str, Any]:
-    """The whole document."""
     sent = {**{str(one): _cluster_event(one) for one in EventType}, **_graph_events()}
     schemas = event_schemas()
-    del schemas["EventMessage"]  # the messages of a channel are that choice
+    del schemas["EventMessage"]  # the channel's message list already expresses this union
     return {
         "asyncapi": "3.0.0",
         "info": {

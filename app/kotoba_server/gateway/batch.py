@@ -1,7 +1,7 @@
-"""A batch, from its bytes to the operations that can be tried, each for itself.
+"""Batch request parser: turns a JSON or NDJSON body into independent operations.
 
-An operation that is malformed, or that names the ``ref`` of a failed one, gets its error here; all
-others go to the database in one call, and their results back to where they stood.
+An operation that is malformed, or that refers to the ``ref`` of a failed one, fails here. The
+others go to the database in one call, and their results are merged back in request order.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ __all__ = [
 ]
 
 VALUES_PER_OPERATION: Final = 10
-"""So many values are at most as much work as an operation without any."""
+"""Parsing this many values costs at most as much as one operation without values."""
 
 BYTES_PER_OPERATION: Final = 4 << 10
-"""So many bytes of a line are as much work as a short line."""
+"""Parsing this many bytes costs as much as one short operation."""
 
 BYTES_PER_TURN: Final = 512 << 10
-"""White space looked through between two pauses, at 10 ns a byte."""
+"""Whitespace scanned in one time slice, at 10 ns a byte."""
 
 VALUES_MAX: Final = 34_000
 """JSON values in one request or operation, not counting the lists in an operation's properties. A
@@ -57,10 +57,10 @@ CONTAINERS_MAX: Final = 64_000
 to fill an entity with links (one object each) or with 32-byte hashes (two each)."""
 
 SHORT_BYTES: Final = 64 << 10
-"""A body that is no longer is parsed in one piece: some milliseconds."""
+"""A body up to this size is parsed at once, in a few milliseconds."""
 
 RUN_BYTES: Final = 8 << 10
-"""Of a longer one at least so much is: some 40 edges."""
+"""The minimum size of a run (a piece of a longer body): about 40 edges."""
 
 _TEXT: Final = re.compile(rb"[^ \t\r\n]")
 _HEAD: Final = re.compile(rb'\s*+\{\s*+"operations"\s*+:\s*+\[\s*+')
@@ -71,8 +71,9 @@ _TRAILING: Final = re.compile(r"trailing characters \(byte (\d+)\)")
 _MANY: Final = re.compile(
     rb'(?:[^",\[{]*+(?:"[^"]*+"[^",\[{]*+){0,2}+[,\[{]){%d}+' % (VALUES_MAX + 1)
 )
-"""Commas and opening brackets outside of strings, in which nothing is escaped. In JSON at most two
-strings, a key and a value, stand between two of them; what is none is found out by the parser."""
+"""Matches too many commas and opening brackets outside strings, in text without escapes. Valid JSON
+has at most two strings (key and value) between them; the parser rejects anything else.
+"""
 _MANY_CONTAINERS: Final = re.compile(
     rb'(?:[^"\[{]*+(?:"[^"]*+"[^"\[{]*+)*+[\[{]){%d}+' % (CONTAINERS_MAX + 1)
 )
@@ -90,7 +91,7 @@ _NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 class Malformed(NamedTuple):
-    """An operation that cannot be tried; its ``ref``, where it has one, fails who names it."""
+    """An operation that could not be parsed. Operations that refer to its ``ref`` fail too."""
 
     error: KotobaError
     ref: str | None = None
@@ -102,7 +103,7 @@ Line = BatchOperation | Malformed
 async def read_json_batch(
     body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice, *, what: str = "batch"
 ) -> Sequence[Line]:
-    """The operations of ``{"operations": […]}``, of at most ``bytes_max`` each."""
+    """Parse ``{"operations": […]}``. Each operation may have at most ``bytes_max``."""
     if len(body) <= SHORT_BYTES:
         lines = _all_at_once(body)
         if lines is not None:
@@ -120,7 +121,7 @@ async def read_json_batch(
 
 
 def _all_at_once(body: bytes) -> Sequence[Line] | None:
-    """A third of the work for each operation; None where something is wrong."""
+    """Parse a whole body, three times as fast as by operation. Return None if it is invalid."""
     try:
         request = BATCH.validate_json(body)
     except ValidationError:
@@ -134,10 +135,10 @@ def _all_at_once(body: bytes) -> Sequence[Line] | None:
 async def _in_runs(
     body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice
 ) -> Sequence[Line] | None:
-    """A long body as several short ones; None where something is wrong, or an operation long.
+    """Parse a long body as several short runs. Return None on an error or a long operation.
 
-    Where one operation ends and the next begins is guessed. A cut anywhere else leaves a string or
-    a bracket open, so what is before it is no JSON.
+    The boundaries between operations are guessed. That is safe because a wrong cut leaves a string
+    or a bracket open, so the run is not valid JSON.
     """
     lines: list[Line] = []
     head, position = b"", 0
@@ -161,8 +162,7 @@ async def _in_runs(
 
 
 def _texts(body: bytes, bytes_max: int) -> Iterator[bytes]:
-    """The texts of the operations, one after the other: to parse them all at once would take a
-    second, in which no heartbeat leaves."""
+    """Yield the text of each operation. Parsing all at once could delay heartbeats by a second."""
     head = _HEAD.match(body)
     if head is None:
         raise _no_batch(body, 'must be {"operations": […]}')
@@ -179,9 +179,9 @@ def _texts(body: bytes, bytes_max: int) -> Iterator[bytes]:
 
 
 def _length(body: bytes, begin: int, bytes_max: int) -> int:
-    """How long the JSON at ``begin`` is, with the white space behind it.
+    """Return the length of the JSON value at ``begin``, including trailing whitespace.
 
-    msgspec looks over it without making anything of it (1 µs), and complains about what follows.
+    msgspec skips the value without building it (1 µs) and reports where the trailing text starts.
     """
     window = memoryview(body)[begin : begin + bytes_max + 1]
     try:
@@ -189,7 +189,7 @@ def _length(body: bytes, begin: int, bytes_max: int) -> int:
     except (msgspec.DecodeError, RecursionError) as error:
         found = _TRAILING.search(str(error))
         if found is not None:
-            return int(found[1]) - 1  # it counts from one
+            return int(found[1]) - 1  # msgspec counts from 1
         if len(window) <= bytes_max:
             raise _no_batch(body, f"{error}, of what begins at byte {begin}") from None
     if len(window) <= bytes_max:
@@ -199,7 +199,7 @@ def _length(body: bytes, begin: int, bytes_max: int) -> int:
 
 
 def _no_batch(body: bytes, why: str) -> KotobaError:
-    """What is wrong with ``body`` as a whole; in detail where that takes little time."""
+    """Return the error for an invalid batch body, with details if the body is short."""
     if len(body) > SHORT_BYTES:
         return invalid("body", why)
     try:
@@ -215,7 +215,7 @@ def _no_batch(body: bytes, why: str) -> KotobaError:
 async def read_ndjson_batch(
     body: bytes, operations_max: int, bytes_max: int, time_slice: TimeSlice
 ) -> Sequence[Line]:
-    """One operation a line, of at most ``bytes_max``; empty lines are nothing."""
+    """Parse one operation a line, each of at most ``bytes_max``. Blank lines are skipped."""
     if len(body) > SHORT_BYTES:
         await time_slice.yield_now()
     texts: list[bytes] = []
@@ -240,7 +240,7 @@ def _work_in(text: bytes) -> int:
 
 
 async def _lines(body: bytes, time_slice: TimeSlice) -> AsyncIterator[bytes]:
-    """The lines that are not empty, one after the other: who has enough need not see millions."""
+    """Yield the non-blank lines lazily, so that the caller can stop at its limit."""
     position = skipped = 0
     while position < len(body):
         text = _TEXT.search(body, position, position + BYTES_PER_TURN)
@@ -256,7 +256,7 @@ async def _lines(body: bytes, time_slice: TimeSlice) -> AsyncIterator[bytes]:
 
 
 def _line_alone(bytes_max: int, text: bytes) -> Line:
-    """As :func:`_line`, but what is no good JSON, or too long, spoils nothing else."""
+    """Like :func:`_line`, but invalid JSON or excess length fails only this operation."""
     if len(text) > bytes_max:
         detail = f"An operation may have {bytes_max} bytes, this has more"
         return Malformed(TooLarge(detail, limit=bytes_max))
@@ -298,9 +298,9 @@ def _check_count(count: int, operations_max: int, what: str = "batch") -> None:
 
 
 def refuse_very_many_values(text: bytes) -> None:
-    """Raise TooLarge for JSON of more values than a request, or an operation of several, needs.
+    """Raise TooLarge if a request, or one operation of a batch, has too many JSON values.
 
-    To pydantic each costs up to 10 µs: together many seconds, in which nobody else has a turn.
+    pydantic takes up to 10 µs a value, so an unbounded body could block the event loop for seconds.
     """
     if not _has_many_values(text):
         return
@@ -334,21 +334,21 @@ def _without_property_lists(text: bytes) -> bytes:
     return text
 
 
-# Repeated keys: pydantic takes the last of them, silently
+# Duplicate keys: pydantic would silently keep the last one.
 
 
 def keys_of(model: BaseModel) -> int:
-    """How many keys the JSON object of ``model`` had, where no value of it is an object."""
+    """Count the keys in the JSON of ``model``, assuming that no property value is an object."""
     count = len(model.__pydantic_fields_set__)
     properties = getattr(model, "properties", None)
     return count + len(properties) if properties else count
 
 
 def refuse_repeated_keys(body: bytes) -> None:
-    """Raise InvalidRequest where an object in ``body``, which is valid JSON, repeats a key.
+    """Raise InvalidRequest if an object in ``body``, which is valid JSON, has a duplicate key.
 
-    It costs a second parse with a call for every object, so callers first compare the number of
-    colons with the number of keys that they saw: equal numbers leave no room for a repeated key.
+    This costs a second parse with a call for every object. Callers skip it if the number of colons
+    equals the number of keys they saw, which rules out a duplicate.
     """
     json.loads(body, object_pairs_hook=_once_each)
 
@@ -373,7 +373,7 @@ def _first_repeated(pairs: list[tuple[str, Any]]) -> str:
 
 
 class Batch:
-    """The operations of a batch that can be tried, and the place of each result."""
+    """The executable operations of a batch, and the position of each result."""
 
     def __init__(self, entity_items_max: int) -> None:
         self._entity_items_max = entity_items_max
@@ -390,7 +390,7 @@ class Batch:
     def results(
         self, tried: Sequence[OperationResult | KotobaError]
     ) -> list[OperationResult | KotobaError]:
-        """All results in the order of the request; ``tried`` are those of ``operations``."""
+        """Return all results in request order. ``tried`` holds the results of ``operations``."""
         assert len(tried) == len(self.operations)
         rest = iter(tried)
         return [next(rest) if own is None else own for own in self._results]

@@ -1,5 +1,4 @@
-"""The bodies of requests, for routes that have no framework around them: read within their bounds
-and those of the API key, and parsed in turns where they are large."""
+"""Request body reading and JSON validation, within the size limits and the key's byte limit."""
 
 from __future__ import annotations
 
@@ -34,15 +33,15 @@ M = TypeVar("M", bound=RequestModel)
 JSON_ONLY: Final = frozenset({JSON})
 
 PARSED_AT_ONCE_BYTES_MAX: Final = 64 << 10
-"""Takes 20 ms at most."""
+"""Parsing a body of this size takes at most 20 ms."""
 OPERATIONS_PER_SLICE: Final = 500
 """Parsing this many short operations takes 5 ms."""
 PAUSE_S: Final = 0.01
-"""Some turns of the loop: an answer takes several."""
+"""Long enough for several iterations of the event loop, which one response needs."""
 
 
 class Bodies:
-    """See the module."""
+    """Reads the request bodies of one server, and lets large ones be parsed one at a time."""
 
     def __init__(self, access: Access, limits: LimitConfig) -> None:
         self._access = access
@@ -57,10 +56,10 @@ class Bodies:
     async def read(
         self, scope: Scope, receive: Receive, headers: Headers, bytes_max: int | None = None
     ) -> bytes:
-        """The body: ``bytes_max`` at most, and no more than is set for all of them.
+        """Read a body of at most ``bytes_max``, and never more than ``body_bytes_max``.
 
-        Whoever sends it may take his time, until his key is revoked or the cluster has its first
-        one. So he is asked again, unless the body came along with the head.
+        While a slow client sends, its key may be revoked or the cluster may get its first key. So
+        access is checked again, unless the body arrived together with the headers.
         """
         setting, name = self._limits.body_bytes_max, None
         if bytes_max is None or bytes_max >= setting:
@@ -79,7 +78,7 @@ class Bodies:
     async def request(
         self, scope: Scope, receive: Receive, adapter: TypeAdapter[M], bytes_max: int
     ) -> M:
-        """The JSON of a request that has no parameters beside it."""
+        """Read and validate the JSON body of a route that takes no query parameters."""
         headers = headers_of(scope)
         media_type_of(headers, JSON_ONLY)
         if scope["query_string"]:
@@ -91,21 +90,22 @@ class Bodies:
         return request
 
     async def turn(self, body: bytes) -> None:
-        """Return when ``body`` may be parsed in one piece: large ones one by one, with pauses.
-        Many that came together would keep heartbeats back until others campaign."""
+        """Wait until ``body`` may be parsed. Large bodies take turns, with a pause before each;
+        parsed back to back, they would delay heartbeats enough to cause elections.
+        """
         if len(body) > PARSED_AT_ONCE_BYTES_MAX:
             async with self._lock:
                 await asyncio.sleep(PAUSE_S)
 
 
 async def pause_after(body: bytes) -> None:
-    """What a long body asks for is not begun in the turn in which it was parsed."""
+    """Yield after parsing a large body, so that execution starts in a new time slice."""
     if len(body) > PARSED_AT_ONCE_BYTES_MAX:
         await asyncio.sleep(0)
 
 
 def model_of(adapter: TypeAdapter[M], body: bytes) -> M:
-    """The request that ``body`` spells, each of its fields known. One may still be given twice."""
+    """Validate ``body`` and reject unknown fields. Duplicate keys are not detected here."""
     refuse_very_many_values(body)
     try:
         request = adapter.validate_json(body)

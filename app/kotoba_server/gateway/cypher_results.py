@@ -1,4 +1,4 @@
-"""The answer to a Cypher statement, as JSON or as lines of it."""
+"""Cypher result serialization as JSON or NDJSON."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ __all__ = ["cypher_answer"]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
 _SHORT: Final = 16
-"""A row of so few of these, as most are, is written at once, like one value."""
+"""A list of at most this many plain values, like most rows, is written in one call."""
 _NO_NUMBER: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float":"-Infinity"}}'}
 
 
 async def cypher_answer(
     result: CypherResult, time_slice: TimeSlice, *, as_lines: bool
 ) -> HttpResponse:
-    """Columns, rows and the rest; ``as_lines`` gives each of them, and each row, a line."""
+    """Render a result. With ``as_lines``, the columns, each row and the summary get a line each."""
     out = bytearray()
     parts = _lines(result, out) if as_lines else _document(result, out)
     for _ in write_nested(parts, out, _write):

@@ -1,7 +1,7 @@
-"""``/`` for browsers: the dashboard, a page with its files.
+"""Web dashboard: serves its page and static files. Browsers get it at ``/``.
 
-Its sources are in ``clients/dashboard``. The folder ``page`` is built from them when the project is
-installed, and by ``make dashboard``.
+The sources are in ``clients/dashboard``. Installation and ``make dashboard`` build the folder
+``page`` from them.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ then load this page again. <a href="docs">The API</a> is there.</p></html>
 
 
 def wants_dashboard(scope: Scope) -> bool:
-    """Whether ``/`` is asked for by a browser that opens a page; programs get JSON there."""
+    """Return True if a browser is opening a page. Other clients get JSON at ``/``."""
     return scope["method"] in ("GET", "HEAD") and any(
         name == b"accept" and b"text/html" in value for name, value in scope["headers"]
     )
 
 
 def add_dashboard(api: FastAPI) -> None:
-    """Serve the page, to everybody: it has nothing of the cluster in it."""
+    """Add the dashboard's routes. They need no key because the files contain no cluster data."""
 
     @api.get(DASHBOARD, include_in_schema=False)
     async def dashboard(request: Request) -> Response:
@@ -55,13 +55,13 @@ def add_dashboard(api: FastAPI) -> None:
 
 class _Files(StaticFiles):
     async def check_config(self) -> None:
-        """Without the folder no file is found, which is no failure of the node."""
+        """Tolerate a missing folder: every file is then a 404."""
 
     def file_response(self, *args: object, **options: object) -> Response:
-        """Kept, but asked for again: another version of the node has other ones.
+        """Serve a file that browsers must revalidate, because an upgrade changes the files.
 
-        The page is among them, and would work in a stranger's frame as ``/dashboard%2Findex.html``:
-        as a file it may do nothing.
+        The page is one of the files, and a foreign site could frame it as
+        ``/dashboard%2Findex.html``. So the policy of a file forbids everything.
         """
         response: Response = super().file_response(*args, **options)  # type: ignore[arg-type]
         response.headers["Cache-Control"] = "no-cache"
@@ -70,7 +70,7 @@ class _Files(StaticFiles):
 
 
 def _headers(request: Request, members: Iterable[str]) -> dict[str, str]:
-    """The page runs its own files, and talks to members: to another one when this one is lost."""
+    """Allow the page to run only its own files and to connect to any member, for failover."""
     scheme = request.url.scheme
     others = "".join(f" {scheme}://{one} {_socket(scheme)}://{one}" for one in members)
     own = f"{_socket(scheme)}://{request.url.netloc}"

@@ -82,9 +82,11 @@ _TRANSACTION_DEFAULTS: Final = TransactionParameters()
 _READ_DEFAULTS: Final = NodeParameters()
 
 QUERY_BYTES_MAX: Final = 2 << 20
-"""10,000 CIDs take 0.6 MB. (An entity takes at most six times its size: JSON may escape a byte.)"""
+"""10,000 CIDs take 0.6 MB."""
 CYPHER_BYTES_MAX: Final = 8 << 20
-"""Parameters may be the properties of an entity of the largest size, with every byte escaped."""
+"""Enough for parameters that hold the largest entity with every byte escaped (six times its
+size).
+"""
 REMEMBERED_BYTES_MAX: Final = 100
 
 
@@ -115,8 +117,8 @@ class DataHandlers:
         session = session_of(headers) or 0
         forward = parameters.forward
         if forward is None:
-            # Clients drop Authorization when they follow a redirect elsewhere, and a browser, which
-            # says its Origin, may not follow it at all.
+            # Clients drop Authorization when they follow a redirect to another server, and a
+            # browser (which sends Origin) may not follow it at all.
             forward = self._forward_default or bool(identity_of(scope).id) or b"origin" in headers
         result = await self._database.execute_operation(
             operation,
@@ -208,7 +210,7 @@ class DataHandlers:
         idempotency_key, time_slice = idempotency_key_of(headers), self._bodies.time_slice()
         parameters = await request.given(time_slice)
         kind = await self._database.cypher_access(request.statement)
-        if kind == "read":  # clients send one with every statement, for they cannot tell
+        if kind == "read":  # clients cannot tell, so they send a key with every statement
             idempotency_key = None
         elif request.session is not None:
             raise invalid("session", "applies only to read-only statements")
@@ -243,7 +245,7 @@ class DataHandlers:
 
 
 class Times(NamedTuple):
-    """What a query says of time, whether it is executed or explained."""
+    """The time-related options of a query or a Cypher statement."""
 
     as_of: Timestamp | None
     session: Timestamp | None
@@ -262,7 +264,7 @@ def times_of(request: QueryRequest | CypherRequest, headers: Headers, limits: Li
 
 
 def _write_parameters(query_string: bytes) -> WriteParameters:
-    """Clients say the same thing again and again; remembering it saves 7 µs."""
+    """Parse the query string of a write. Clients repeat it, so the cache saves 7 µs."""
     if not query_string:
         return _WRITE_DEFAULTS
     if len(query_string) <= REMEMBERED_BYTES_MAX:
@@ -286,7 +288,7 @@ def _read_operation(body: bytes, entity_items_max: int) -> Operation | FindingOp
 def _with_version(
     operation: Operation | FindingOperation, headers: Headers
 ) -> Operation | FindingOperation:
-    """``operation`` with the version of If-Match, which must not contradict its own."""
+    """Return ``operation`` with the version from If-Match, which must agree with its own."""
     text = if_match_of(headers)
     assert text is not None
     if isinstance(operation, FindingOperation):

@@ -1,6 +1,6 @@
-"""What the endpoints that FastAPI serves get from their application and their request.
+"""FastAPI dependencies of the endpoints.
 
-All are coroutines: FastAPI calls what is none in a thread.
+Every dependency is a coroutine, because FastAPI would run a plain function in a thread.
 """
 
 from __future__ import annotations
@@ -68,13 +68,13 @@ async def _session(
 
 
 async def given_once(request: Request) -> None:
-    """Refuse parameters and headers that are repeated: the framework would take the last."""
+    """Reject repeated parameters and headers; FastAPI would silently use the last one."""
     headers_of(request.scope)
     given_in(request.scope["query_string"])
 
 
 async def no_parameters(request: Request) -> None:
-    """Refuse query parameters where none are known."""
+    """Reject any query parameter."""
     if request.scope["query_string"]:
         parameters_of(request.scope["query_string"], NoParameters)
 

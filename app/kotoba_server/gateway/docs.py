@@ -1,5 +1,7 @@
-"""``/openapi.json``, ``/asyncapi.json``, and ``/docs`` and ``/redoc`` without the internet: their
-files come from fastapi-offline."""
+"""API documentation routes: ``/openapi.json``, ``/asyncapi.json``, ``/docs`` and ``/redoc``.
+
+The pages work offline; their files come from fastapi-offline.
+"""
 
 from __future__ import annotations
 
@@ -25,13 +27,14 @@ STATIC: Final = "/docs-static"
 
 
 def add_docs(api: FastAPI) -> None:
-    """Serve both documents, both pages and their files."""
+    """Add the routes of both documents, both pages and their static files."""
     making = asyncio.Lock()
 
     @api.get(OPENAPI, include_in_schema=False)
     async def openapi(request: Request) -> Response:
-        """In place of the framework's, which holds all others up: for half a second to make the
-        document, and for milliseconds to write it. Anybody may ask for it."""
+        """Replaces FastAPI's route, which blocks the event loop for half a second to build the
+        document and for milliseconds to serialize it. This route needs no key.
+        """
         async with making:
             if api.openapi_schema is None:
                 await asyncio.to_thread(api.openapi)

@@ -1,4 +1,4 @@
-"""Reads of single entities: from parameters to a query, from its result to an answer."""
+"""Reads of entities and blocks by CID: builds the query and renders its result."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _NAMES: Final[dict[type, str]] = {Vertex: "node", Edge: "edge"}
 
 
 def timeout_of(timeout_ms: int | None, limits: LimitConfig) -> int | None:
-    """The time-out that a client asks for, within this node's bound."""
+    """Validate a requested timeout against this server's maximum."""
     if timeout_ms is not None and timeout_ms > limits.timeout_ms_max:
         raise invalid("timeout_ms", f"must be at most {limits.timeout_ms_max}")
     return timeout_ms
@@ -45,7 +45,7 @@ def timeout_of(timeout_ms: int | None, limits: LimitConfig) -> int | None:
 def read(
     database: Database, query: Query, parameters: ReadParameters, session: Timestamp | None
 ) -> Coroutine[Any, Any, QueryResult]:
-    """Execute ``query`` as new, or as old, as ``parameters`` and the session ask."""
+    """Execute ``query`` with the consistency that ``parameters`` and the session require."""
     as_of = parameters.as_of
     asking = database.execute_query(
         query,
@@ -59,7 +59,7 @@ def read(
 
 
 def names_strong(request: BaseModel) -> bool:
-    """Who says nothing is served by a follower too; who insists is not."""
+    """Return True if ``strong`` was requested explicitly. A standby serves only the default."""
     return "consistency" in request.model_fields_set and vars(request)["consistency"] == "strong"
 
 
@@ -70,7 +70,7 @@ def require_present(served: ServedConsistency) -> None:
 
 
 async def of_the_present(asking: Awaitable[QueryResult]) -> QueryResult:
-    """What is asked for as ``strong``, by name."""
+    """Await an explicitly strong read, and raise ReadOnly if a standby served it."""
     result = await asking
     require_present(result.statistics.consistency)
     return result
@@ -83,7 +83,7 @@ async def read_entity(
     parameters: NodeParameters,
     session: Timestamp | None,
 ) -> HttpResponse:
-    """The vertex or edge that ``cid`` names, or the version of it that is asked for."""
+    """Read the node or edge ``cid``, or the requested version of it."""
     digest = parse_cid(cid, "path.cid")
     version, source = parameters.version, _source_of(parameters)
     if version is None:
@@ -113,18 +113,19 @@ def _not_found(kind: type[Vertex | Edge], cid: str, entity: Any, version: str | 
 
 
 class FoundBlocks(NamedTuple):
-    """Blocks in the order in which they were asked for, without those that are nowhere."""
+    """The blocks that exist, in request order."""
 
     blocks: list[tuple[Digest, bytes]]
     truncated: bool
-    """There was no room for what comes after the last of them."""
+    """True if the size limit cut off the blocks after the last one."""
 
 
 async def read_blocks(
     database: Database, query: Blocks, session: Timestamp | None, timeout_ms: int | None
 ) -> FoundBlocks:
-    """Whichever replica has a block has the right one. Only that it is nowhere takes a strong
-    read."""
+    """Read blocks from any replica, which is safe because they are content-addressed. Only a
+    missing block needs a strong read.
+    """
     places = dict(zip_longest(query.cids, query.sources))
     told, blocks = list(places), dict[Digest, bytes]()
     for consistency in ("eventual", "strong"):

@@ -1,13 +1,12 @@
-"""The gateway of one node: the ASGI application that clients talk to.
+"""Gateway application: the ASGI entry point for client requests.
 
 ::
 
-    request ──► Gateway ──► browsers                     403 where a foreign page may have sent it
-                   ├──────► hot path (a dictionary)      operations, batch, query, Cypher, nodes
-                   └──────► FastAPI                      everything else, and all of OpenAPI
+    request ──► origin checks ──► access control ──┬──► fast path    the six data routes
+                                                   └──► FastAPI      all routes, and OpenAPI
 
-Everybody is asked for his API key before he comes to either of the last two. Peers do not come
-here: the transport answers them.
+Requests from other servers (``/internal/``) are passed to the peer transport, which authenticates
+them itself.
 """
 
 from __future__ import annotations
@@ -98,7 +97,7 @@ each may do what those before it do.
 """
 METHODS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")
 _ASKED_ALL_THE_TIME: Final = ("/livez", "/readyz", "/metrics", "/metrics/targets")
-"""By machines, so that no trace is to tell of it."""
+"""Monitoring systems poll these paths, so they are not traced."""
 
 
 def create_app(
@@ -113,17 +112,18 @@ def create_app(
     trusted_proxies: Collection[str] = (),
     internal: ASGIApp | None = None,
 ) -> Gateway:
-    """The application that serves ``database``.
+    """Create the ASGI application that serves ``database``.
 
-    ``forward_default``: pass operations on to their leader unless the client says otherwise.
-    ``cautions``: what the status tells whoever runs this node to see to.
-    ``wants_keys``: let nobody in without an API key, though the cluster may have none yet.
-    ``hosts``: names of this node, beside those of the loopback and the address that a request came
-    to; browsers are refused that know it by others.
-    ``certificate_expires_at``: for the metrics; None without TLS.
-    ``root_path``: the path prefix under which a reverse proxy serves this server, like ``/graph``.
-    ``trusted_proxies``: addresses and networks whose X-Forwarded-For header is believed.
-    ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
+    - ``forward_default``: forward operations to their leader unless the client says otherwise.
+    - ``cautions``: returns the warnings for the operator that the status shows.
+    - ``wants_keys``: refuse requests without an API key even if the cluster has no keys yet.
+    - ``hosts``: the names of this server that browsers may use, besides the loopback names and the
+      address on which the request arrived.
+    - ``certificate_expires_at``: for the metrics; returns None without TLS.
+    - ``root_path``: the path prefix under which a reverse proxy serves this server, like
+      ``/graph``.
+    - ``trusted_proxies``: addresses and networks whose X-Forwarded-For header is trusted.
+    - ``internal``: receives every HTTP request below ``/internal/``, and authenticates it itself.
     """
     metrics = Metrics(certificate_expires_at)
     api = create_api()
@@ -142,8 +142,9 @@ def create_app(
 
 
 class _Api(FastAPI):
-    """Its OpenAPI document has the schemas of events too, since FastAPI leaves out WebSockets, and
-    says which role each operation needs."""
+    """A FastAPI application whose OpenAPI document also has each operation's role and the event
+    schemas. FastAPI itself leaves out WebSockets.
+    """
 
     def openapi(self) -> dict[str, Any]:
         if self.openapi_schema is None:
@@ -155,7 +156,7 @@ class _Api(FastAPI):
 
 
 def create_api() -> FastAPI:
-    """All endpoints, without a database to serve: enough for OpenAPI."""
+    """Create the FastAPI application without a database, which is enough to generate OpenAPI."""
     api = _Api(
         title=TITLE,
         version=package_version(),
@@ -237,8 +238,10 @@ def _operation_id(route: APIRoute) -> str:
 
 
 class Gateway:
-    """Sends each request to who answers it; the hot ones past the framework. What is
-    public of it is shared with Bolt."""
+    """Admits each request and dispatches it to the fast path or to FastAPI.
+
+    Bolt shares the public attributes.
+    """
 
     def __init__(
         self,
@@ -263,7 +266,7 @@ class Gateway:
         self._pages = MemberPages(self._admit, browsers)
         nodes = PointReadHandler(self.database, (browsers, access), metrics, self._admitted)
         self.prompt: Final = None if is_traced() else nodes.take
-        """For a server that can do without a task."""
+        """Lets the HTTP server serve a point read without creating a task."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         # Before the root path is removed: a proxy that blocks /internal/ would miss it there.
@@ -286,7 +289,7 @@ class Gateway:
             await self._admit(scope, receive, send)
 
     async def _admit(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Ask who it is, before the body is read."""
+        """Check origin and access before the body is read."""
         if scope["path"] == "/" and wants_dashboard(scope):
             scope = {**scope, "path": DASHBOARD}
         try:
@@ -343,28 +346,28 @@ class Gateway:
                 raise
             await as_response(stopped_answer(scope))(scope, receive, send_and_note)
         except Exception:
-            # Starlette raises again what our handler has answered and logged already.
+            # Starlette re-raises an exception that our handler has already logged and responded to.
             if status != 500:
                 raise
-        if status:  # else the client was gone before there was an answer
+        if status:  # otherwise the client disconnected before the response
             route = getattr(scope.get("route"), "path", "other")
             self.metrics.observe(route, scope["method"], status, perf_counter() - started)
 
 
 def _not_to_be_kept(start: Message) -> Message:
-    """The start of an answer, with the contract's Cache-Control where it has none of its own."""
+    """Add ``Cache-Control: no-store`` to a response that has no such header."""
     if any(name == b"cache-control" for name, _ in start["headers"]):
         return start
     return {**start, "headers": [*start["headers"], NO_STORE]}
 
 
 def _is_last(path: str) -> bool:
-    """Whether ``path`` ends in the one segment after the prefix of nodes."""
+    """Return True if exactly one path segment follows ``NODE_PREFIX``."""
     return len(path) > len(NODE_PREFIX) and path.find("/", len(NODE_PREFIX)) < 0
 
 
 def _without_body(send: Send) -> Send:
-    """For HEAD: the headers of GET, nothing else (RFC 9110, 9.3.2)."""
+    """Wrap ``send`` to drop the body, as HEAD requires (RFC 9110, 9.3.2)."""
 
     async def send_headers(message: Message) -> None:
         if message["type"] == "http.response.body":
@@ -396,7 +399,7 @@ async def _answer_invalid(request: Request, exception: Exception) -> Response:
 
 
 async def _answer_http(request: Request, exception: Exception) -> Response:
-    """What the router refuses: a path or a method that is not there."""
+    """Render the router's 404 and 405 as problem documents."""
     assert isinstance(exception, HTTPException)
     scope = request.scope
     error: KotobaError
@@ -411,9 +414,9 @@ async def _answer_http(request: Request, exception: Exception) -> Response:
 
 
 def _methods_of(scope: Scope) -> list[str]:
-    """Every method that the path has; the router knows only those of its first match.
+    """Return every method of the path; the router reports only those of its first match.
 
-    Mounted files match with every method, and have the two of reading.
+    A mount of static files matches every method, but supports only GET and HEAD.
     """
     routes = [route for route in scope["app"].routes if not isinstance(route, Mount)]
     found = [

@@ -1,9 +1,8 @@
-"""What this node counts, in the text format of Prometheus.
+"""Prometheus metrics of this server.
 
-The hot routes count with two dictionary look-ups (0.5 µs a request); the histogram of
-prometheus-client takes locks for threads that we do not have. It still writes the text.
-
-Which of these numbers should worry whom is in ``docs/alerts.md``.
+A request is counted with two dictionary lookups (0.5 µs). The histogram of prometheus-client takes
+locks that a single thread does not need, so that library only renders the text. ``docs/alerts.md``
+says which values to alert on.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ __all__ = ["Metrics", "Seen"]
 
 
 class Seen(NamedTuple):
-    """What the database says of itself; None where it cannot."""
+    """The state of the database at a scrape. A field is None if it is unavailable."""
 
     is_ready: bool
     health: HealthStatus | None = None
@@ -47,9 +46,10 @@ class Seen(NamedTuple):
 
 
 class Metrics:
-    """Requests by route, method and status; durations by route; the rest is :class:`Seen`.
+    """Counts requests by route, method and status, and their durations by route.
 
-    ``certificate_expires_at``: in seconds since 1970; None: there is no certificate.
+    All other metrics come from :class:`Seen`. ``certificate_expires_at`` returns a Unix time, or
+    None without a certificate.
     """
 
     def __init__(self, certificate_expires_at: Callable[[], float | None] = lambda: None) -> None:
@@ -60,7 +60,7 @@ class Metrics:
         ProcessCollector(registry=self._process)
 
     def observe(self, route: str, method: str, status: int, seconds: float) -> None:
-        """Count one answered request. ``route`` is a template, never a path with a CID in it."""
+        """Count one finished request. ``route`` is a template, never a path with a CID in it."""
         self._requests[route, method, status] += 1
         durations = self._durations.get(route)
         if durations is None:
@@ -68,7 +68,7 @@ class Metrics:
         durations.add(seconds)
 
     def text(self, seen: Seen) -> bytes:
-        """The page for Prometheus."""
+        """Render all metrics in the Prometheus text format."""
         families = [*self._of_gateway(), *_of_node(seen)]
         if seen.status is not None:
             families += _of_cluster(seen.status)
@@ -104,7 +104,7 @@ class Metrics:
 
 
 class _Families:
-    """Families that are computed already, as a collector."""
+    """A collector of precomputed metric families."""
 
     def __init__(self, families: list[Metric]) -> None:
         self._families = families
@@ -355,7 +355,7 @@ def _counter(name: str, documentation: str, value: float) -> Metric:
 def _histogram(
     name: str, documentation: str, measured: Mapping[str, Durations], *, label: str | None = None
 ) -> Metric:
-    """Without ``label`` there is one, under any name."""
+    """Build a histogram family. Without ``label``, ``measured`` has one entry with any key."""
     family = HistogramMetricFamily(name, documentation, labels=(label,) if label else ())
     for value_of, durations in sorted(measured.items()):
         labels = (value_of,) if label else ()

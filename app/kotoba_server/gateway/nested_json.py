@@ -1,4 +1,4 @@
-"""Writes values that are in each other, however deep and long, a piece at a time."""
+"""Incremental serializer for nested values of any depth and length, used for JSON and Bolt."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from cluster_core.errors import TooLarge
 __all__ = ["ANSWER_BYTES_MAX", "Write", "write_nested"]
 
 VALUES_PER_TURN: Final = 4_000
-"""At about a microsecond each."""
+"""A value takes about 1 µs."""
 BYTES_PER_TURN: Final = 128 << 10
-"""Of nodes, which take ten times as long."""
+"""Bounds a time slice of graph nodes, which take ten times as long as plain values."""
 ANSWER_BYTES_MAX: Final = 128 << 20
-"""A node that is in memory once may be in a million rows."""
+"""Bounds the response separately from the result: one node can appear in a million rows."""
 
 Write = Callable[[Any, bytearray], Iterator[Any] | None]
-"""Writes a value, or only its beginning: then it returns what is in it."""
+"""Writes a scalar, or starts a container and returns an iterator over its items."""
 
 
 def write_nested(values: Iterator[Any], out: bytearray, write: Write) -> Iterator[None]:
-    """Append ``values`` to ``out``; yields when a turn's work is done. Raises TooLarge."""
+    """Append ``values`` to ``out``, yielding after each time slice. Raises TooLarge."""
     stack = [values]
     left, pause_at = VALUES_PER_TURN, len(out) + BYTES_PER_TURN
     while stack:

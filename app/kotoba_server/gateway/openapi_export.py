@@ -1,4 +1,7 @@
-"""Writes the documents in ``openapi/`` from the code: ``python -m kotoba_server.gateway.openapi_export``."""
+"""OpenAPI and AsyncAPI export to ``openapi/``.
+
+Run it with ``python -m kotoba_server.gateway.openapi_export``.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +21,12 @@ ASYNCAPI_PATH: Final = FOLDER / "asyncapi.json"
 
 
 def openapi_text() -> bytes:
-    """The OpenAPI document, as the file has it."""
+    """Return the content of ``openapi.json``."""
     return _text(create_api().openapi())
 
 
 def asyncapi_text() -> bytes:
-    """The AsyncAPI document, as the file has it."""
+    """Return the content of ``asyncapi.json``."""
     return _text(asyncapi_document())
 
 

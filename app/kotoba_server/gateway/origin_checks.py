@@ -1,10 +1,9 @@
-"""What keeps a web page from using a browser as its way in.
+"""Browser security: Host and Origin checks (CSRF, DNS rebinding), CORS and CSP headers.
 
-A page can send requests to every address that its reader's machine reaches. That it comes from
-elsewhere is told by ``Origin``; but a page whose name was made to point here (DNS rebinding) has
-the same ``Host`` as ``Origin``. So both must be names that this node is known by, on every route,
-and WebSockets are refused before they are accepted. Requests without these headers are no
-browser's.
+A web page can send requests to every address that the browser's machine reaches. ``Origin`` reveals
+a foreign page, but after DNS rebinding its ``Origin`` and ``Host`` agree. So on every route both
+headers must be known names of this server, and a WebSocket is refused before it is accepted. A
+request without these headers does not come from a browser.
 """
 
 from __future__ import annotations
@@ -28,19 +27,19 @@ _HOST: Final = re.compile(r"(?:\[([0-9a-fA-F:.]+)\]|([^\[\]:/@\s]+))(?::\d*)?")
 _INLINE: Final = re.compile(r"<script>(.*?)</script>", re.DOTALL)
 
 REMEMBERED_MAX: Final = 1_000
-"""A name may come with any port."""
+"""Bounds the cache of accepted values, because a name may come with any port."""
 REMEMBERED_BYTES_MAX: Final = 300
-"""No name of DNS is longer, with a scheme and a port; but a header may be."""
+"""The longest DNS name with a scheme and a port fits. Longer header values are not cached."""
 
 _TELLING: Final = frozenset((b"host", b"origin", REQUEST_ID))
-"""Ids of requests are noted in passing: a look of its own at all headers would take 0.3 µs."""
+"""The request id is picked up in the same pass; a second pass would take 0.3 µs."""
 
 
 class OriginChecks:
-    """Tells requests that a foreign page may have made.
+    """Detects requests that a foreign web page may have made.
 
-    ``hosts`` are names, without ports. ``members`` has the addresses of the members:
-    a dashboard that one of them has served goes on with the others when that one is lost.
+    ``hosts`` are names without ports. ``members`` returns the addresses of the members, which are
+    valid origins so that a dashboard served by one member can fail over to another.
     """
 
     def __init__(
@@ -49,10 +48,10 @@ class OriginChecks:
         self._hosts = frozenset(host.lower() for host in hosts)
         self._members = members
         self._known: set[bytes] = set()
-        """Values of both headers that name this node; none can be one of the other."""
+        """Accepted values of both headers. A valid Host is never a valid Origin, or the reverse."""
 
     def check(self, scope: Scope) -> None:
-        """Raise Forbidden for a request that :meth:`is_foreign`."""
+        """Raise Forbidden if :meth:`is_foreign` is true."""
         if self.is_foreign(scope):
             raise Forbidden(
                 "Host and Origin must name this node; --allowed-hosts has the names that it cannot "
@@ -60,7 +59,7 @@ class OriginChecks:
             )
 
     def is_foreign(self, scope: Scope) -> bool:
-        """Hot: 0.3 µs, as long as clients say what they said before."""
+        """Return True if Host or Origin names another site. Takes 0.3 µs for cached values."""
         telling, known = _TELLING, self._known
         for name, value in scope["headers"]:
             if name in telling and value not in known and not self._learn(name, value, scope):
@@ -68,11 +67,11 @@ class OriginChecks:
         return False
 
     def is_member(self, origin: str) -> bool:
-        """Whether a page of this origin may read our answers."""
+        """Return True if ``origin`` is a member, whose pages may read our responses."""
         return origin.partition("://")[2] in self._members()
 
     def _learn(self, header: bytes, value: bytes, scope: Scope) -> bool:
-        """Whether ``value`` names this node; then it is remembered."""
+        """Return True if ``value`` names this server, and cache it."""
         if header == REQUEST_ID:
             note_id(scope, value)
             return True
@@ -81,7 +80,7 @@ class OriginChecks:
             scheme, _, text = text.partition("://")
             if scheme not in ("http", "https"):
                 return False
-            if text in self._members():  # not to be remembered: members go
+            if text in self._members():  # not cached, because members can be removed
                 return True
         if not self._is_ours(text, scope):
             return False
@@ -96,18 +95,18 @@ class OriginChecks:
         host = (found[1] or found[2]).lower()
         if host in self._hosts or _LOOPBACK.fullmatch(host):
             return True
-        # Who listens everywhere learns his addresses from those who come.
+        # A server that listens on all interfaces learns its address from the connection.
         own = scope.get("server")
         return own is not None and host == own[0]
 
 
 def from_page(scope: Scope) -> bool:
-    """Whether a page has made this request, and says from where."""
+    """Return True if the request has an Origin header."""
     return b"origin" in dict(scope["headers"])
 
 
 class MemberPages(CORSMiddleware):
-    """Lets browsers give our answers to pages that another member has served, and to no others."""
+    """CORS middleware that allows only pages served by a member of the cluster."""
 
     def __init__(self, app: ASGIApp, browsers: OriginChecks) -> None:
         super().__init__(
@@ -129,9 +128,9 @@ class MemberPages(CORSMiddleware):
 
 
 def page_headers(html: str) -> dict[str, str]:
-    """The headers of a page of ours: it runs its own scripts, and nobody shows it within his.
+    """Return security headers that let a page run only its own scripts, and forbid framing.
 
-    Styles may stand in the page: ReDoc and Swagger UI make theirs while they run.
+    Inline styles are allowed because ReDoc and Swagger UI generate theirs at run time.
     """
     own = "".join(f" 'sha256-{_digest(script)}'" for script in _INLINE.findall(html))
     policy = (
@@ -149,7 +148,7 @@ def page_headers(html: str) -> dict[str, str]:
 
 
 def guards(policy: Iterable[str]) -> dict[str, str]:
-    """The headers of a page with this Content-Security-Policy."""
+    """Return the security headers of a page with this Content-Security-Policy."""
     return {
         "Content-Security-Policy": "; ".join(policy),
         "X-Content-Type-Options": "nosniff",

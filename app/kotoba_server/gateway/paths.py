@@ -1,4 +1,4 @@
-"""The paths that are answered past the framework, and documented by it."""
+"""URL paths of the fast path, shared with their FastAPI endpoints."""
 
 from typing import Final
 

@@ -1,7 +1,8 @@
-"""``GET /v1/nodes/{cid}`` without a task, where all is as usual: in less than half the time.
+"""Point-read fast path: serves ``GET /v1/nodes/{cid}`` without a task, in under half the time.
 
-It is let in by the same guards as any request, and counted by the same. It has no errors of its
-own: whatever is not plain, or not found at the first try, goes on in the usual way, which says why.
+The request passes the same access checks and is counted like any other. This path reports no
+errors: an unusual request, or a node that is not found at the first attempt, continues on the
+normal path.
 """
 
 from __future__ import annotations
@@ -32,27 +33,30 @@ __all__ = ["Asked", "PointReadHandler"]
 SHOWN_MAX: Final = 8_192
 RECORD_BYTES_MAX: Final = 1 << 10
 SHOWN_BYTES_MAX: Final = 2 << 10
-"""So many answers are remembered, up to these sizes: some 12 MB, and 32 at most."""
+"""Bounds of the response cache, which typically takes 12 MB and at most 32 MB."""
 
 _TIMEOUT: Final = b"timeout_ms="
 _DIGITS_MAX: Final = 9
 
 
 class Asked(Protocol):
-    """A request that has come as a whole, and on which no task works."""
+    """A completely received request that has no task yet."""
 
     @property
     def scope(self) -> Any: ...
 
     def answer(self, whole: bytes) -> bool:
-        """Send head and body; False, and nothing, where the connection wants more care."""
+        """Send a whole response. Return False, sending nothing, if the normal path must do it."""
         ...
 
     def pass_to(self, app: ASGIApp) -> None: ...
 
 
 class PointReadHandler:
-    """See the module. ``admitted`` serves a request that was let in, and lets it leave."""
+    """Serves strong reads of one node from a callback, and caches small responses.
+
+    ``admitted`` is the normal path for a request that is already admitted; it also releases it.
+    """
 
     def __init__(
         self,
@@ -69,7 +73,7 @@ class PointReadHandler:
         self._shown: Callable[[Stored], _Shown | None] = lru_cache(SHOWN_MAX)(_if_small)
 
     def take(self, asked: Asked) -> bool:
-        """Whether this sees to its answer."""
+        """Return True if this handler takes responsibility for the response."""
         scope, started = asked.scope, perf_counter()
         if not scope["path"].startswith(NODE_PREFIX) or scope["method"] != "GET":
             return False
@@ -82,7 +86,7 @@ class PointReadHandler:
             digest, session = parse_cid(scope["path"][len(NODE_PREFIX) :]), session_of(headers)
             self._browsers.check(scope)
             self._access.admit(scope, READ)
-        except Exception:  # the usual way tells the client, and the log
+        except Exception:  # the normal path reports and logs the error
             return False
         tell = partial(self._told, asked, session or 0, started, timeout_ms)
         if not self._database.read_promptly(digest, timeout_ms, tell):
@@ -90,7 +94,7 @@ class PointReadHandler:
         return True
 
     def _timeout_ms(self, query_string: bytes) -> int:
-        """0 where the parameters say anything else."""
+        """Return the timeout, or 0 if the query string holds anything but a valid timeout."""
         if not query_string:
             return self._limits.timeout_ms
         digits = query_string.removeprefix(_TIMEOUT)
@@ -119,17 +123,17 @@ class PointReadHandler:
         self._metrics.observe(NODE_PATH, "GET", 200, took_s)
 
     def _answer(self, asked: Asked, stored: Stored, session: Timestamp) -> int | None:
-        """The size of the body that was sent."""
+        """Send the response and return the size of its body, or None if nothing was sent."""
         try:
             known = self._shown(stored) if len(stored.record) <= RECORD_BYTES_MAX else None
             before, behind, size = known or _shown(stored)
-        except Exception:  # likewise
+        except Exception:  # the normal path reports and logs the error
             return None
         return size if asked.answer(before + format_timestamp(session).encode() + behind) else None
 
 
 _Shown = tuple[bytes, bytes, int]
-"""An answer before the value of its Kotoba-Session, and behind it; the size of its body."""
+"""A response split at the value of Kotoba-Session, and the size of its body."""
 
 
 def _shown(stored: Stored) -> _Shown:
@@ -140,6 +144,6 @@ def _shown(stored: Stored) -> _Shown:
 
 
 def _if_small(stored: Stored) -> _Shown | None:
-    """JSON may take twenty times what a record does."""
+    """Render a response for the cache, unless it is large: JSON can be 20 times the record."""
     shown = _shown(stored)
     return shown if shown[2] <= SHOWN_BYTES_MAX else None

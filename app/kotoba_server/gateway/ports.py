@@ -1,4 +1,4 @@
-"""What the gateway asks of the database that it serves: ``KotobaCluster``, or a fake in a test."""
+"""Database interface of the gateway, implemented by ``KotobaCluster`` and by a fake in tests."""
 
 from __future__ import annotations
 
@@ -53,14 +53,14 @@ WriteConsistency = Literal["strong", "eventual"]
 
 
 class EventSubscription(Protocol):
-    """Events in order; raises :class:`~cluster_core.graph.events.SlowReader` once some were missed."""
+    """An ordered stream of events. Raises ``SlowReader`` once events have been dropped."""
 
     def __aiter__(self) -> AsyncIterator[Event]: ...
     def close(self) -> None: ...
 
 
 class Database(Protocol):
-    """One node of the cluster. Every method may raise a KotobaError."""
+    """One server of the cluster. Every method may raise a KotobaError."""
 
     @property
     def node_id(self) -> NodeId: ...
@@ -80,7 +80,7 @@ class Database(Protocol):
         forward: bool = True,
         timeout_ms: int | None = None,
     ) -> OperationResult:
-        """``forward=False``: raises NotLeader (``leader``, and ``nonce`` for a creation)."""
+        """With ``forward=False``, raises NotLeader with ``leader`` and, for a create, ``nonce``."""
         ...
 
     async def execute_batch(
@@ -112,7 +112,7 @@ class Database(Protocol):
         limit: int = 1_000,
         timeout_ms: int | None = None,
     ) -> Cleared:
-        """One step; the next one takes the ``cursor`` of its answer."""
+        """Delete one batch. Pass the returned ``cursor`` to the next call."""
         ...
 
     async def delete_edges(
@@ -140,7 +140,7 @@ class Database(Protocol):
     ) -> Explanation: ...
 
     async def cypher_access(self, statement: str) -> Access:
-        """Whether it reads, writes, or changes indexes and constraints; nothing runs."""
+        """Classify a statement as read, write or schema change without running it."""
         ...
 
     async def execute_cypher(
@@ -171,7 +171,7 @@ class Database(Protocol):
     async def declare_index(
         self, label: str, *names: str, unique: bool = False, timeout_ms: int | None = None
     ) -> tuple[IndexStatus, bool]:
-        """The second value says whether it is new."""
+        """Return the index, and True if it is new."""
         ...
 
     async def drop_index(
@@ -180,7 +180,10 @@ class Database(Protocol):
     async def indexes(self, *, timeout_ms: int | None = None) -> list[IndexStatus]: ...
 
     def identify(self, digest: Digest | None, *, may_be_old: bool = False) -> ApiKey | None:
-        """Whose key has this SHA-256 (None: there was none); ANYBODY while there are no keys."""
+        """Look up an API key by its SHA-256, which is None for a request without a key.
+
+        While the cluster has no keys, every request gets the anonymous identity.
+        """
         ...
 
     async def create_key(
@@ -213,11 +216,11 @@ class Database(Protocol):
     async def answer_follower(self, question: bytes) -> bytes: ...
 
     def addresses(self) -> Collection[str]:
-        """Where clients reach the members; none while there is no cluster."""
+        """Return the members' HTTP addresses; empty before bootstrap."""
         ...
 
     def bolt_addresses(self) -> Sequence[str]:
-        """Where drivers of Bolt reach those that serve."""
+        """Return the Bolt addresses of the members that serve requests."""
         ...
 
     async def members(self, *, removed: bool = False) -> MembersStatus: ...
@@ -232,7 +235,7 @@ class Database(Protocol):
         virtual_nodes: int | None = None,
         given_up: bool | None = None,
     ) -> ListedMember:
-        """None leaves as it is; an empty zone is none."""
+        """None leaves a field unchanged. An empty zone removes the zone."""
         ...
 
     async def rebalancing(self) -> RebalancingStatus: ...

@@ -1,7 +1,7 @@
-"""Errors as problem documents (RFC 9457), and the errors that only a gateway knows.
+"""Error responses as problem documents (RFC 9457), and the gateway's own error classes.
 
-The database raises a :class:`~cluster_core.errors.KotobaError`; everything else that escapes is a
-bug of ours: it is logged with its traceback under an id, and the caller learns the id only.
+The database raises :class:`~cluster_core.errors.KotobaError`. Any other exception is a bug: its
+traceback is logged under an id, and the client receives only that id.
 """
 
 from __future__ import annotations
@@ -73,9 +73,9 @@ __all__ = [
 _log: Final = logging.getLogger("kotoba.gateway")
 
 ERRORS_LISTED_MAX: Final = 20
-"""So many mistakes of one request are listed; who made more of them has enough to begin with."""
+"""The most validation errors that one response lists."""
 TEXT_CHARACTERS_MAX: Final = 300
-"""Texts that quote the request are cut here, so that an answer never mirrors megabytes."""
+"""Texts that quote the request are truncated, so that a response never echoes megabytes."""
 
 
 class UnsupportedMediaType(RequestError):
@@ -85,7 +85,7 @@ class UnsupportedMediaType(RequestError):
 
 
 class MethodNotAllowed(RequestError):
-    """``allow``: the methods that the path has."""
+    """The path does not support the method. ``allow`` lists the methods that it supports."""
 
     code = "method_not_allowed"
     status = 405
@@ -142,15 +142,15 @@ ERRORS_BY_CODE: Final[dict[str, type[KotobaError]]] = {
         InternalError,
     )
 }
-"""The errors that clients meet, by the codes of the contract."""
+"""The errors that clients can receive, by their documented codes."""
 
 
 class ClientGone(Exception):
-    """The client closed the connection before its request was complete: nobody to answer."""
+    """The client disconnected, so no response can be sent."""
 
 
 class HttpResponse(NamedTuple):
-    """A whole HTTP answer, ready to be sent."""
+    """A complete HTTP response."""
 
     status: int
     headers: list[tuple[bytes, bytes]]
@@ -158,13 +158,13 @@ class HttpResponse(NamedTuple):
 
 
 def ascii_header(name: str, value: str) -> tuple[bytes, bytes]:
-    """One header as ASGI wants it; what is not ASCII, or would end the line, becomes ``?``."""
+    """Encode a header for ASGI. Non-ASCII and control characters become ``?``."""
     safe = "".join(c if c.isascii() and c.isprintable() else "?" for c in value)
     return name.lower().encode(), safe.encode()
 
 
 def presentable(exception: BaseException, *, doing: str) -> KotobaError:
-    """The error that a caller may see for ``exception``; a bug of ours is logged here, once."""
+    """Return the error that a client may see for ``exception``. A bug is logged here, once."""
     if isinstance(exception, KotobaError) and exception.code != InternalError.code:
         return exception
     error = InternalError("A bug of ours; please report it with this id.", id=token_hex(8))
@@ -177,7 +177,7 @@ def presentable(exception: BaseException, *, doing: str) -> KotobaError:
 
 
 def problem_document(error: KotobaError) -> dict[str, Any]:
-    """The problem document of ``error``: RFC 9457's members, ``code``, and the code's own."""
+    """Build a problem document: the members of RFC 9457, ``code``, and the error's own fields."""
     document: dict[str, Any] = {
         "type": f"/problems/{error.code}",
         "title": error.title,
@@ -197,7 +197,7 @@ def problem_document(error: KotobaError) -> dict[str, Any]:
 
 
 def problem_answer(error: KotobaError, *headers: tuple[bytes, bytes]) -> HttpResponse:
-    """The answer that reports ``error``; each 503 and 429 says when to come back."""
+    """Render ``error`` as a response. Every 429 and 503 has a Retry-After header."""
     body = orjson.dumps(problem_document(error), default=_plain)
     own = [
         (b"content-type", b"application/problem+json"),
@@ -215,8 +215,10 @@ def problem_answer(error: KotobaError, *headers: tuple[bytes, bytes]) -> HttpRes
 
 
 def stopped_answer(scope: Mapping[str, Any]) -> HttpResponse:
-    """To a request that is given up: the server stops, and has waited for it as long as it can. No
-    other one may follow on its connection."""
+    """Render the response to a request that outlasted the shutdown grace period.
+
+    It closes the connection. A read gets 503; a write gets 504 because its outcome is unknown.
+    """
     error: KotobaError
     if scope["method"] in ("GET", "HEAD") or scope["state"]["need"].role == "reader":
         error = Unavailable("This node has stopped; ask another one")
@@ -229,7 +231,7 @@ def stopped_answer(scope: Mapping[str, Any]) -> HttpResponse:
 
 
 def error_answer(exception: BaseException, scope: Scope) -> HttpResponse:
-    """The answer to the request ``scope`` when ``exception`` ended it."""
+    """Render the response to a request that failed with ``exception``."""
     request_id = request_id_of(scope)
     what = f"{scope['method']} {scope['path']!r}, request {request_id.decode()}"
     error = presentable(exception, doing=f"answering {what}")
@@ -243,7 +245,7 @@ def error_answer(exception: BaseException, scope: Scope) -> HttpResponse:
 
 
 def _location(error: NotLeader, address: str, scope: Mapping[str, Any]) -> str:
-    """The same request at the leader; a creation takes its nonce along, and so keeps its CID."""
+    """Return the request's URL at the leader. A create carries its nonce, to keep its CID."""
     query = scope["query_string"].decode("latin-1")
     nonce = error.extra.get("nonce")
     if nonce and "nonce=" not in query:
@@ -253,7 +255,7 @@ def _location(error: NotLeader, address: str, scope: Mapping[str, Any]) -> str:
 
 
 def _plain(value: Any) -> Any:
-    """An error's field that JSON does not know: bytes are digests, anything else is named."""
+    """Convert a field that JSON cannot represent. Bytes are digests and become hex."""
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, Iterable):
@@ -262,12 +264,12 @@ def _plain(value: Any) -> Any:
 
 
 def invalid(where: str, why: str) -> InvalidRequest:
-    """One mistake of a request."""
+    """Return the error for one invalid part of a request."""
     return invalid_request([{"where": where, "why": why}])
 
 
 def invalid_request(errors: list[dict[str, str]]) -> InvalidRequest:
-    """The mistakes of a request; the detail names the first."""
+    """Return the error for several invalid parts. Its detail names the first."""
     first = errors[0]
     detail = f"{first['where']}: {first['why']}" if first["where"] else first["why"]
     if len(errors) > 1:
@@ -276,7 +278,7 @@ def invalid_request(errors: list[dict[str, str]]) -> InvalidRequest:
 
 
 def invalid_body(error: ValidationError, body: bytes, *, root: str = "") -> InvalidRequest:
-    """What pydantic found wrong with the JSON text ``body``."""
+    """Convert pydantic's errors for the JSON text ``body``."""
     details = error.errors(include_url=False, include_input=False)
     if details[0]["type"] == "json_invalid":
         return invalid(root or "body", _why(details[0]))
@@ -285,7 +287,7 @@ def invalid_body(error: ValidationError, body: bytes, *, root: str = "") -> Inva
 
 
 def invalid_parameters(error: ValidationError, kind: str = "query") -> InvalidRequest:
-    """What pydantic found wrong with parameters of the ``kind`` query, header or path."""
+    """Convert pydantic's errors for parameters. ``kind`` is query, header or path."""
     return invalid_request(
         [
             {"where": _cut(".".join((kind, *map(str, d["loc"])))), "why": _why(d)}
@@ -295,14 +297,14 @@ def invalid_parameters(error: ValidationError, kind: str = "query") -> InvalidRe
 
 
 def invalid_framework_request(details: Sequence[Mapping[str, Any]]) -> InvalidRequest:
-    """What FastAPI found wrong with parameters."""
+    """Convert FastAPI's validation errors."""
     return invalid_request(
         [{"where": _cut(".".join(map(str, d["loc"]))), "why": _why(d)} for d in details]
     )
 
 
 def _where(detail: Mapping[str, Any], document: Any, root: str) -> str:
-    """The path of what is wrong in ``document``, without the tags of unions that pydantic adds."""
+    """Return the path of an error in ``document``, without the union tags that pydantic adds."""
     parts = [root] if root else []
     for part in detail["loc"]:
         if isinstance(part, int):

@@ -1,4 +1,4 @@
-"""Requests that come through a reverse proxy: the path prefix, and the client's address."""
+"""Reverse proxy support: the path prefix and the client's address (X-Forwarded-For)."""
 
 from __future__ import annotations
 

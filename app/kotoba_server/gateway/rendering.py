@@ -1,6 +1,6 @@
-"""Answers: what the database returned, as the JSON of the contract.
+"""Response rendering: converts database results to the JSON of the HTTP API.
 
-Dictionaries and orjson, no models: 1 µs for the answer of an operation, against 4 µs.
+It uses dictionaries and orjson instead of pydantic models: 1 µs for an operation against 4 µs.
 """
 
 from __future__ import annotations
@@ -61,9 +61,9 @@ __all__ = [
 ]
 
 ROWS_PER_TURN: Final = 200
-"""Rows rendered between two pauses, at 8 to 30 µs each."""
+"""Rows rendered in one time slice, at 8 to 30 µs each."""
 BYTES_PER_TURN: Final = 256 << 10
-"""The same for large rows."""
+"""Bounds a time slice of large rows."""
 
 T = TypeVar("T")
 
@@ -73,21 +73,21 @@ _CAR: Final = b"application/vnd.ipld.car; version=1"
 
 
 def json_answer(document: Any, *headers: tuple[bytes, bytes], status: int = 200) -> HttpResponse:
-    """``document`` as an answer that nobody may keep."""
+    """Render ``document`` as a response that must not be cached."""
     body = orjson.dumps(document)
     own = [_JSON, (b"content-length", b"%d" % len(body)), NO_STORE, *headers]
     return HttpResponse(status, own, body)
 
 
 def as_response(answer: HttpResponse) -> Response:
-    """``answer`` for a route that the framework serves."""
+    """Convert a response for a FastAPI endpoint."""
     response = Response(answer.body, answer.status)
     response.raw_headers = answer.headers
     return response
 
 
 def archive_answer(blocks: Sequence[tuple[Digest, bytes]], *, truncated: bool) -> HttpResponse:
-    """Blocks as a CAR archive; a header says when a bound has cut it."""
+    """Render blocks as a CAR archive. A header says if a limit truncated it."""
     body = archive(blocks)
     headers = [(b"content-type", _CAR), (b"content-length", b"%d" % len(body)), NO_STORE]
     if truncated:
@@ -98,9 +98,9 @@ def archive_answer(blocks: Sequence[tuple[Digest, bytes]], *, truncated: bool) -
 def operation_answer(
     result: OperationResult, session: Timestamp, *, eventual: bool
 ) -> HttpResponse:
-    """What an operation did: 201 for a creation, 202 where it is on the leader's disk only.
+    """Render an operation's result: 201 for a create, 202 if only the leader has it on disk.
 
-    ``session``, here and below, is what the client had seen before; 0: it did not say.
+    ``session``, here and below, is the client's session timestamp, or 0 if it sent none.
     """
     document = _result_json(result)
     version, body = document["version"], orjson.dumps(document)
@@ -117,7 +117,7 @@ def operation_answer(
 async def batch_answer(
     results: Sequence[OperationResult | KotobaError], session: Timestamp, time_slice: TimeSlice
 ) -> HttpResponse:
-    """The results of a batch in order, each with what it did or why it failed."""
+    """Render the result or error of each operation of a batch, in order."""
     done = [result.timestamp for result in results if isinstance(result, OperationResult)]
     document = {
         "results": await _array(results, _batch_result, time_slice),
@@ -131,7 +131,7 @@ async def batch_answer(
 async def transaction_answer(
     result: TransactionResult, session: Timestamp, time_slice: TimeSlice
 ) -> HttpResponse:
-    """What each operation of a transaction did, and when all of them happened."""
+    """Render the results of a transaction and its commit timestamp."""
     document = {
         "results": await _array(result.results, _result_json, time_slice),
         "timestamp": format_timestamp(result.timestamp),
@@ -142,7 +142,7 @@ async def transaction_answer(
 async def _array(
     items: Iterable[T], render: Callable[[T], Mapping[str, Any]], time_slice: TimeSlice
 ) -> orjson.Fragment:
-    """The JSON array of ``items``: with pauses, since 10,000 rows take a tenth of a second."""
+    """Render a JSON array in time slices, because 10,000 rows take 0.1 s."""
     texts: list[bytes] = []
     count = size = 0
     for item in items:
@@ -177,7 +177,7 @@ def _batch_result(result: OperationResult | KotobaError) -> dict[str, Any]:
 def entity_answer(
     entity: Vertex | Edge, session: Timestamp, given: ServedConsistency
 ) -> HttpResponse:
-    """One entity, with its version as the entity tag."""
+    """Render one entity, with its version as the ETag."""
     document = entity_json(entity)
     etag = (b"etag", b'"%b"' % document["version"].encode())
     consistency = (b"kotoba-consistency", given.encode())
@@ -185,7 +185,7 @@ def entity_answer(
 
 
 async def query_answer(result: QueryResult, time_slice: TimeSlice) -> HttpResponse:
-    """The rows of a query and what it cost."""
+    """Render the rows and statistics of a query."""
     document = {
         "rows": await _rows_json(result.rows, time_slice),
         "cursor": result.cursor,
@@ -207,7 +207,6 @@ async def _rows_json(rows: Sequence[Row], time_slice: TimeSlice) -> Any:
 
 
 def plan_answer(plan: Explanation) -> HttpResponse:
-    """How a query would be executed."""
     return json_answer({"plan": msgspec.to_builtins(plan)})
 
 
@@ -220,7 +219,7 @@ def index_json(index: IndexStatus) -> dict[str, Any]:
 
 
 def key_json(key: ApiKey) -> dict[str, Any]:
-    """Without its hash, which is nobody's business."""
+    """Render an API key without its hash, which is never disclosed."""
     return {
         "id": key.id,
         "name": key.name,

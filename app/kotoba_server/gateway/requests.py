@@ -1,7 +1,6 @@
-"""What a request says, read from the raw ASGI scope and messages: headers, parameters, body.
+"""HTTP request parsing on raw ASGI: headers, query parameters and the body's bytes.
 
-Used by the hot routes, which have no framework around them. Everything that is wrong raises a
-KotobaError; nothing here looks into the body's content.
+Invalid input raises a KotobaError. Nothing here parses the content of a body.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ JSON: Final = b"application/json"
 NDJSON: Final = b"application/x-ndjson"
 
 UNWATCHED_S: Final = 0.01
-"""Most reads are answered by then, and need no task that looks after their client."""
+"""Most reads finish within this time and need no task to watch for a disconnect."""
 PARAMETERS_MAX: Final = 32
 IDEMPOTENCY_KEY_CHARACTERS_MAX: Final = 256
 
@@ -58,7 +57,7 @@ T = TypeVar("T")
 
 
 def headers_of(scope: Mapping[str, Any]) -> Headers:
-    """The headers by their lower-case names; those that decide something may come once only."""
+    """Return the headers by lower-case name. Those in ``_SINGULAR`` must not be repeated."""
     pairs = scope["headers"]
     headers = dict(pairs)
     if len(headers) != len(pairs):
@@ -70,10 +69,10 @@ def headers_of(scope: Mapping[str, Any]) -> Headers:
 
 
 def media_type_of(headers: Headers, allowed: Collection[bytes]) -> bytes:
-    """The media type of the body, which must be one of ``allowed``, in UTF-8 and not compressed.
+    """Return the body's media type, which must be in ``allowed``, UTF-8 and uncompressed.
 
-    A missing Content-Type is refused as well: browsers send such requests across origins without
-    asking first.
+    A missing Content-Type is refused too, because browsers send such cross-origin requests without
+    a preflight.
     """
     given = headers.get(b"content-type", b"")
     if given not in allowed:
@@ -95,7 +94,7 @@ def _without_charset(content_type: bytes) -> bytes:
 
 
 def declared_length(headers: Headers, bytes_max: int, name: str | None = None) -> int | None:
-    """How long the body will be, where the client says so. Raises TooLarge as :func:`read_body`."""
+    """Return the Content-Length, if any. Raises TooLarge like :func:`read_body`."""
     declared = headers.get(b"content-length")
     if declared is None or not declared.isdigit():
         return None
@@ -106,8 +105,9 @@ def declared_length(headers: Headers, bytes_max: int, name: str | None = None) -
 
 
 async def read_body(receive: Any, bytes_max: int, name: str | None = None) -> bytes:
-    """The whole body; refused as soon as it is longer than ``bytes_max``, the bound of this
-    ``name``."""
+    """Read the whole body. Raises TooLarge as soon as it exceeds ``bytes_max``; ``name`` is the
+    setting behind that limit.
+    """
     message = await receive()
     if message["type"] != "http.request":
         raise ClientGone
@@ -134,8 +134,10 @@ async def _read_on(receive: Any, first: bytes, bytes_max: int) -> bytes:
 
 
 async def while_connected(receive: Any, work: Coroutine[Any, Any, T]) -> T:
-    """What ``work`` returns; it is cancelled when the client closes its connection, and ClientGone
-    raised. Only for what may be given up half-way: reads. The body must have been read."""
+    """Await ``work``. If the client disconnects, cancel it and raise ClientGone.
+
+    Use this only for reads, which are safe to cancel, and only after the body has been read.
+    """
     connected = asyncio.timeout(None)
     watching: list[asyncio.Task[None]] = []
 
@@ -166,7 +168,7 @@ def _too_large(bytes_max: int, name: str | None) -> TooLarge:
 
 
 def given_in(query_string: bytes) -> dict[str, str]:
-    """The query parameters; each may be given once."""
+    """Parse the query string, rejecting repeated parameters."""
     try:
         pairs = parse_qsl(
             query_string.decode("latin-1"), keep_blank_values=True, max_num_fields=PARAMETERS_MAX
@@ -182,7 +184,7 @@ def given_in(query_string: bytes) -> dict[str, str]:
 
 
 def parameters_of(query_string: bytes, model: type[P]) -> P:
-    """The query parameters as ``model`` has them."""
+    """Validate the query string against ``model``."""
     try:
         return model.model_validate_strings(given_in(query_string))
     except ValidationError as error:
@@ -190,7 +192,7 @@ def parameters_of(query_string: bytes, model: type[P]) -> P:
 
 
 def idempotency_key_of(headers: Headers) -> str | None:
-    """The Idempotency-Key: 1 to 256 printable ASCII characters."""
+    """Return the Idempotency-Key, which must be 1 to 256 printable ASCII characters."""
     raw = headers.get(b"idempotency-key")
     if raw is None:
         return None
@@ -201,7 +203,7 @@ def idempotency_key_of(headers: Headers) -> str | None:
 
 
 def if_match_of(headers: Headers) -> str | None:
-    """The version in If-Match: exactly one strong entity tag (RFC 9110, 13.1.1)."""
+    """Return the version in If-Match, which must be one strong entity tag (RFC 9110, 13.1.1)."""
     raw = headers.get(b"if-match")
     if raw is None:
         return None
@@ -213,7 +215,7 @@ def if_match_of(headers: Headers) -> str | None:
 
 
 def session_of(headers: Headers) -> Timestamp | None:
-    """The timestamp that this client has seen already, where it says so."""
+    """Return the Kotoba-Session header: the latest timestamp that the client has seen."""
     raw = headers.get(b"kotoba-session")
     if raw is None:
         return None
@@ -221,5 +223,5 @@ def session_of(headers: Headers) -> Timestamp | None:
 
 
 def time_of(text: str | None, where: str) -> Timestamp | None:
-    """Of a field that may be left out."""
+    """Parse an optional timestamp."""
     return None if text is None else parse_timestamp(text, where=where)

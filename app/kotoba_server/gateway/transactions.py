@@ -1,4 +1,4 @@
-"""A transaction, from its bytes to the operations of the database, or to the first mistake."""
+"""Transaction request parser: turns a JSON body into operations, failing at the first error."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ __all__ = ["read_transaction"]
 async def read_transaction(
     body: bytes, limits: LimitConfig, bytes_max: int, time_slice: TimeSlice
 ) -> Sequence[CoreBatchOperation | FindingOperation]:
-    """The operations of ``{"operations": […]}``. Raises what is wrong with the first bad one, with
-    its ``index``."""
+    """Parse ``{"operations": […]}``. Raises the first invalid operation's error, with its
+    ``index``.
+    """
     operations_max = limits.transaction_operations_max
     lines = await read_json_batch(body, operations_max, bytes_max, time_slice, what="transaction")
     operations = []
@@ -36,13 +37,13 @@ async def read_transaction(
 
 
 def _to_core(line: BatchOperation, entity_items_max: int) -> CoreBatchOperation | FindingOperation:
-    """``$a`` where a CID is meant stays a name; whether it is known is for the database to say."""
+    """Convert one operation. A reference like ``$a`` stays a name, which the database resolves."""
     line.refuse_unknown()
     return read_operation(line, entity_items_max, line.ref, lambda name, _: name)
 
 
 def _placed(error: KotobaError, index: int) -> KotobaError:
-    """The error of the operation at ``index``, with paths that begin at the request."""
+    """Add ``index`` to an operation's error, and make its paths relative to the request."""
     error.extra["index"] = index
     if isinstance(error, InvalidRequest):
         error.extra["errors"] = [

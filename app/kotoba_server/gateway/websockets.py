@@ -1,8 +1,9 @@
-"""WebSockets: who may have one, and for how long.
+"""WebSocket authentication.
 
-A key comes in the header Authorization, or, since browsers cannot set that, as the first message:
-``{"key": "…"}``. Never in the URL, which ends up in logs. The key is looked at again and again
-while the socket is open: one that was revoked closes it, with 4000 + the status of a request.
+The API key comes in the Authorization header or, because browsers cannot set that, in the first
+message: ``{"key": "…"}``. It is never accepted in the URL, which ends up in logs. The key is
+checked periodically while the socket is open. Revocation closes the socket with 4000 + the HTTP
+status.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ FIRST_MESSAGE_S: Final = 5.0
 FIRST_MESSAGE_BYTES_MAX: Final = 1_000
 LOOK_EVERY_S: Final = 0.25
 CLOSE_S: Final = 1.0
-"""A reader that takes nothing does not take the closing either."""
+"""Bounds the wait for a stalled client to accept the close frame."""
 REASON_BYTES_MAX: Final = 123
 """RFC 6455, 5.5: a control frame has 125 bytes, two of them the code."""
 
@@ -32,7 +33,7 @@ REASON_BYTES_MAX: Final = 123
 async def serve_socket(
     app: ASGIApp, browsers: OriginChecks, access: Access, scope: Scope, receive: Receive, send: Send
 ) -> None:
-    """Let ``app`` serve the socket while its key is good."""
+    """Let ``app`` serve the socket for as long as its key is valid."""
     connect = await receive()
     may_answer = "websocket.http.response" in scope.get("extensions", {})
     socket = _Socket(connect, receive, send, may_answer=may_answer)
@@ -53,7 +54,7 @@ async def serve_socket(
 
 
 async def _while_admitted(serving: Any, access: Access, scope: Scope) -> None:
-    """Raises what has become of the key, once it is not let in any more."""
+    """Run ``serving``. Cancel it and raise the access error once the key is no longer valid."""
     task = asyncio.ensure_future(serving)
     try:
         while not (await asyncio.wait([task], timeout=LOOK_EVERY_S))[0]:
@@ -65,19 +66,19 @@ async def _while_admitted(serving: Any, access: Access, scope: Scope) -> None:
 
 
 def close_reason(text: str) -> str:
-    """As much of ``text`` as a WebSocket's closing takes."""
+    """Truncate ``text`` to fit into a close frame."""
     return text.encode()[:REASON_BYTES_MAX].decode(errors="ignore")
 
 
 class _Socket:
-    """A socket whose beginning may have happened before its application sees it."""
+    """Wraps a WebSocket whose handshake may be completed before the application sees it."""
 
     def __init__(self, connect: Message, receive: Receive, send: Send, *, may_answer: bool) -> None:
         self._connect: Message | None = connect
         self._receive = receive
         self._send = send
         self._may_answer = may_answer
-        """Whether the server takes an HTTP answer in place of an acceptance."""
+        """True if the ASGI server can reject the handshake with an HTTP response."""
         self._accepted = False
         self._closed = False
 
@@ -97,7 +98,7 @@ class _Socket:
         await self._send(message)
 
     async def first_message(self) -> bytes:
-        """The key in it. Raises Unauthorized where there is none."""
+        """Read the API key from the first message. Raises Unauthorized if it has none."""
         await self.send({"type": "websocket.accept"})
         try:
             async with asyncio.timeout(FIRST_MESSAGE_S):
@@ -115,7 +116,9 @@ class _Socket:
         return key
 
     async def refuse(self, error: KotobaError) -> None:
-        """As an HTTP answer while the socket is not accepted, else as a close code."""
+        """Report ``error`` as an HTTP response before the handshake, or as a close code after
+        it.
+        """
         if self._closed:
             return
         self._closed = True

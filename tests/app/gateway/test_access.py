@@ -1,4 +1,4 @@
-"""Who may do what: every route that is documented, with every kind of key."""
+"""Tests authentication, roles, rate limits and audit, for every documented route and role."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Backups, pins and pages: what reaches the database, and that answers are as documented."""
+"""Tests the backup, pin and archive endpoints against a fake database."""
 
 from __future__ import annotations
 

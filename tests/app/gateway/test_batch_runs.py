@@ -1,4 +1,4 @@
-"""A long batch is read in runs, where it is guessed that an operation ends."""
+"""Tests the parsing of long batches in runs, whose boundaries are guessed."""
 
 from __future__ import annotations
 

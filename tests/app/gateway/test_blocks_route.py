@@ -1,4 +1,4 @@
-"""``POST /v1/blocks``: many blocks as one archive."""
+"""Tests ``POST /v1/blocks``, which returns many blocks as one CAR archive."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Everything that a client can get wrong, and the problem that it gets for it."""
+"""Tests the problem document that each kind of invalid request gets."""
 
 from __future__ import annotations
 

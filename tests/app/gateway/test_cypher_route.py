@@ -1,4 +1,4 @@
-"""``POST /v1/cypher`` before a database that answers with the parameters."""
+"""Tests ``POST /v1/cypher`` against a fake database that echoes the parameters."""
 
 from __future__ import annotations
 

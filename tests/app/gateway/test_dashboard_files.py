@@ -1,4 +1,4 @@
-"""The dashboard's page and files, as a node serves them to everybody."""
+"""Tests how the dashboard's page and static files are served."""
 
 from __future__ import annotations
 

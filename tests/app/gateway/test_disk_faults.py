@@ -1,4 +1,4 @@
-"""A real store whose disk fails or is full: clients hear that, and the log hears where."""
+"""Tests the responses and logs of a real store whose disk fails or is full."""
 
 from __future__ import annotations
 

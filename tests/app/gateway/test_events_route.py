@@ -1,3 +1,5 @@
+"""Tests the WebSocket event stream."""
+
 from __future__ import annotations
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The change feed of real nodes: a reader whose node is killed goes on at another one."""
+"""Tests that a change feed resumes at another server process after its server is killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Following: what reaches the database, and that answers are as documented."""
+"""Tests the standby cluster endpoints against a fake database."""
 
 from __future__ import annotations
 

@@ -1,3 +1,5 @@
+"""Tests ``GET /v1/issues``."""
+
 from __future__ import annotations
 
 import httpx

@@ -1,4 +1,4 @@
-"""What a web page cannot do with the browser of somebody who can reach a node."""
+"""Tests the Host and Origin checks that protect a server from foreign web pages."""
 
 from __future__ import annotations
 

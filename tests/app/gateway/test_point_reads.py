@@ -1,4 +1,4 @@
-"""A vertex that is read without a task: the same answers, guards and counts as with one.
+"""Tests that a point read without a task has the same responses, checks and metrics as with one.
 
 The first request of a connection always goes the usual way; so each is asked twice.
 """

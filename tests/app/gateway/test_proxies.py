@@ -1,4 +1,4 @@
-"""A server behind a reverse proxy."""
+"""Tests a server behind a reverse proxy."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Spans of what a gateway serves, kept in memory."""
+"""Tests the gateway's OpenTelemetry spans with an in-memory exporter."""
 
 from __future__ import annotations
 

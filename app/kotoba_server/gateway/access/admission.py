@@ -45,11 +45,10 @@ class Access:
         self._limits = RateLimits(database.config.limits)
 
     def admit(self, scope: Scope, need: Need | None = None) -> ApiKey:
-        """Let a request in, and note in it whose it is; :meth:`leave` follows when it is answered.
-        ``need``: of one that has no route.
+        """Admit a request and store its identity in the scope. Call :meth:`leave` when it ends.
 
-        Raises Unauthorized, Forbidden, RateLimited, or Unavailable where this node cannot know.
-        Takes 3 to 4 us.
+        Pass ``need`` to skip the route lookup. Raises Unauthorized, Forbidden, RateLimited, or
+        Unavailable if this server's copy of the keys is too stale. Takes 3 to 4 µs.
         """
         need = need or self._routes.need_of(scope)
         identity = self._authenticator.identify(scope, need)
@@ -62,7 +61,7 @@ class Access:
         return identity
 
     def admit_more(self, scope: Scope) -> None:
-        """As :meth:`admit`, of one more statement of a transaction that has its place."""
+        """Admit another statement of a transaction that already holds a read slot."""
         self.check(scope)
         if (identity := identity_of(scope)).id:
             self._limits.usage_of(identity).requests.take()
@@ -71,7 +70,7 @@ class Access:
     def authorizing_statement(
         self, scope: Scope, kind: Literal["read", "write", "schema"]
     ) -> Iterator[None]:
-        """Around a statement of Cypher, which needs a role by what it does. Raises Forbidden."""
+        """Check the role that a Cypher statement requires, and audit it. Raises Forbidden."""
         need, identity = STATEMENTS[kind], identity_of(scope)
         with self.audit.noting_refusals(scope):
             require_role(identity, need)
@@ -80,14 +79,17 @@ class Access:
             yield
 
     def leave(self, scope: Scope) -> None:
-        """The request is over."""
+        """Release the read slot of a finished request."""
         reads = scope["state"].pop("reads", None)
         if reads is not None:
             reads.leave()
 
     def receiving(self, scope: Scope, receive: Receive, declared: int | None) -> Receive:
-        """``receive`` for a body of ``declared`` bytes, which are counted before any is read; where
-        that is not known, as they come. Raises RateLimited, and so may what is returned."""
+        """Wrap ``receive`` to charge the request body to the key's byte limit.
+
+        A ``declared`` length is charged before anything is read; otherwise each chunk is charged as
+        it arrives. Both this method and the wrapper may raise RateLimited.
+        """
         identity = identity_of(scope)
         if not identity.id:
             return receive
@@ -104,21 +106,18 @@ class Access:
         return receive_and_count
 
     def require_bytes(self, scope: Scope) -> None:
-        """Raise RateLimited where the key has sent, or got, more than it may."""
+        """Raise RateLimited if the key has exceeded its byte limit."""
         if (identity := identity_of(scope)).id:
             self._limits.usage_of(identity).bytes.take(0)
 
     def charge_bytes(self, scope: Scope, size: int) -> None:
-        """So many bytes went to the client: they count for his next request."""
+        """Charge ``size`` transferred bytes to the key. Only its next request can be refused."""
         identity = identity_of(scope)
         if identity.id:
             self._limits.usage_of(identity).bytes.spend(size)
 
     def check(self, scope: Scope) -> None:
-        """Raise what :meth:`admit` would by now, for a request that goes on and on.
-
-        Takes 2 us.
-        """
+        """Repeat authentication and the role check for a long-running request. Takes 2 µs."""
         need = scope["state"]["need"]
         require_role(self._authenticator.identify(scope, need), need)
 
@@ -127,12 +126,15 @@ class Access:
         return self._authenticator.lacks_key(scope, self._routes.need_of(scope))
 
     def subscribing(self, identity: ApiKey) -> AbstractContextManager[None]:
-        """One of the subscribers of this key. Raises RateLimited."""
+        """Hold one of the key's subscriber slots. Raises RateLimited."""
         return self._limits.usage_of(identity).subscribers.held() if identity.id else nullcontext()
 
     def principal(self, scope: Scope, idempotency_key: str | None) -> str:
-        """On whose behalf: the name of the API key, so that a retry with its successor is the same
-        request. Raises RateLimited where the cluster remembers too many requests for the key."""
+        """Return the principal that scopes idempotency keys.
+
+        It is the name of the API key, so a retry with a rotated key counts as the same request.
+        Raises RateLimited if the key has created too many idempotency records.
+        """
         identity = identity_of(scope)
         if idempotency_key is not None and identity.id:
             try:
@@ -146,7 +148,7 @@ class Access:
         usage = self._limits.usage_of(identity)
         is_read = need.role == "reader" and scope["type"] != "websocket"
         if is_read:
-            usage.reads.require_free()  # who is refused has taken nothing
+            usage.reads.require_free()  # so that a refused read costs no token
         usage.requests.take()
         if is_read:
             usage.reads.enter()

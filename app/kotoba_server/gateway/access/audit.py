@@ -25,7 +25,7 @@ class Auditor:
 
     @contextmanager
     def noting_refusals(self, scope: Scope) -> Iterator[None]:
-        """:meth:`note_refusal` of what is raised in here."""
+        """Pass any error raised in the block to :meth:`note_refusal`."""
         try:
             yield
         except KotobaError as error:
@@ -33,13 +33,13 @@ class Auditor:
             raise
 
     def note_refusal(self, scope: Scope, error: Exception) -> None:
-        """Write down that ``error`` kept a request out, where it is for what or whose that is."""
+        """Record ``error`` if it is a refusal by authentication, role or rate limit."""
         if isinstance(error, Unauthorized | Forbidden | RateLimited):
             identity: ApiKey = scope.get("state", {}).get("identity", VISITOR)
             self._log.refused(scope, error.code, identity.id)
 
     def audited(self, scope: Scope, send: Send) -> Send:
-        """``send``, which writes down the outcome of what only an admin may do."""
+        """Wrap ``send`` to record the response status if the route requires an admin."""
         state = scope["state"]
         if state["need"] is not ADMIN:
             return send

@@ -21,21 +21,21 @@ __all__ = ["VISITOR", "Authenticator", "digest_of", "identity_of", "new_key"]
 KEY_BYTES_MAX: Final = 256
 
 VISITOR: Final = ApiKey("", "", "reader", b"", 0)
-"""Who asks for what is open to everybody."""
+"""The identity of a request to a public route."""
 
 
 def new_key() -> str:
-    """256 random bits as text; programs that look for secrets in files know them by the prefix."""
+    """Generate an API key of 256 random bits. Secret scanners recognize it by its prefix."""
     return f"kotoba_{token_urlsafe(32)}"
 
 
 def digest_of(key: str | bytes) -> Digest:
-    """What the cluster keeps of a key."""
+    """Return the SHA-256 of a key; the cluster stores only this."""
     return sha256(key.encode() if isinstance(key, str) else key).digest()
 
 
 def identity_of(scope: Mapping[str, Any]) -> ApiKey:
-    """Whose request this is."""
+    """Return the API key of an admitted request."""
     identity: ApiKey = scope["state"]["identity"]
     return identity
 
@@ -67,7 +67,7 @@ class Authenticator:
         raise Unauthorized("This API key is unknown, was revoked, or has expired")
 
     def lacks_key(self, scope: Scope, need: Need) -> bool:
-        """Whether a key is needed, and the request has none in its headers."""
+        """Return True if a key is required and the headers contain none."""
         return (
             need.role is not None
             and _key_of(scope) is None
@@ -76,7 +76,7 @@ class Authenticator:
 
 
 def _key_of(scope: Scope) -> Digest | None:
-    """SHA-256 of the key that the request comes with; None for none, or for two of them."""
+    """Return the SHA-256 of the request's key, or None unless it has exactly one."""
     given = None
     for name, value in scope["headers"]:
         if name == b"authorization":
@@ -90,6 +90,6 @@ def _key_of(scope: Scope) -> Digest | None:
 
 @lru_cache(maxsize=256)
 def _digest_in(authorization: bytes) -> Digest | None:
-    """Clients come with the same key again and again; remembering its hash saves 1 µs."""
+    """Hash a bearer token. Clients repeat their key, so the cache saves 1 µs a request."""
     kind, _, key = authorization.partition(b" ")
     return digest_of(key.strip()) if kind.lower() == b"bearer" else None

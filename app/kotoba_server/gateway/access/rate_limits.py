@@ -15,7 +15,7 @@ from kotoba_server.gateway.problems import RateLimited
 __all__ = ["KeyUsage", "RateLimits"]
 
 IDEMPOTENCY_S: Final = 3_600
-"""An Idempotency-Key is remembered for so long at most."""
+"""The longest time for which an idempotency record is kept."""
 
 
 class RateLimits:
@@ -42,8 +42,10 @@ class RateLimits:
 
 
 class TokenBucket:
-    """A token bucket: ``limit`` in ``seconds``, on average and at once. Who takes more than is left
-    gets it, and the next one waits until that is made up for."""
+    """A token bucket that allows ``limit`` tokens in ``seconds``, on average and in a burst.
+
+    A request may take more tokens than are left. Later requests are refused until the debt is paid.
+    """
 
     __slots__ = ("_at", "_left", "_limit", "_name", "_per_s")
 
@@ -55,7 +57,7 @@ class TokenBucket:
         self._at = monotonic()
 
     def take(self, amount: int = 1) -> None:
-        """Raises RateLimited, and takes nothing, where there is none."""
+        """Take ``amount`` tokens. If the bucket is empty, take none and raise RateLimited."""
         now = monotonic()
         left = min(self._limit, self._left + (now - self._at) * self._per_s)
         self._at = now
@@ -65,12 +67,12 @@ class TokenBucket:
         self._left = left - amount
 
     def spend(self, amount: int) -> None:
-        """As :meth:`take`, of what has happened already."""
+        """Charge for work that is already done; never refuses."""
         self._left -= amount
 
 
 class ConcurrencyLimit:
-    """So many at a time."""
+    """A counting semaphore that raises RateLimited instead of waiting."""
 
     __slots__ = ("_limit", "_name", "_taken")
 
@@ -101,7 +103,7 @@ class ConcurrencyLimit:
 
 
 class KeyUsage(NamedTuple):
-    """What one key takes of this node."""
+    """The limits of one API key on this server."""
 
     requests: TokenBucket
     bytes: TokenBucket

@@ -31,12 +31,15 @@ __all__ = [
 _RANK: Final[dict[Role, int]] = {"reader": 0, "writer": 1, "admin": 2}
 
 WEBSOCKET: Final = "WEBSOCKET"
-"""In place of a method."""
+"""Stands for the method of a WebSocket request."""
 
 
 class _AnyText(StringConvertor):
-    """Also with slashes and ends of lines. A ``path`` stops at the latter, so that two of them in a
-    route take minutes to find that a long path with both is none of theirs."""
+    """Path convertor that also matches slashes and line breaks.
+
+    Starlette's ``path`` stops at a line break. With two of them in a route, rejecting a long path
+    that contains both characters takes minutes of backtracking.
+    """
 
     regex = r"[\s\S]*"
 
@@ -45,12 +48,13 @@ register_url_convertor("text", _AnyText())
 
 
 class Need(NamedTuple):
-    """The smallest role that a route is for; None: it is for everybody, without a key."""
+    """The access requirement of a route: the lowest role allowed, or None if no key is needed."""
 
     role: Role | None
     may_be_old: bool = False
-    """Also at a node that cannot know which keys were revoked: it must be able to say what is wrong
-    with it."""
+    """Serve the route even if this server's copy of the keys is too stale to rule out a revocation.
+    An isolated server must still be able to report its state.
+    """
 
 
 OPEN: Final = Need(None)
@@ -89,7 +93,7 @@ ROUTES: Final[dict[tuple[str, str], Need]] = {
     ("POST", "/v1/blocks"): READ,
     ("POST", "/v1/query"): READ,
     ("POST", "/v1/query/explain"): READ,
-    ("POST", "/v1/cypher"): READ,  # and then what its statement needs
+    ("POST", "/v1/cypher"): READ,  # the statement may require more
     ("GET", "/v1/indexes"): READ,
     (WEBSOCKET, "/v1/events"): READ,
     ("POST", "/v1/operations"): WRITE,
@@ -135,7 +139,7 @@ STATEMENTS: Final = {"read": READ, "write": WRITE, "schema": ADMIN}
 ROLES: Final = {
     (method, re.sub(":[a-z]+}", "}", path)): need.role for (method, path), need in ROUTES.items()
 }
-"""By the paths of the OpenAPI document."""
+"""The required roles, keyed by the path templates of the OpenAPI document."""
 
 
 class RouteTable:
@@ -149,7 +153,9 @@ class RouteTable:
             for (method, path), need in sorted(ROUTES.items(), key=lambda row: row[1] is not READ)
             if "{" in path
         ]
-        """No two match the same path. Reads come first, for they come most often."""
+        """No two patterns match the same path. Reads come first because they are the most
+        frequent.
+        """
 
     def need_of(self, scope: Scope) -> Need:
         need = self._fixed.get((scope.get("method", WEBSOCKET), scope["path"]))
@@ -168,9 +174,9 @@ class RouteTable:
             raise Forbidden("It is not set who may use this route")
         if scope["type"] == "http" and method != "GET":
             reading = self._search({**scope, "method": "GET"})
-            if reading is OPEN:  # then it is no secret either which methods it has
+            if reading is OPEN:  # the methods of a public path are public too
                 return OPEN
-        return WATCH  # there is nothing here, which is nobody's business without a key
+        return WATCH  # a 404 also requires a key
 
 
 def require_role(identity: ApiKey, need: Need) -> None:
@@ -181,7 +187,7 @@ def require_role(identity: ApiKey, need: Need) -> None:
 
 
 def _path_of(scope: Scope) -> str:
-    """Without the prefix under which another application has mounted this one."""
+    """Return the path without the prefix of a mounting application."""
     path: str = scope["path"]
     prefix: str = scope.get("root_path", "")
     return path[len(prefix) :] if prefix and path.startswith(prefix + "/") else path

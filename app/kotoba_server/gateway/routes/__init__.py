@@ -1,0 +1,1 @@
+"""FastAPI endpoints, one module for each resource."""

@@ -1,4 +1,4 @@
-"""Backups, the pins that keep history for them, and the pages that they are made of."""
+"""Backup endpoints: backup jobs, history pins, and archive segments."""
 
 from __future__ import annotations
 
@@ -42,11 +42,12 @@ async def back_up(
     request: Annotated[backups.BackupRequest, Body(openapi_examples=backups.BACKUP_EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """The cluster writes it, of one moment, while writes go on; it has all that was acknowledged
-    before this request. It is an increment where the last one in this target can be continued.
+    """The cluster writes a consistent snapshot while writes continue. It contains every write
+    acknowledged before this request. The backup is incremental if the last one in the target can be
+    continued.
 
-    409 while another one that was asked for is not over; 502, and no job, for a new target that is
-    not there.
+    Returns 409 while another requested backup is unfinished. Returns 502, and creates no job, if a
+    new target does not exist.
     """
     job = await database.back_up(
         request.target,
@@ -67,7 +68,9 @@ async def back_up(
     dependencies=[Depends(no_parameters)],
 )
 async def get_backup_jobs(database: ServedDatabase) -> Response:
-    """One for each target, with its schedule and its last backups, and how far they are."""
+    """There is one job for each target, with its schedule, its latest backups and their
+    progress.
+    """
     jobs = msgspec.to_builtins(await database.backup_jobs())
     return as_response(json_answer({"jobs": jobs, "targets": database.config.backup.targets}))
 
@@ -82,7 +85,7 @@ async def get_backup_jobs(database: ServedDatabase) -> Response:
 async def stop_backup_job(
     id: Annotated[str, Path(examples=["5f0c9a1e"])], database: ServedDatabase
 ) -> Response:
-    """Its schedule ends, its pin, and the backup under way. What is in the target stays."""
+    """Ends the job's schedule, its pin and any running backup. The files in the target remain."""
     return as_response(json_answer(msgspec.to_builtins(await database.stop_backup_job(id))))
 
 
@@ -94,7 +97,7 @@ async def stop_backup_job(
     dependencies=[Depends(no_parameters)],
 )
 async def get_pins(database: ServedDatabase) -> Response:
-    """History is kept from the lowest of them on, whatever the retention."""
+    """History is kept from the oldest pin onwards, regardless of the retention period."""
     return as_response(json_answer({"pins": msgspec.to_builtins(await database.pins())}))
 
 
@@ -106,7 +109,7 @@ async def get_pins(database: ServedDatabase) -> Response:
     dependencies=[Depends(no_parameters)],
 )
 async def get_pin(name: _Name, database: ServedDatabase) -> Response:
-    """404 once it has ended."""
+    """Returns 404 once the pin has ended."""
     found = next((pin for pin in await database.pins() if pin.name == name), None)
     if found is None:
         raise NotFound(f"there is no pin {name[:64]}")
@@ -124,9 +127,10 @@ async def put_pin(
     request: Annotated[backups.PinRequest, Body(openapi_examples=backups.PIN_EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """Or move a pin forward, and renew it. It is answered when every partition obeys it.
+    """Creates a pin, or advances and renews it. Responds once every partition honours the pin.
 
-    A pin ends with its lease, or when it keeps more than the retention and a disk is full.
+    A pin ends when its lease expires, or when it keeps more than the retention period and a disk is
+    full.
     """
     timestamp = time_of(request.timestamp, "timestamp")
     pin = await database.put_pin(name, timestamp, lease_s=request.lease_s)
@@ -141,7 +145,7 @@ async def put_pin(
     dependencies=[Depends(no_parameters)],
 )
 async def remove_pin(name: _Name, database: ServedDatabase) -> Response:
-    """Without its pin the next backup of a job is a full one."""
+    """If the pin belongs to a backup job, the job's next backup is a full one."""
     return as_response(json_answer(msgspec.to_builtins(await database.remove_pin(name))))
 
 
@@ -171,7 +175,9 @@ def _header(description: str) -> dict[str, object]:
 async def get_archive(
     parameters: Annotated[backups.ArchiveParameters, Query()], database: ServedDatabase
 ) -> Response:
-    """For programs that keep a copy of the graph. A pin keeps what they have yet to read."""
+    """For programs that keep a copy of the graph. Use a pin to retain the history that is still to
+    be read.
+    """
     page = await database.archive_page(
         parameters.partition,
         after=time_of(parameters.after, "query.after"),

@@ -1,4 +1,4 @@
-"""``POST /v1/cypher``: its documentation; :mod:`kotoba_server.gateway.fast_path` answers."""
+"""Cypher endpoint: ``POST /v1/cypher``."""
 
 from __future__ import annotations
 
@@ -61,10 +61,10 @@ class _CypherInputs:
     dependencies=[Depends(_CypherInputs)],
 )
 async def execute_cypher(request: Request) -> Response:
-    """A statement that reads sees one snapshot; one that writes is one transaction.
+    """A read-only statement sees one snapshot. A statement that writes is one transaction.
 
-    A `reader` may send what only reads, a `writer` what writes; indexes and constraints are for an
-    `admin`. With `Accept: application/x-ndjson` the answer is a line with the columns, one for each
-    row, and one with the rest.
+    Reads need the role `reader`, writes `writer`, and changes to indexes and constraints `admin`.
+    With `Accept: application/x-ndjson` the response has one line for the columns, one for each row,
+    and one for the summary.
     """
     return as_response(await handlers_of(request).cypher(request.scope, request.receive))

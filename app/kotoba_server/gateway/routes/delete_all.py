@@ -1,4 +1,4 @@
-"""``DELETE /v1/nodes`` and ``/v1/edges``: all of them, or all with a label, step by step."""
+"""Bulk delete endpoints: delete all nodes or edges, or all with a label, in steps."""
 
 from __future__ import annotations
 
@@ -47,11 +47,11 @@ _PROBLEMS: Final = problems(
 async def delete_nodes(
     parameters: Annotated[ClearingParameters, Query()], database: ServedDatabase
 ) -> Response:
-    """One step: up to `limit` nodes, and their edges. Ask again with the `cursor` of the answer, at
-    any cluster node, until there is none.
+    """Deletes up to `limit` nodes and their edges. Repeat the request with the returned `cursor`,
+    at any server, until no cursor is returned.
 
-    Then all nodes are gone that there were at the first request. Those that are written meanwhile
-    stay, as do those that lose the label before their turn. A step may be repeated.
+    All nodes that existed at the first request are then deleted. Nodes written in the meantime
+    remain, as do nodes that lose the label before they are reached. A step is safe to retry.
     """
     return await _step(database.delete_nodes, parameters, database)
 
@@ -66,7 +66,7 @@ async def delete_nodes(
 async def delete_edges(
     parameters: Annotated[ClearingParameters, Query()], database: ServedDatabase
 ) -> Response:
-    """One step, as of `DELETE /v1/nodes`. The nodes stay."""
+    """Works in steps like `DELETE /v1/nodes`. The nodes remain."""
     return await _step(database.delete_edges, parameters, database)
 
 

@@ -1,4 +1,4 @@
-"""Who has how much of the cluster."""
+"""Distribution endpoint: replicas and leaders per server."""
 
 from __future__ import annotations
 
@@ -25,5 +25,7 @@ router: Final = APIRouter(tags=["cluster"])
     dependencies=[Depends(no_parameters)],
 )
 async def get_distribution(database: ServedDatabase) -> Response:
-    """Replicas and leaderships of each cluster node, as this one sees it, and how even that is."""
+    """The number of replicas and leaders on each server, and their balance, as this server sees
+    them.
+    """
     return as_response(json_answer(msgspec.to_builtins(await database.get_distribution_stats())))

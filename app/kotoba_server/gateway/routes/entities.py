@@ -1,4 +1,4 @@
-"""Nodes, edges and blocks by their CIDs."""
+"""Entity endpoints: read nodes, edges and blocks by CID."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ class _NodeInputs:
     dependencies=[Depends(_NodeInputs)],
 )
 async def get_node(request: Request) -> Response:
-    """The node as it is at the time of the read. The CID of a version gives that version."""
+    """Returns the current version of the node. Given the CID of a version, returns that version."""
     return as_response(await handlers_of(request).node(request.scope, request.receive))
 
 
@@ -108,7 +108,9 @@ async def get_edge(
     session: Session,
     database: ServedDatabase,
 ) -> Response:
-    """The edge as it is at the time of the read. Without `source_cid` every partition is asked."""
+    """Returns the current version of the edge. Without `source_cid`, every partition is
+    searched.
+    """
     answer = await read_entity(database, entities.Edge, cid, parameters, session)
     return as_response(unless_cached(answer, request.scope))
 
@@ -126,7 +128,7 @@ async def get_node_edges(
     database: ServedDatabase,
     time_slice: RequestTimeSlice,
 ) -> Response:
-    """A page of the edges that begin or end at the node. A loop is one row."""
+    """Returns a page of the edges that start or end at the node. A self-loop is one row."""
     query = Neighbours(
         vertex=parse_cid(cid, "path.cid"),
         direction=parameters.direction,
@@ -152,7 +154,7 @@ async def get_node_history(
     database: ServedDatabase,
     time_slice: RequestTimeSlice,
 ) -> Response:
-    """The versions that are kept, newest first, deletions included."""
+    """Returns the retained versions, newest first, including deletions."""
     query = History(digest=parse_cid(cid, "path.cid"), limit=parameters.limit)
     result = await read(database, query, parameters, session)
     kept = (row.entity for row in result.rows if isinstance(row, VersionRow))
@@ -183,7 +185,7 @@ async def get_block(
     session: Session,
     database: ServedDatabase,
 ) -> Response:
-    """The DAG-CBOR block of one version, as any IPLD tool can verify it."""
+    """Returns the DAG-CBOR block of one version, which any IPLD tool can verify."""
     cids = (parse_cid(cid, "path.cid"),)
     found = None
     if parameters.source_cid is not None:
@@ -235,9 +237,9 @@ async def get_block(
     },
 )
 async def get_blocks(request: Request, blocks: BlocksRequest, database: ServedDatabase) -> Response:
-    """The DAG-CBOR blocks of versions, each once, as any IPLD tool can verify them.
+    """Returns the DAG-CBOR blocks of versions, without duplicates. Any IPLD tool can verify them.
 
-    What is not there is left out; 404 where that is all of them.
+    Missing blocks are omitted. Returns 404 if all are missing.
     """
     session = session_of(headers_of(request.scope))
     reading = read_blocks(database, await blocks.to_plan(), session, blocks.timeout_ms)

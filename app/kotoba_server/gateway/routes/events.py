@@ -1,8 +1,12 @@
-"""``WS /v1/events``: what happens in the cluster and to the graph, as it happens.
+"""Change feed and cluster events over a WebSocket: ``WS /v1/events``.
 
-Close codes: 4400 a parameter is wrong (the reason says which), 4410 changes after ``since`` are not
-kept any more, 1013 the reader was too slow (the reason is the last Resolved that it was sent), 1011
-a bug of ours, with its id, 4000 + the status of any other problem (4503: not now).
+Close codes:
+
+- 4400: a parameter is invalid; the reason names it.
+- 4410: the changes after ``since`` are no longer retained.
+- 1013: the client read too slowly; the reason is the last Resolved timestamp sent.
+- 1011: an internal error; the reason is its id.
+- 4000 + the HTTP status of any other error, such as 4503.
 """
 
 from __future__ import annotations
@@ -36,9 +40,9 @@ CLOSE_INVALID: Final = 4400
 CLOSE_SLOW: Final = 1013
 CLOSE_BUG: Final = 1011
 SEND_TIMEOUT_S: Final = 20.0
-"""A reader that takes nothing for so long is gone, whatever its TCP connection says."""
+"""A client that reads nothing for this long is dropped, even if its TCP connection is open."""
 MESSAGES_PER_TURN: Final = 100
-"""At about 30 us each."""
+"""A message takes about 30 µs."""
 
 _GRAPH_TYPES: Final = ("Change", "Resolved")
 _KNOWN: Final = frozenset((*EventType, *_GRAPH_TYPES))
@@ -52,7 +56,7 @@ class _Closing(Exception):
 
 
 class Selection(NamedTuple):
-    """Which events a subscriber wants; None means all, and no ``since`` from now on."""
+    """A subscriber's filter. None means no restriction; without ``since`` the feed starts now."""
 
     types: frozenset[str] | None
     labels: frozenset[str] | None
@@ -65,7 +69,7 @@ class Selection(NamedTuple):
         return self.types is None or not self.types.isdisjoint(_GRAPH_TYPES)
 
     def wants(self, event: Event) -> bool:
-        """Resolved goes along with Change: without it nobody knows how far he has come."""
+        """Apply the filter. Resolved always passes, because subscribers need it to resume."""
         if self.types is None or isinstance(event, Resolved):
             return True
         name = event.type if isinstance(event, ClusterEvent) else "Change"
@@ -85,7 +89,7 @@ async def stream_events(websocket: WebSocket) -> None:
     except Exception as exception:
         code, reason = _closing_for(presentable(exception, doing="sending events"))
     if websocket.application_state is WebSocketState.CONNECTED:
-        with suppress(WebSocketDisconnect):  # who reads nothing does not read this either
+        with suppress(WebSocketDisconnect):  # a stalled client may not read the close frame
             await websocket.close(code, close_reason(reason))
 
 
@@ -122,7 +126,7 @@ async def _send(
         async for event in subscription:
             if selection.wants(event):
                 sent += 1
-                if sent % MESSAGES_PER_TURN == 0:  # a send waits only where the socket is full
+                if sent % MESSAGES_PER_TURN == 0:  # a send yields only if the socket is full
                     await asyncio.sleep(0)
                 text = orjson.dumps(event_json(event)).decode()
                 async with asyncio.timeout(SEND_TIMEOUT_S):
@@ -140,7 +144,7 @@ def _too_slow(last_resolved: Timestamp | None) -> _Closing:
 
 
 async def _receive(websocket: WebSocket) -> None:
-    """Clients have nothing to say; this notices when they leave."""
+    """Discard incoming messages until the client disconnects."""
     while (await websocket.receive())["type"] != "websocket.disconnect":
         pass
     raise WebSocketDisconnect
@@ -219,7 +223,7 @@ def _closing_for(error: KotobaError) -> tuple[int, str]:
 
 
 def event_json(event: Event) -> dict[str, Any]:
-    """The message that tells a subscriber of ``event``."""
+    """Render ``event`` as a WebSocket message."""
     if isinstance(event, Resolved):
         return {"type": "Resolved", "timestamp": format_timestamp(event.timestamp)}
     if isinstance(event, ClusterEvent):

@@ -1,4 +1,4 @@
-"""The property indexes: declared, listed, dropped. The label index needs no declaration."""
+"""Property index endpoints: declare, list and drop. The label index needs no declaration."""
 
 from __future__ import annotations
 
@@ -53,11 +53,11 @@ async def declare_index(
     index: Annotated[IndexRequest, Body(openapi_examples=schemas.EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """On one property of the nodes and edges with one label.
+    """Indexes one property of the nodes and edges with one label.
 
-    It is built while writes go on; `GET /v1/indexes` says how far it is. From then on queries take
-    it for `eq`, `in`, ranges and `starts_with`, and for `order_by` with a `limit`: ask
-    `POST /v1/query/explain`. Where the property is missing it counts as null.
+    The index is built while writes continue; `GET /v1/indexes` shows the progress. Once it is
+    ready, queries use it for `eq`, `in`, ranges and `starts_with`, and for `order_by` with a
+    `limit`. Check with `POST /v1/query/explain`. A missing property is indexed as null.
     """
     declared, is_new = await database.declare_index(
         index.label, *index.names(), unique=index.unique
@@ -90,16 +90,19 @@ async def drop_index(
     database: ServedDatabase,
     parameters: Annotated[DropParameters, Query()],
 ) -> Response:
-    """No query uses it any more, and its entries go in the background. Several properties of a
-    unique index have commas between them. A slash in a name is written `%2F`, a comma `%2C`."""
+    """Queries stop using the index, and its entries are deleted in the background. Separate the
+    properties of a unique index with commas. In a name, write a slash as `%2F` and a comma as
+    `%2C`.
+    """
     wanted, names = _names(request)
     index = await database.drop_index(wanted, *names, unique=parameters.unique)
     return as_response(json_answer(index_json(index)))
 
 
 def _names(request: Request) -> tuple[str, list[str]]:
-    """Label and properties as the client wrote them: in the decoded path a slash or a comma of a
-    name looks like one between them."""
+    """Parse label and properties from the raw path. In the decoded path, a slash or comma within a
+    name would look like a separator.
+    """
     raw: bytes = request.scope.get("raw_path") or request.scope["path"].encode()
     parts = raw.split(b"?")[0].split(b"/v1/indexes/", 1)[-1].split(b"/")
     try:

@@ -1,4 +1,4 @@
-"""What is wrong with the cluster, and what to do about it."""
+"""Diagnostics endpoint: the cluster's current problems and their remedies."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ router: Final = APIRouter(tags=["cluster"])
     dependencies=[Depends(no_parameters)],
 )
 async def get_issues(database: ServedDatabase) -> Response:
-    """The cluster node looks at the cluster, and asks all others that it reaches. It answers within
-    two seconds, also while some are dead."""
+    """This server examines the cluster and queries every server that it can reach. It responds
+    within two seconds, even if some servers are down.
+    """
     return as_response(json_answer({"issues": msgspec.to_builtins(await database.issues())}))

@@ -1,4 +1,4 @@
-"""The API keys: made, listed, revoked."""
+"""API key endpoints: create, list and revoke."""
 
 from __future__ import annotations
 
@@ -44,10 +44,11 @@ async def create_key(
     request: Annotated[schemas.KeyRequest, Body(openapi_examples=schemas.EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """`reader`: reads, queries and events; `writer`: writes as well; `admin`: everything.
+    """A `reader` may read, query and subscribe to events. A `writer` may also write. An `admin` may
+    do everything.
 
-    The first key of a cluster must be an `admin`'s and not expire: from then on everybody needs
-    one.
+    The first key of a cluster must be an `admin` key that does not expire. From then on, requests
+    need a key.
     """
     expires = request.expires_at
     secret = new_key()
@@ -68,7 +69,7 @@ async def create_key(
     dependencies=[Depends(no_parameters)],
 )
 async def get_keys(database: ServedDatabase) -> Response:
-    """All that were not revoked, also those that have expired."""
+    """Lists all keys that have not been revoked, including expired ones."""
     keys = await database.keys()
     return as_response(json_answer({"keys": [key_json(key) for key in keys]}))
 
@@ -83,8 +84,8 @@ async def get_keys(database: ServedDatabase) -> Response:
 async def revoke_key(
     id: Annotated[str, Path(examples=["0f3c5d7a9b1e2f40"])], database: ServedDatabase
 ) -> Response:
-    """It is refused everywhere within a second, and its WebSockets are closed.
+    """Within a second, every server refuses the key and closes its WebSockets.
 
-    The last `admin` key that does not expire cannot be revoked: 422.
+    The last `admin` key that does not expire cannot be revoked (422).
     """
     return as_response(json_answer(key_json(await database.revoke_key(id))))

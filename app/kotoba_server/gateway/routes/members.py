@@ -1,4 +1,4 @@
-"""The members: listed, let go, taken back; and the replicas that move between them."""
+"""Membership and rebalancing endpoints: list, change and remove members; control replica moves."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _Name = Annotated[str, Path(examples=["node3"], description="Its name, or its `m
 async def get_members(
     parameters: Annotated[schemas.MembersParameters, Query()], database: ServedDatabase
 ) -> Response:
-    """As this cluster node knows them, also while nobody leads."""
+    """Lists the members known to this server. Works even without a leader."""
     members = await database.members(removed=parameters.removed)
     return as_response(json_answer(msgspec.to_builtins(members)))
 
@@ -55,10 +55,10 @@ async def remove_member(
     parameters: Annotated[schemas.RemovalParameters, Query()],
     database: ServedDatabase,
 ) -> Response:
-    """All that it has moves to the others, then it is removed, and serves nothing more.
+    """The member's replicas move to other servers. It is then removed and stops serving.
 
-    With `force=true` it is replaced without its help, and its name is free: started with an empty
-    folder and `--peers` of any member, it comes back as a new one.
+    With `force=true` its replicas are rebuilt without it, and its name becomes free. Started with
+    an empty data folder and `--peers` of any member, it joins as a new member.
     """
     member = await database.remove_member(node_id, force=parameters.force)
     return as_response(json_answer(msgspec.to_builtins(member), status=202))
@@ -75,7 +75,9 @@ async def change_member(
     change: Annotated[schemas.MemberChange, Body(openapi_examples=schemas.CHANGES)],
     database: ServedDatabase,
 ) -> Response:
-    """`state` takes a removal back until it is done. Replicas and leaders follow the others."""
+    """`state` cancels an unfinished removal. After a change to the other fields, replicas and
+    leaders are rebalanced.
+    """
     if change.state is None:
         member = await database.change_member(
             node_id,
@@ -99,7 +101,7 @@ async def change_member(
     dependencies=[Depends(no_parameters)],
 )
 async def get_rebalancing(database: ServedDatabase) -> Response:
-    """Which replicas move by now, from where to where, and how much there is still to do."""
+    """Shows the replica moves in progress, their sources and targets, and the remaining work."""
     return as_response(json_answer(msgspec.to_builtins(await database.rebalancing())))
 
 
@@ -112,7 +114,9 @@ async def get_rebalancing(database: ServedDatabase) -> Response:
 async def change_rebalancing(
     change: Annotated[schemas.RebalancingChange, Body()], database: ServedDatabase
 ) -> Response:
-    """Replicas move by themselves where they belong, a few at a time."""
+    """Unless rebalancing is paused, replicas move to their assigned servers automatically, a few at
+    a time.
+    """
     status = await database.change_rebalancing(
         paused=change.paused, leader_zones=change.leader_zones
     )

@@ -1,5 +1,4 @@
-"""What ``POST /v1/operations`` and ``/batch`` say of themselves; they are served by
-:mod:`kotoba_server.gateway.fast_path`."""
+"""Write endpoints: ``POST /v1/operations`` and ``POST /v1/operations/batch``."""
 
 from __future__ import annotations
 
@@ -130,11 +129,12 @@ class _OperationInputs:
     dependencies=[Depends(_OperationInputs)],
 )
 async def execute_operation(request: Request) -> Response:
-    """Create, change or delete one node or edge.
+    """Creates, updates or deletes one node or edge.
 
-    Any node takes it. Where another one leads the entity's partition, the answer is a redirect to
-    it, or with `forward=true` the operation is passed on. 307 and 503 mean: certainly not executed.
-    504 means that nobody knows: ask again with the same `Idempotency-Key`.
+    Any server accepts the request. If another server leads the entity's partition, the response
+    redirects to it; with `forward=true` the operation is forwarded instead. After 307 or 503 the
+    operation was not executed. After 504 the outcome is unknown: retry with the same
+    `Idempotency-Key`.
     """
     return as_response(await handlers_of(request).operation(request.scope, request.receive))
 
@@ -168,9 +168,10 @@ class _BatchInputs:
     dependencies=[Depends(_BatchInputs)],
 )
 async def execute_batch(request: Request) -> Response:
-    """Each operation succeeds or fails alone, a malformed one too.
+    """Each operation succeeds or fails independently, even a malformed one.
 
-    An operation may carry a `ref`, and later ones may say `"$ref"` where a CID is meant; who names
-    a failed one fails with `dependency_failed`. As NDJSON, one operation a line.
+    An operation may have a `ref`, which later operations can use as `"$ref"` in place of a CID. An
+    operation that refers to a failed one fails with `dependency_failed`. In NDJSON, send one
+    operation a line.
     """
     return as_response(await handlers_of(request).batch(request.scope, request.receive))

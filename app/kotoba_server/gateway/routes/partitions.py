@@ -1,4 +1,4 @@
-"""The partitions: their replicas and leaders, and which one a CID belongs to."""
+"""Partition endpoints: replicas and leaders, lookup by CID, and leader transfer."""
 
 from __future__ import annotations
 
@@ -54,7 +54,9 @@ async def get_partitions(database: ServedDatabase) -> Response:
 async def get_partition_of(
     parameters: Annotated[KeyParameters, Query()], database: ServedDatabase
 ) -> Response:
-    """Where the node with this CID lives; an edge lives with its source."""
+    """Returns the partition that stores the node with this CID. An edge is stored with its source
+    node.
+    """
     partition = await database.partition_of(parse_cid(parameters.key, "query.key"))
     document: dict[str, Any] = {
         "key": parameters.key,
@@ -102,8 +104,9 @@ async def transfer_leadership(
     request: Annotated[schemas.LeaderRequest, Body()],
     database: ServedDatabase,
 ) -> Response:
-    """Let a cluster node that has a vote in the partition lead it, and be the first that shall lead
-    it from now on. Nothing that is being written is lost by it."""
+    """Makes a voter of the partition its leader, and its preferred leader from now on. No write in
+    progress is lost.
+    """
     if not schemas.PARTITION_NUMBER.fullmatch(partition):
         raise invalid("path.partition", "is not the number of a partition")
     status = await database.transfer_leadership(int(partition), request.node_id)

@@ -1,4 +1,4 @@
-"""``POST /v1/query``: its documentation; :mod:`kotoba_server.gateway.fast_path` answers."""
+"""JSON query endpoints: ``POST /v1/query`` and ``POST /v1/query/explain``."""
 
 from __future__ import annotations
 
@@ -59,9 +59,10 @@ class _QueryInputs:
     dependencies=[Depends(_QueryInputs)],
 )
 async def execute_query(request: Request) -> Response:
-    """All partitions are read in one snapshot; `timestamp` says which.
+    """Reads all partitions at one snapshot, whose time is `timestamp`.
 
-    Every query is bounded. An answer that a bound has cut says `truncated`, and `bound` names it.
+    Every query has limits. If one cuts the result short, the response has `truncated` set and
+    `bound` names the limit.
     """
     return as_response(await handlers_of(request).query(request.scope, request.receive))
 
@@ -80,11 +81,12 @@ async def explain_query(
     query: Annotated[QueryRequest, Body(openapi_examples=queries.EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """Which index the query would use, as this node knows the indexes now, or `as_of` a past time.
+    """Shows which index the query would use, given the indexes that this server knows now or
+    `as_of` a past time.
 
-    A property index is taken where the condition bounds its property: single values before closed
-    ranges and `starts_with`, these before half-open ranges; else where it has the order of
-    `order_by`; else the index of the first label, so name the rarest first.
+    The planner prefers a property index that the condition restricts: first single values, then
+    closed ranges and `starts_with`, then half-open ranges. Next comes an index in the order of
+    `order_by`. Otherwise it uses the index of the first label, so list the rarest label first.
     """
     times = times_of(query, headers_of(request.scope), database.config.limits)
     plan = await database.explain_query(await query.to_plan(), as_of=times.as_of)

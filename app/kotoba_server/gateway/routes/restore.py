@@ -1,4 +1,4 @@
-"""Restores, and first loads: restores whose pages a client brings."""
+"""Restore and bulk load endpoints. A bulk load is a restore whose segments a client sends."""
 
 from __future__ import annotations
 
@@ -68,9 +68,9 @@ async def restore(
     request: Annotated[schemas.RestoreRequest, Body(openapi_examples=schemas.EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """Into a cluster without data, of as many partitions as the backup has, or a multiple.
+    """The cluster must be empty, and its partition count must be the backup's or a multiple of it.
 
-    Until it is `done`, reads and writes get 503. It goes on whichever nodes fail.
+    Reads and writes get 503 until the restore is `done`. The restore survives server failures.
     """
     status = await database.restore(
         request.target,
@@ -90,7 +90,7 @@ async def restore(
     dependencies=[Depends(no_parameters)],
 )
 async def get_restore(database: ServedDatabase) -> Response:
-    """404 where there never was one."""
+    """Returns 404 if there has never been a restore."""
     return _answer(await database.restoring(), 200)
 
 
@@ -103,7 +103,7 @@ async def get_restore(database: ServedDatabase) -> Response:
     dependencies=[Depends(no_parameters)],
 )
 async def give_up_restore(database: ServedDatabase) -> Response:
-    """What it has brought goes, and the cluster opens without data."""
+    """Deletes the data restored so far and opens the cluster empty."""
     return _answer(await database.give_up_restore())
 
 
@@ -118,8 +118,9 @@ async def insist_on_restore(
     request: Annotated[schemas.Insistence, Body(openapi_examples=schemas.INSISTENCE_EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """One obstacle at a time: when it is `damaged`, such pages are passed over; when it `differs`,
-    it opens with what it has; when it is `waiting`, Idempotency-Keys are forgotten."""
+    """Overrides one obstacle. In state `damaged`, damaged segments are skipped. In `differs`, the
+    cluster opens with the data that it has. In `waiting`, idempotency records are discarded.
+    """
     return _answer(await database.insist_on_restore(request.state))
 
 
@@ -132,7 +133,7 @@ async def insist_on_restore(
     dependencies=[Depends(no_parameters)],
 )
 async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
-    """As `kotoba import --bulk` does. It is watched and given up like any restore."""
+    """Used by `kotoba import --bulk`. Monitor or abort the load like any restore."""
     return _answer(await database.begin_load(initial))
 
 
@@ -153,8 +154,9 @@ async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
 async def load_page(
     initial: _StartedLoad, request: Request, bodies: ServedBodies, database: ServedDatabase
 ) -> Response:
-    """A page as backups have them, of first versions that are written at the load's `as_of`. Pages
-    may come in any order, to any node, and again."""
+    """The segment has the backup format and contains first versions, written at the load's `as_of`.
+    Segments may be sent in any order, to any server, and more than once.
+    """
     headers = headers_of(request.scope)
     media_type_of(headers, (schemas.PAGE_TYPE,))
     parameters_of(request.scope["query_string"], NoParameters)
@@ -175,5 +177,5 @@ async def finish_load(
     end: Annotated[schemas.LoadEnd, Body(openapi_examples=schemas.END_EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """The cluster indexes and checks what it has got, and opens when that has this sum."""
+    """The cluster indexes and verifies the loaded data, and opens if its checksum equals `sum`."""
     return _answer(await database.finish_load(initial, int(end.sum, 16)))

@@ -1,4 +1,4 @@
-"""Following another cluster, taking its place, and answering one that follows."""
+"""Standby cluster endpoints: replication from a primary, switchover and promotion."""
 
 from __future__ import annotations
 
@@ -57,10 +57,11 @@ async def follow(
     request: Annotated[standby.FollowRequest, Body(openapi_examples=standby.EXAMPLES)],
     database: ServedDatabase,
 ) -> Response:
-    """This cluster, which has no data and as many partitions, copies it and then takes its changes.
+    """This cluster copies the primary and then applies its changes. It must be empty and have the
+    same partition count.
 
-    It serves reads once the copy is complete, and no writes. The API keys of the source count here
-    too from now on.
+    It serves reads once the copy is complete, and refuses writes. The primary's API keys become
+    valid here too.
     """
     return _answer(await database.follow(request.source))
 
@@ -73,7 +74,7 @@ async def follow(
     dependencies=[Depends(no_parameters)],
 )
 async def get_follow(database: ServedDatabase) -> Response:
-    """404 where there never was another cluster."""
+    """Returns 404 if this cluster has never had a primary or a standby."""
     return _answer(await database.following(), 200)
 
 
@@ -86,8 +87,9 @@ async def get_follow(database: ServedDatabase) -> Response:
     dependencies=[Depends(_ignored_body)],
 )
 async def switch(database: ServedDatabase) -> Response:
-    """Nothing is lost: the source stops writing, this cluster takes the rest and opens, and the old
-    source follows it."""
+    """No data is lost: the primary stops accepting writes, this cluster applies the remaining
+    changes and opens, and the old primary becomes its standby.
+    """
     return _answer(await database.switch())
 
 
@@ -100,8 +102,9 @@ async def switch(database: ServedDatabase) -> Response:
     dependencies=[Depends(_ignored_body)],
 )
 async def promote(database: ServedDatabase) -> Response:
-    """What the source wrote after `applied` is not here. It is fenced as soon as it is reached,
-    unless the following was stopped before."""
+    """Writes that the primary made after `applied` are missing here. The old primary is fenced as
+    soon as it can be reached, unless replication was stopped first.
+    """
     return _answer(await database.promote())
 
 
@@ -114,8 +117,9 @@ async def promote(database: ServedDatabase) -> Response:
     dependencies=[Depends(_ignored_body)],
 )
 async def stop_following(database: ServedDatabase) -> Response:
-    """A follower stays read-only with what it has. At a source it takes back a switch that has not
-    been handed over."""
+    """A standby keeps its data and stays read-only. On a primary, this cancels a switchover that
+    has not yet handed over.
+    """
     return _answer(await database.stop_following())
 
 
@@ -128,8 +132,9 @@ async def stop_following(database: ServedDatabase) -> Response:
     dependencies=[Depends(no_parameters)],
 )
 async def empty_follower(database: ServedDatabase) -> Response:
-    """Only a follower, or a cluster that a promotion has fenced. It opens without data, and may
-    follow anew."""
+    """Allowed only on a standby, or on a cluster fenced by a promotion. The cluster opens empty and
+    can become a standby again.
+    """
     return _answer(await database.stop_following(empty=True))
 
 
@@ -143,7 +148,7 @@ async def empty_follower(database: ServedDatabase) -> Response:
 async def answer_follower(
     request: Request, bodies: ServedBodies, database: ServedDatabase
 ) -> Response:
-    """Between clusters, and for nobody else: pages, and the steps of a switch."""
+    """Used only between clusters, for segments and the steps of a switchover."""
     headers, media_type = headers_of(request.scope), QUESTION_TYPE.encode()
     parameters_of(request.scope["query_string"], NoParameters)
     message = await bodies.read(request.scope, request.receive, headers, BODY_BYTES_MAX)

@@ -1,4 +1,4 @@
-"""The state of this node and its cluster: for people, load balancers and Prometheus."""
+"""Status endpoints: cluster status, health, liveness and readiness probes, and metrics."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def get_status(database: ServedDatabase, request: Request) -> Response:
     responses={503: {"model": schemas.Health, "description": "This node cannot serve."}},
 )
 async def get_health(database: ServedDatabase) -> Response:
-    """What is wrong with the cluster. The status code is 503 only when this node cannot serve."""
+    """Reports the cluster's problems. The status code is 503 only if this server cannot serve."""
     health = await database.check_health()
     document = {
         "is_healthy": health.is_healthy,
@@ -66,7 +66,9 @@ async def get_live() -> Response:
     responses={503: {"model": schemas.Ready, "description": "Not (yet); `missing` says why."}},
 )
 async def get_ready(database: ServedDatabase) -> Response:
-    """It has joined, its disk works, and it can reach a leader for most partitions."""
+    """A server is ready if it has joined, its disk works, and it can reach the leaders of most
+    partitions.
+    """
     ready = await database.readiness()
     return _unless_unavailable(msgspec.to_builtins(ready), available=ready.is_ready)
 
@@ -100,15 +102,16 @@ async def get_metrics(database: ServedDatabase, metrics: ServedMetrics) -> Respo
     responses=problems("unavailable", "internal"),
 )
 async def get_scrape_targets(database: ServedDatabase) -> Response:
-    """The addresses of all members, for the `http_sd_configs` of Prometheus: who joins is scraped,
-    and who was let go is missed by nobody."""
+    """Lists the members' addresses for the `http_sd_configs` of Prometheus, so that scraping
+    follows changes in membership.
+    """
     members = (await database.members()).members
     targets = [member.address for member in members if member.state != "lost"]
     return as_response(json_answer([{"targets": targets}]))
 
 
 async def _seen(database: ServedDatabase) -> Seen:
-    """A node that cannot say how it is still has counts of its own."""
+    """Collect what is available. A server that cannot report its state still has request counts."""
     return Seen(
         is_ready=(ready := await _or_none(database.readiness())) is not None and ready.is_ready,
         health=await _or_none(database.check_health()),

@@ -1,4 +1,4 @@
-"""``POST /v1/transactions``: its documentation; :mod:`kotoba_server.gateway.fast_path` answers."""
+"""Transaction endpoint: ``POST /v1/transactions``."""
 
 from __future__ import annotations
 
@@ -62,12 +62,12 @@ class _TransactionInputs:
     dependencies=[Depends(_TransactionInputs)],
 )
 async def execute_transaction(request: Request) -> Response:
-    """Over any partitions, at any node, without redirects.
+    """A transaction may span any partitions. Any server accepts it, without redirects.
 
-    Each operation sees what those before it do, and may say `"$ref"` where the CID of an earlier
-    one is meant. When one fails nothing is executed, and the problem is that of the first that
-    failed, with its `index`. A transaction makes at most one new version of an entity; `if_version`
-    is compared with the one before it. An `update_node` that changes nothing but has `if_version`
-    makes the whole depend on an entity that it only reads.
+    Each operation sees the effects of earlier ones, and may use `"$ref"` in place of an earlier
+    one's CID. If an operation fails, nothing is executed, and the response is the first failure
+    with its `index`. A transaction creates at most one new version of an entity; `if_version` is
+    compared with the version before the transaction. An `update_node` with `if_version` and no
+    changes makes the transaction conditional on an entity that it only reads.
     """
     return as_response(await handlers_of(request).transaction(request.scope, request.receive))
