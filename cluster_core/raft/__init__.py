@@ -1,10 +1,16 @@
-"""The Raft core: one replica of one group as a pure state machine.
+"""Raft consensus: one replica of one group as a pure state machine.
 
-``core.py`` owns the transitions of term, role and vote, ``leadership.py`` what a leader does in its
-term; both open with their rules. ``ready.py`` holds the contract between them and their host. The
-others are leaves: ``log.py`` (what is in the log), ``outbox.py`` (what is to be handed out),
-``membership.py`` and ``quorum.py`` (who decides), ``peers.py`` and ``progress.py`` (what a leader
-knows of the others), ``read_only.py`` (rounds of reads), ``roles.py``, ``refusals.py``.
+- ``core.py``: terms, roles, leader election, and the follower's side of log replication.
+- ``leadership.py``: the leader's side: log replication, commitment, leader transfer, quiescence.
+- ``ready.py``: the contract with the host, including log compaction and snapshots.
+- ``log.py``: the log. ``outbox.py``: output that waits for the next Ready.
+- ``membership.py`` and ``quorum.py``: membership changes, joint consensus and majorities.
+- ``peers.py`` and ``progress.py``: the leader's replication state and flow control.
+- ``read_only.py``: ReadIndex.
+- ``messages.py``, ``roles.py`` and ``refusals.py``: value types.
+
+"§" refers to the Raft paper (Ongaro and Ousterhout 2014, extended version), "D §" to Ongaro's
+dissertation.
 """
 
 from __future__ import annotations

@@ -1,45 +1,45 @@
-"""The Raft state machine: messages and ticks in, one :class:`Ready` out.
+"""Raft state machine: leader election, terms and roles, and the follower's side of replication.
 
-This file owns every transition of term, role and vote. Section numbers are those of the Raft paper
-(Ongaro and Ousterhout 2014, extended version); those marked D are of Ongaro's dissertation.
+Messages and ticks go in, a :class:`Ready` comes out. Every change of term, role or vote happens in
+this module. "§" refers to the Raft paper (Ongaro and Ousterhout 2014, extended version), "D §" to
+Ongaro's dissertation.
 
 Terms and roles (§5.1)
-    A message of a higher term makes a follower of whoever reads it; none raises the term by more
-    than :data:`TERMS_AT_ONCE`. Requests of a lower term are
-    refused with our own term, so that a stale leader or candidate learns of it; answers of a
-    lower term are ignored.
+    A message with a higher term makes its receiver a follower, but raises the term by at most
+    :data:`TERMS_AT_ONCE`. A request with a lower term is rejected with the current term, so that
+    a stale leader or candidate learns it. A response with a lower term is ignored.
 
-Elections (§5.2, §5.4.1)
-    One vote a term, durable before it is answered, and only for a log at least as up-to-date as
-    ours. Time-outs are drawn anew from ``[election_ticks, 2 * election_ticks)`` each time.
-    A candidate's own vote is a message to itself that waits for the disk like any other vote, and
-    its requests wait too: a candidate that could forget its term would ask again in the same one,
-    and lead it twice.
+Leader election (§5.2, §5.4.1)
+    A replica votes once per term, and only for a log at least as up-to-date as its own. The vote
+    is durable before it is sent. Each election timeout is drawn at random from
+    ``[election_ticks, 2 * election_ticks)``. A candidate's own vote is a message to itself that
+    waits for the disk like any other vote. Its requests wait too: a candidate that could forget
+    its term might campaign in that term again, and lead it twice.
 
 PreVote (D §9.6)
-    A campaign is rehearsed first, in the term that it would have: nobody changes term or vote for
-    it, so a replica that cannot win disturbs nobody.
+    A campaign starts with a pre-vote for the next term. That changes no term and no vote, so a
+    replica that cannot win does not disrupt the group.
 
-Leases (D §4.2.3)
-    A replica that heard its leader within an election time-out ignores campaigns, unless the
-    leader asked for them (a transfer) or the host said that the leader is gone
-    (:meth:`Raft.leader_lost`).
+Leader lease (D §4.2.3)
+    A replica that heard from its leader within an election timeout ignores vote requests, except
+    during a leader transfer or after :meth:`Raft.leader_lost`. Reads never rely on this lease.
 
-Leading
-    What a leader does in its term is in ``leadership.py``, with its rules: CheckQuorum, Appends,
-    commitment, reads, transfer, changes of the members.
+Leader
+    ``leadership.py`` covers CheckQuorum, log replication, commitment, ReadIndex, leader transfer
+    and membership changes.
 
-Following (§5.3)
-    Followers acknowledge what is durable. A refusal names the last entry that could agree, by term.
+Follower (§5.3)
+    A follower acknowledges only durable entries. A rejection names the last entry that could
+    match, judging by its term.
 
 Membership (§6, D §4)
-    The latest configuration in the log counts, committed or not; ``membership.py`` says why. One
-    that is no voter any more campaigns until that is committed (D §4.2.2). Requests are taken from
-    replicas that we have never heard of: they may know a newer configuration.
+    The latest configuration in the log is in effect, committed or not; ``membership.py`` says why.
+    A removed voter may campaign until its removal is committed (D §4.2.2). Requests from unknown
+    replicas are processed, because the sender may have a newer configuration.
 
-Compaction (§7)
-    The host drops what is applied, durable, and needed by no peer that is near. A peer that needs
-    it all the same gets a snapshot, out of band; ``ready.py`` has the contract for it.
+Log compaction (§7)
+    The host drops entries that are applied, durable, and not needed by a nearly current peer. A
+    peer that needs dropped entries gets a snapshot out of band; ``ready.py`` has the contract.
 """
 
 from __future__ import annotations
@@ -77,24 +77,25 @@ from cluster_core.raft.roles import NOBODY, Role
 __all__ = ["Raft"]
 
 TERMS_AT_ONCE: Final = 1 << 20
-"""How far one message raises the term: more than the elections of any absence. The last term that a
-message can hold would be the end of the group, on all disks."""
+"""The most that one message can raise the term: more than the elections during any outage. Without
+a bound, one message with the largest encodable term would disable the group permanently.
+"""
 
 _kind_of: Final = attrgetter("kind")
 
 
 class Raft:
-    """One replica of one group. Synchronous and pure: it knows no clock, no disk, no network.
+    """One replica of one Raft group. Synchronous and pure: it uses no clock, disk or network.
 
-    The host calls the methods below in any order, and after any of them :meth:`ready` while
-    :meth:`has_ready`, doing what the contract of :class:`Ready` says; and :meth:`tell_commit` a
-    little after :attr:`commit_untold`. Attributes without an underscore are for reading.
+    The host calls the methods in any order. After each call it takes :meth:`ready` while
+    :meth:`has_ready` holds, and follows the contract of :class:`Ready`. It calls
+    :meth:`tell_commit` shortly after :attr:`commit_untold` is set. Public attributes are read-only.
 
-    ``hard_state`` and ``log`` are what the disk held when the process started, ``applied`` the
-    index up to which the state machine on the same disk had applied: commitment is recovered from
-    it. ``configuration`` is the one that the state machine has applied (:class:`Ready`, point 3);
-    as long as there is none, ``voters`` and ``learners`` are those with which the group began. A
-    replica that joins later has neither. ``random`` draws the election time-outs.
+    ``hard_state`` and ``log`` are the contents of the disk at startup. ``applied`` is the applied
+    index of the state machine on the same disk; the commit index is recovered from it.
+    ``configuration`` is the applied configuration (:class:`Ready`, step 3). Until there is one,
+    ``voters`` and ``learners`` are the initial members; a replica that joins later has neither.
+    ``random`` draws the election timeouts.
     """
 
     __slots__ = (
@@ -150,14 +151,14 @@ class Raft:
         self.leader = NOBODY
 
         self._elapsed = 0
-        """Ticks since the leader was heard, or a campaign begun; a leader counts its own."""
+        """Ticks since the last leader contact or campaign start. A leader has separate timers."""
         self._timeout = self._draw_timeout()
         self._votes: dict[ReplicaId, bool] = {}
-        """Answers to the campaign that is under way."""
+        """Votes received in the current campaign."""
         self._restoring: SnapshotOffer | None = None
-        """The snapshot that the host is taking in."""
+        """The snapshot that the host is installing."""
         self._level = 0
-        """Up to here all who answer our leader have the log, as it said last."""
+        """The index that all live followers have reached, from the leader's last heartbeat."""
         self.distrusted = False
         """See :meth:`distrust`."""
         self.retiring = False
@@ -188,7 +189,7 @@ class Raft:
 
     @property
     def configuration(self) -> Configuration:
-        """The one that counts: the latest in the log, committed or not (§6)."""
+        """The configuration in effect: the latest in the log, committed or not (§6)."""
         return self._peers.configuration
 
     @property
@@ -201,12 +202,12 @@ class Raft:
 
     @property
     def applied_configuration(self) -> Configuration:
-        """The one at :attr:`applied`, which a snapshot that ends there says."""
+        """The configuration at :attr:`applied`. A snapshot at that index carries it."""
         return self._configurations.applied
 
     @property
     def change_pending(self) -> bool:
-        """Whether a change of the configuration is not yet done: not applied, or joint."""
+        """True while a membership change is unapplied or in joint consensus."""
         return self._configurations.change_pending
 
     @property
@@ -216,7 +217,7 @@ class Raft:
 
     @property
     def applied(self) -> int:
-        """§5.3 ``lastApplied``: what the host has reported."""
+        """§5.3 ``lastApplied``, as reported by the host."""
         return self._log.applied
 
     @property
@@ -225,7 +226,7 @@ class Raft:
 
     @property
     def first_index(self) -> int:
-        """Of the oldest entry in the log."""
+        """The index of the oldest entry in the log."""
         return self._log.first_index
 
     @property
@@ -234,38 +235,43 @@ class Raft:
 
     @property
     def is_at_rest(self) -> bool:
-        """We lead, and heartbeats would say nothing new: the host may say that we lead for many
-        groups at once, and none are sent."""
+        """True on the leader of a quiescent group, which sends no heartbeats of its own.
+
+        The host sends coalesced heartbeats for all such groups instead.
+        """
         return self.role is Role.LEADER and self._leadership.is_at_rest
 
     @property
     def committed_in_term(self) -> bool:
-        """We lead, and an entry of our own term is committed: our commit index is no older than
-        any write that a client was told of (§8). Reads wait for it, and so does who evaluates."""
+        """True on a leader that has committed an entry of its own term.
+
+        Its commit index then covers every acknowledged write (§8). Reads and the evaluation of
+        writes wait for this.
+        """
         return self.role is Role.LEADER and self._leadership.has_committed
 
     @property
     def term_start(self) -> int:
-        """As a leader: index of the empty entry with which this term began."""
+        """Leader only: the index of the no-op entry that began this term."""
         return self._leadership.term_start
 
     @property
     def commit_untold(self) -> bool:
-        """As a leader: something was committed since :meth:`tell_commit`."""
+        """Leader only: True if the commit index has advanced since :meth:`tell_commit`."""
         return self._leadership.commit_untold
 
     @property
     def transferee(self) -> ReplicaId:
-        """As a leader: whom the leadership is being handed to (D §3.10)."""
+        """Leader only: the target of the leader transfer in progress (D §3.10)."""
         return self._leadership.transferee
 
     @property
     def uncommitted_bytes(self) -> int:
-        """Bytes of what was proposed in this term and is not committed yet."""
+        """The size of the entries proposed in this term and not yet committed."""
         return self._leadership.uncommitted_bytes if self.role is Role.LEADER else 0
 
     def match_index(self, replica: ReplicaId) -> int:
-        """As a leader: up to where ``replica`` has the log on its disk, as far as we know."""
+        """Leader only: ``matchIndex``, the highest index known to be durable on ``replica``."""
         if self.role is not Role.LEADER or replica not in self._peers:
             return 0
         return self._peers[replica].match
@@ -275,11 +281,11 @@ class Raft:
     def tick(
         self, following: Collection[ReplicaId] = (), absent: Collection[ReplicaId] = ()
     ) -> None:
-        """One tick of ``tick_ms`` has passed.
+        """Advance the logical clock by one tick of ``tick_ms``.
 
-        What the host knows of the members, while we lead: ``following`` have told it of late that
-        they are in our term and hear of us (:meth:`hear_leader`), and ``absent`` are not to be
-        reached.
+        The arguments matter only on a leader. ``following`` are the members that recently confirmed
+        this leader and term through coalesced heartbeats (:meth:`hear_leader`). ``absent`` are the
+        unreachable members.
         """
         if self.role is Role.LEADER:
             self._leadership.tick(following, absent)
@@ -291,8 +297,10 @@ class Raft:
             self.campaign()
 
     def hear_leader(self, leader: ReplicaId, term: int) -> bool:
-        """The host has heard that ``leader`` leads ``term`` and has nothing new to say: as good as
-        a heartbeat, but for the answer. Whether we did not know."""
+        """Process a coalesced heartbeat from ``leader``. Returns True if that leader was unknown.
+
+        It acts like a Heartbeat, but produces no response.
+        """
         if term != self.term or self.role is Role.LEADER:
             return False
         is_news = leader != self.leader
@@ -300,17 +308,17 @@ class Raft:
         return is_news
 
     def refusal(self) -> Refusal | None:
-        """Why a proposal would be refused now; None when the next one is let in, however large."""
+        """Why a proposal would be refused now, or None if one of any size would be accepted."""
         if self.role is not Role.LEADER:
             return Refusal.NOT_LEADER
         return self._leadership.refusal()
 
     def propose(self, data: bytes, kind: int = 0) -> tuple[int, int]:
-        """Append ``data`` to the log of a leader: index and term of its entry.
+        """Append ``data`` to the leader's log. Returns the index and term of the entry.
 
-        It is executed if the entry applied at that index has that term, and never if another one
-        has. Raises :class:`ProposalRefused`, leaving nothing behind, exactly when :meth:`refusal`
-        says why; so the uncommitted bytes may pass their bound by one proposal.
+        The proposal takes effect if and only if the entry applied at that index has that term.
+        Raises :class:`ProposalRefused`, without side effects, exactly when :meth:`refusal` returns
+        a reason. The uncommitted bytes may therefore exceed their bound by one proposal.
         """
         assert data, "empty entries are the leader's own"
         reason = self.refusal()
@@ -323,12 +331,12 @@ class Raft:
         return self.refusal() or self._leadership.change_refusal(change)
 
     def propose_configuration(self, change: Change) -> tuple[int, int]:
-        """Begin to change the members (§6): index and term of the entry, as for :meth:`propose`.
+        """Start a membership change (§6). Returns index and term, like :meth:`propose`.
 
-        It counts from now on, also before it is committed. Of a change in two steps the entry is
-        the first; the second follows by itself, and the change is done when
-        :attr:`change_pending` is False. Raises :class:`ProposalRefused` exactly when
-        :meth:`change_refusal` says why.
+        The new configuration takes effect at once, before it is committed. With joint consensus
+        this entry is the first of two, and the leader appends the second itself. The change is
+        complete when :attr:`change_pending` is False. Raises :class:`ProposalRefused` exactly when
+        :meth:`change_refusal` returns a reason.
         """
         reason = self.change_refusal(change)
         if reason is not None:
@@ -336,9 +344,9 @@ class Raft:
         return self._leadership.begin_change(change), self.term
 
     def read_index(self, context: int) -> None:
-        """Ask for a point at which a linearizable read can be served (D §6.4).
+        """Request a ReadIndex: an index at which a linearizable read can be served (D §6.4).
 
-        Ends as a :class:`ReadState` in ``Ready.reads``, or as ``context`` in
+        The result is a :class:`ReadState` in ``Ready.reads``, or ``context`` in
         ``Ready.reads_lost``. Raises :class:`NotLeading`.
         """
         if self.role is not Role.LEADER:
@@ -346,7 +354,7 @@ class Raft:
         self._leadership.reads.add(context)
 
     def campaign(self) -> None:
-        """Try to become the leader, beginning with the rehearsal. Nothing if we lead, or learn."""
+        """Start a leader election with a pre-vote. Leaders and learners do not campaign."""
         if self.role is Role.LEADER or self._restoring:
             return
         self._elapsed = 0
@@ -356,55 +364,56 @@ class Raft:
             self.leader = NOBODY
 
     def is_ahead_of(self, candidate: Vote) -> bool:
-        """Whether ``candidate`` lacks something that our log has, so that we do not vote for it."""
+        """True if this log is more up-to-date than the candidate's, which rules out a vote."""
         return not self._log.is_up_to_date(candidate.last_index, candidate.last_term)
 
     def leader_lost(self) -> None:
-        """The host saw the leader's node go away: forget it, so that campaigns are not ignored.
+        """Forget the leader, whose server is gone, so that vote requests are not ignored.
 
-        Term and vote stay. A heartbeat makes it the leader again.
+        Term and vote do not change. A heartbeat restores the leader.
         """
         if self.role is not Role.LEADER:
             self.leader = NOBODY
 
     def tell_commit(self) -> None:
-        """Tell the followers how far the log is committed, those that do not know it yet.
+        """Send the commit index to the followers that do not have it yet.
 
-        The host calls this a little after :attr:`commit_untold`: the next Append may well say it
-        for nothing. Heartbeats say it too.
+        The host calls this shortly after :attr:`commit_untold` is set, not at once, because the
+        next Append or heartbeat may carry the index for free.
         """
         if self.role is Role.LEADER:
             self._leadership.tell_commit()
 
     def transfer_leadership(self, target: ReplicaId) -> None:
-        """Hand the leadership to the voter ``target`` (D §3.10), within an election time-out.
+        """Start a leader transfer to ``target`` (D §3.10). It expires after an election timeout.
 
-        Nothing if we do not lead, or ``target`` is ourselves or no voter.
+        Does nothing unless this replica leads and ``target`` is another voter.
         """
         if self.role is Role.LEADER:
             self._leadership.transfer(target)
 
     def abort_transfer(self, target: ReplicaId) -> None:
-        """``target`` does not want the leadership. It takes it all the same if it was asked before
-        it said so and wins an election."""
+        """Abort the leader transfer to ``target``, which has declined it.
+
+        The target may still win an election if it has already received TimeoutNow.
+        """
         if self.role is Role.LEADER:
             self._leadership.abort_transfer(target)
             if self._leadership.resigned:
                 self.step_down()
 
     def peer_unreachable(self, replica: ReplicaId) -> None:
-        """The stream to ``replica`` broke: what was sent ahead is taken for lost, and a leadership
-        is not handed there any more."""
+        """Report a broken stream: treat in-flight Appends as lost and abort a transfer there."""
         if self.role is Role.LEADER:
             self._leadership.unreachable(replica)
             self.abort_transfer(replica)
 
     def distrust(self) -> None:
-        """The state machine of this replica is not what the log makes of it, as the host found out
-        by comparison with others. It needs a snapshot, after which the host starts it anew.
+        """Mark the state machine as diverged from the log, after a failed consistency check.
 
-        Until then it does not campaign, and keeps its log. It goes on to vote and to acknowledge:
-        both say something of its log alone, and that is what it was.
+        The replica needs a snapshot, after which the host recreates it. Until then it does not
+        campaign or compact its log. It still votes and acknowledges entries: both depend only on
+        the log, which is intact.
         """
         assert self.role is not Role.LEADER, "it hands over first"
         self.distrusted = True
@@ -412,21 +421,23 @@ class Raft:
             self._become_follower(self.term, NOBODY)
 
     def retire(self) -> None:
-        """Its node is about to stop: from now on it begins no campaign, not even when a leader
-        hands over to it. What it leads, or has asked votes for, goes on."""
+        """Start no more campaigns, even on a leader transfer, because the server is stopping.
+
+        A current leadership or candidacy continues.
+        """
         self.retiring = True
         if self.role is Role.PRE_CANDIDATE:
             self._become_follower(self.term, NOBODY)
 
     def step_down(self) -> None:
-        """Give up the leadership without a new term: our disk fails, or is too slow."""
+        """Become a follower in the same term, for example because the disk is failing or slow."""
         if self.role is Role.LEADER:
             self._become_follower(self.term, NOBODY)
 
     def persisted(self, index: int, term: int) -> None:
-        """The entries of a Ready that ended with ``(index, term)`` are durable, and all before.
+        """Report that the Ready ending in ``(index, term)``, and all earlier ones, are durable.
 
-        Reports come in the order of the Readys; an unknown one changes nothing.
+        Reports must come in the order of the Readys. An unknown one is ignored.
         """
         if self._log.persisted_to(index, term) and self.role is Role.LEADER:
             self._leadership.persisted()
@@ -434,19 +445,20 @@ class Raft:
                 self.step_down()
 
     def applied_to(self, index: int) -> None:
-        """The state machine has applied everything up to ``index``."""
+        """Report that the state machine has applied all entries up to ``index``."""
         self._log.applied_to(index)
         self._configurations.applied_to(index)
 
-    # -- Truncation and snapshots (§7) -----------------------------------------------------------
+    # -- Log compaction and snapshots (§7) -------------------------------------------------------
 
     def truncation_point(self, keep_entries: int, *, spare_followers: bool = True) -> int:
-        """The highest index up to which the log may be dropped; ``first_index - 1`` for nothing.
+        """The highest index up to which the log may be compacted; ``first_index - 1`` for none.
 
-        Never what is not applied, not durable, or behind a snapshot that is on its way to a peer;
-        nor the newest ``keep_entries``; nor what a follower that answers still lacks, at the leader
-        or at who may be the next one, unless the host finds the log too long for that and says so
-        without ``spare_followers``: then it is only one that catches up behind a snapshot.
+        These entries are always kept: unapplied ones, those not yet durable, those after a snapshot
+        in transit, and the newest ``keep_entries``. Entries that a live follower lacks are kept
+        too, both on the leader and on followers, which may lead next. The host clears
+        ``spare_followers`` when the log is too long for that; then only a follower that is catching
+        up after a snapshot is spared.
         """
         log = self._log
         nothing = log.first_index - 1
@@ -455,19 +467,19 @@ class Raft:
         point = min(log.applied, log.persisted, log.last_index - keep_entries)
         if self.role is Role.LEADER:
             if not self.committed_in_term:
-                return nothing  # we have not heard yet who needs what
+                return nothing  # the followers' progress is not known yet
             point = self._peers.needed_from(point, spare_followers=spare_followers)
         elif spare_followers:
             point = min(point, self._level)
         return max(point, nothing)
 
     def truncated_to(self, index: int) -> None:
-        """The host has dropped the log up to ``index``, which :meth:`truncation_point` allowed."""
+        """Report that the log was compacted up to ``index``, within :meth:`truncation_point`."""
         assert not self._restoring
         self._log.truncated_to(index)
 
     def snapshot_offer(self, target: ReplicaId) -> SnapshotOffer:
-        """The offer of a snapshot of what is applied now. Raises :class:`NotLeading`."""
+        """Build the offer for a snapshot at the applied index. Raises :class:`NotLeading`."""
         if self.role is not Role.LEADER:
             raise NotLeading
         index = self._log.applied
@@ -475,23 +487,23 @@ class Raft:
         return SnapshotOffer(self.group, self.replica, target, self.term, index, last_term)
 
     def snapshot_finished(self, target: ReplicaId, index: int) -> None:
-        """``target`` has a snapshot that ends at ``index``, durably: go on behind it."""
+        """Report that ``target`` has durably installed a snapshot that ends at ``index``."""
         if self.role is Role.LEADER:
             self._leadership.snapshot_finished(target, index)
             if self._leadership.resigned:
                 self.step_down()
 
     def snapshot_failed(self, target: ReplicaId) -> None:
-        """``target`` has not got its snapshot. If it answers heartbeats, it is asked anew."""
+        """Report a failed snapshot. ``target`` is probed again after a heartbeat response."""
         if self.role is Role.LEADER:
             self._leadership.snapshot_failed(target)
 
     def wants(self, offer: SnapshotOffer) -> bool:
-        """Whether the snapshot would bring this replica something; after it has stepped ``offer``.
+        """True if this replica needs the snapshot. ``offer`` must have been stepped first.
 
-        Never one that goes back, and none whose last entry the log has: what follows it there may
-        have been acknowledged. But one that is distrusted wants just such a one, to go on from
-        there by its log (:meth:`has_last_of`).
+        A snapshot must not move the replica backwards. It is also refused if the log contains its
+        last entry, because later entries may have been acknowledged. The exception is a distrusted
+        replica, which wants such a snapshot and replays its log from there (:meth:`has_last_of`).
         """
         assert offer.term <= self.term, "an offer is stepped first"
         if self.role is Role.LEADER or self._restoring is not None:
@@ -501,16 +513,18 @@ class Raft:
         return offer.index > self._log.committed
 
     def has_last_of(self, offer: SnapshotOffer) -> bool:
-        """Whether the log has the last entry of the snapshot, or begins right behind it: then all
-        that follows it there is kept."""
+        """True if the log contains the snapshot's last entry, or starts right after it.
+
+        The entries after the snapshot are then kept.
+        """
         return offer.index + 1 >= self._log.first_index and self._log.matches(
             offer.index, offer.last_term
         )
 
     def begin_restore(self, offer: SnapshotOffer) -> bool:
-        """The host has all of the snapshot and is about to take it in: whether it still may.
+        """Start installing a fully received snapshot. Returns False if it is no longer wanted.
 
-        From now on the log and the state machine are the host's, until :meth:`restore` or
+        The host owns the log and the state machine until :meth:`restore` or
         :meth:`abandon_restore`.
         """
         if not self.wants(offer):
@@ -521,9 +535,9 @@ class Raft:
         return True
 
     def restore(self, configuration: Configuration) -> None:
-        """The snapshot of :meth:`begin_restore` has replaced everything, durably.
+        """Report that the snapshot of :meth:`begin_restore` is durably installed.
 
-        ``configuration`` is what it says. A log that conflicted with it is gone.
+        ``configuration`` is the snapshot's. Any conflicting log has been discarded.
         """
         offer = self._restoring
         assert offer is not None
@@ -535,13 +549,13 @@ class Raft:
             self._outbox.acknowledge(self.leader, self.term, offer.index)
 
     def abandon_restore(self) -> None:
-        """Nothing was taken in after all."""
+        """Cancel :meth:`begin_restore`. The host must not have changed anything."""
         self._restoring = None
 
     # -- Output ----------------------------------------------------------------------------------
 
     def has_ready(self) -> bool:
-        """Whether :meth:`ready` would return something to do."""
+        """True if :meth:`ready` would return work."""
         log, outbox, leadership = self._log, self._outbox, self._leadership
         return bool(
             leadership.append_due
@@ -558,8 +572,10 @@ class Raft:
         )
 
     def take_replies(self) -> tuple[Message, ...]:
-        """The messages that may leave at once, if they are all that is due; else none, and
-        :meth:`ready` has them. Most heartbeats need no more, and a Ready costs ten times as much.
+        """Take the immediate messages if nothing else is due; otherwise leave them to
+        :meth:`ready`.
+
+        This is the fast path for heartbeats: a Ready costs ten times as much.
         """
         outbox = self._outbox
         replies = outbox.messages
@@ -572,9 +588,10 @@ class Raft:
         return tuple(replies)
 
     def ready(self) -> Ready:
-        """Take everything that is to be done.
+        """Take the pending work.
 
-        :meth:`has_ready` may still hold afterwards: entries to apply come in bounded portions.
+        :meth:`has_ready` may still hold afterwards, since committed entries come in bounded
+        batches.
         """
         if self.role is Role.LEADER:
             self._leadership.speak()
@@ -590,7 +607,7 @@ class Raft:
     # -- Terms and roles (§5.1) ------------------------------------------------------------------
 
     def step(self, message: Message) -> None:
-        """Take in a message. Those for other replicas, and answers of strangers, change nothing."""
+        """Process a message. Misaddressed messages and responses from non-members are ignored."""
         assert message.group == self.group
         if message.target != self.replica:
             return
@@ -608,8 +625,11 @@ class Raft:
         _STEPS[type(message)](self, message)
 
     def _admit_higher_term(self, message: Message) -> bool:
-        """Follow the higher term, unless the message speaks of one that nobody has entered. One
-        that is too far ahead is approached, and the message dropped as if it were lost."""
+        """Adopt the message's higher term. Returns False if the message is to be dropped.
+
+        A pre-vote names a term that no replica has entered, so it changes nothing. A term that is
+        too far ahead is approached by :data:`TERMS_AT_ONCE`, and the message is treated as lost.
+        """
         if isinstance(message, Vote):
             if self._holds_lease() and not message.transfer:
                 return False
@@ -622,11 +642,11 @@ class Raft:
         return term == message.term
 
     def _holds_lease(self) -> bool:
-        """A leader was heard within the shortest election time-out (D §4.2.3)."""
+        """True if a leader was heard within the minimum election timeout (D §4.2.3)."""
         return self.leader != NOBODY and self._elapsed < self._config.election_ticks
 
     def _enter(self, role: Role, term: int, leader: ReplicaId) -> None:
-        """Every change of role or term comes through here."""
+        """Change role or term. All such changes go through this method."""
         assert term >= self.term
         if self.role is Role.LEADER:
             self._leadership.end()
@@ -640,19 +660,22 @@ class Raft:
         self._votes.clear()
 
     def _draw_timeout(self) -> int:
-        """§5.2: random, so that split votes are rare."""
+        """Draw a randomized election timeout, which makes split votes rare (§5.2)."""
         ticks = self._config.election_ticks
         return self._random.randrange(ticks, 2 * ticks)
 
     def _become_follower(self, term: int, leader: ReplicaId) -> None:
         self._enter(Role.FOLLOWER, term, leader)
 
-    # -- Elections (§5.2, §5.4.1, D §9.6) --------------------------------------------------------
+    # -- Leader election (§5.2, §5.4.1, D §9.6) --------------------------------------------------
 
     def _may_campaign(self) -> bool:
-        """We are a voter, or not known not to be: while our removal may yet be replaced, ours can
-        be the only log that a majority of the old configuration would elect (D §4.2.2). Our own
-        vote counts by the latest one as any other, so not then."""
+        """True if this replica is a voter in any configuration that may still prevail.
+
+        While its removal is uncommitted, its log may be the only one that a majority of the old
+        configuration would elect (D §4.2.2). Votes are counted by the latest configuration, so its
+        own vote does not count then.
+        """
         return not (self.distrusted or self.retiring) and any(
             configuration.is_voter(self.replica)
             for configuration in self._configurations.undecided(self._log.committed)
@@ -669,7 +692,7 @@ class Raft:
         self._outbox.ask_for_votes(self._other_voters(), self.term, self._last, transfer=transfer)
 
     def _on_timeout_now(self, _message: TimeoutNow) -> None:
-        """No rehearsal: the leader wants it, and its followers must not stand on their leases."""
+        """Campaign without a pre-vote: in a leader transfer, followers must ignore their leases."""
         if self.role is not Role.LEADER and not self._restoring and self._may_campaign():
             self._become_candidate(transfer=True)
 
@@ -683,14 +706,14 @@ class Raft:
         return [peer.replica for peer in self._peers.others if is_voter(peer.replica)]
 
     def _on_vote(self, message: Vote) -> None:
-        """Grant it if we may vote in that term, and the candidate lacks nothing that we have.
+        """Grant the vote if it is still free in that term and the candidate's log is up-to-date.
 
-        A learner answers as well: a candidate that asks knows of its promotion before it does.
+        Learners respond too: the candidate may know of a promotion before the learner does.
         """
         free = (
             self.vote == message.source
             or (self.vote == NOBODY and self.leader == NOBODY)
-            or message.term > self.term  # a rehearsal in a term that we have not entered
+            or message.term > self.term  # a pre-vote for a future term
         )
         up_to_date = self._log.is_up_to_date(message.last_index, message.last_term)
         if not (free and up_to_date):
@@ -703,7 +726,7 @@ class Raft:
 
     def _on_vote_reply(self, message: VoteReply) -> None:
         if message.pre:
-            # Granted in the term that we would enter, or refused in the one that we are in.
+            # A grant carries the next term, a rejection the current one.
             asked = self.term + 1 if message.granted else self.term
             if self.role is Role.PRE_CANDIDATE and message.term == asked:
                 self._count_vote(message.source, message.granted)
@@ -741,7 +764,7 @@ class Raft:
     # -- Following (§5.3, §7) --------------------------------------------------------------------
 
     def _follow(self, leader: ReplicaId) -> None:
-        """A leader of our term was heard."""
+        """Record contact with the leader of the current term."""
         assert self.role is not Role.LEADER, "two leaders in one term (§5.2)"
         if self.role is not Role.FOLLOWER:
             self._become_follower(self.term, leader)
@@ -754,7 +777,7 @@ class Raft:
             return
         log = self._log
         if message.prev_index < log.committed:
-            # An old message: what is committed here agrees with every leader (§5.4).
+            # A stale message: committed entries match the log of every leader (§5.4).
             self._outbox.acknowledge(message.source, self.term, log.committed)
         elif log.try_append(message.prev_index, message.prev_term, message.entries):
             if self._configurations.latest_index or any(map(_kind_of, message.entries)):
@@ -768,11 +791,11 @@ class Raft:
             self._reject(message)
 
     def _take_configuration(self) -> None:
-        """Let the latest configuration of the log count."""
+        """Put the latest configuration in the log into effect."""
         self._peers.take(self._configurations.latest, self._log.last_index + 1)
 
     def _reject(self, message: Append) -> None:
-        """Name the last entry that could agree: none of a greater term than ``prev_term`` can."""
+        """Reject with a hint at the last entry that could match: none above ``prev_term`` can."""
         log = self._log
         hint = log.last_at_most(message.prev_index, message.prev_term)
         self._outbox.reject(message, self.term, hint, log.term(hint))
@@ -783,7 +806,7 @@ class Raft:
             self._log.commit_to(message.commit)
 
     def _on_snapshot_offer(self, message: SnapshotOffer) -> None:
-        """A snapshot holds what is committed: having its last entry is having all of it."""
+        """A snapshot covers only committed entries, so a log with its last entry has them all."""
         self._follow(message.source)
         if self._restoring:
             return

@@ -1,42 +1,41 @@
-"""What a leader does, from its election to its end, in the term in which it was elected.
+"""Raft leader: log replication, commitment, ReadIndex, leader transfer and quiescence.
 
-It changes neither role nor term nor vote, which are ``core.py``'s: where a rule says that the
-leader steps down, :attr:`Leadership.resigned` is set, and the core does it.
+This module never changes role, term or vote. When the leader must step down, it sets
+:attr:`Leadership.resigned` and ``core.py`` makes the transition.
 
 CheckQuorum (D §6.2)
-    A leader that does not hear a quorum within an election time-out steps down.
+    A leader that does not hear from a quorum within an election timeout steps down.
 
-Replication (§5.3, D §10.2)
-    Appends are sent ahead of their answers and of the leader's own disk. A refusal names the last
-    entry that could agree, by term, and the leader skips with its own terms: one round per term
-    that differs, not one per entry.
+Log replication (§5.3, D §10.2)
+    Appends are pipelined, and sent in parallel with the leader's own disk write. A rejection names
+    the last entry that could match, and the leader skips back by its own terms. That takes one
+    round trip per divergent term, not one per entry.
 
 Commitment (§5.4.2)
-    Durable on a quorum *and* of the leader's own term; then everything before it is committed as
-    well. The leader's own copy counts when its disk says so (D §10.2.1). A new leader appends an
-    empty entry (§8), and until that is committed answers no reads. Followers learn of it with the
-    next Append or heartbeat, or from a notice that asks for no answer (:meth:`tell_commit`).
+    An entry is committed, with all before it, when it is durable on a quorum *and* belongs to the
+    leader's term. The leader's own copy counts once it is durable (D §10.2.1). A new leader appends
+    a no-op entry (§8) and serves no reads until that is committed. Followers learn the commit index
+    from the next Append or heartbeat, or from a one-way Commit (:meth:`Leadership.tell_commit`).
 
-Reads (D §6.4)
-    ReadIndex rounds, see ``read_only.py``. No clock is trusted.
+Linearizable reads (D §6.4)
+    Reads use ReadIndex (``read_only.py``) and do not depend on clocks.
 
-Transfer (D §3.10)
-    The leader takes no more proposals, brings the target up to date and tells it to campaign. It
-    goes on by itself after an election time-out.
+Leader transfer (D §3.10)
+    The leader stops accepting proposals, brings the target up to date and sends it TimeoutNow. It
+    resumes if the transfer has not finished within an election timeout.
 
-Membership (§6, D §4)
-    ``membership.py`` says which changes take two steps, and when one is let in. A leader that is no
-    voter any more goes on until that is committed, without counting itself, then hands over and
-    steps down.
+Membership changes (§6, D §4)
+    ``membership.py`` says when a change is accepted and when it needs joint consensus. A leader
+    that is no longer a voter keeps leading, without counting itself, until that change is
+    committed. It then transfers leadership and steps down.
 
-Rest
-    A group in which nothing happens needs no heartbeats of its own: the host says for all of them
-    at once that we lead, and hears who follows (:meth:`Raft.tick`). It rests when everybody in
-    reach has answered a heartbeat that said all there is to say: up to where the log is committed,
-    and who has how much of it.
+Quiescence
+    An idle group sends no heartbeats of its own. The host sends coalesced heartbeats for all such
+    groups, and reports the followers that respond (:meth:`Raft.tick`). A group quiesces once every
+    reachable member has acknowledged a heartbeat with the final commit index and level.
 
-Messages are not made when their cause occurs but when :meth:`Leadership.speak` is called, for each
-Ready: whatever happened since the last one leaves as one Append, one Heartbeat per peer.
+Appends and heartbeats are built by :meth:`Leadership.speak`, once per Ready, so everything since
+the previous Ready is batched for each peer.
 """
 
 from __future__ import annotations
@@ -77,11 +76,11 @@ __all__ = ["Leadership"]
 
 
 class Leadership:
-    """See the head of this module: figure 2, "volatile state on leaders", and what they do.
+    """The leader's volatile state (figure 2) and the rules that act on it.
 
-    Between :meth:`begin` and :meth:`end` the replica leads ``term``; at other times nothing is due,
-    and nothing but these attributes may be asked for. ``log``, ``peers``, ``configurations`` and
-    ``outbox`` are those of the replica.
+    The replica leads ``term`` between :meth:`begin` and :meth:`end`. At other times nothing is due,
+    and only the attributes may be read. ``log``, ``peers``, ``configurations`` and ``outbox`` are
+    shared with the replica.
     """
 
     __slots__ = (
@@ -122,29 +121,29 @@ class Leadership:
         self._outbox = outbox
         self.term = 0
         self.term_start = 0
-        """Index of the empty entry with which this term began."""
+        """The index of the no-op entry that began this term."""
         self.reads = ReadRounds()
         self.transferee = NOBODY
-        """D §3.10: whom the leadership is being handed to."""
+        """The target of the leader transfer in progress (D §3.10)."""
         self.append_due = False
-        """Some peer is to get entries or a probe."""
+        """Some peer needs entries or a probe."""
         self.heartbeat_due = False
         self.commit_untold = False
-        """Something was committed since :meth:`tell_commit`."""
+        """The commit index has advanced since :meth:`tell_commit`."""
         self.resigned = False
-        """The quorum is lost, or nobody is left to hand over to: it is to end."""
+        """The leader must step down: it lost its quorum, or was removed and has no successor."""
         self._quorum_elapsed = 0
         """Ticks since the quorum was checked."""
         self._heartbeat_elapsed = 0
         self._transfer_elapsed = 0
         self.is_at_rest = False
-        """Heartbeats have nothing to say, as of the last tick at which they were due."""
+        """The group is quiescent, as of the last tick at which heartbeats were due."""
         self._said = (0, 0)
         """Commit index and level in the heartbeats since round ``_said_round``."""
         self._said_round = 0
 
     def begin(self, term: int) -> None:
-        """Elected in ``term``."""
+        """Start leading ``term``: reset all progress and append the no-op entry."""
         log = self._log
         self.term = term
         self.resigned = self.is_at_rest = False
@@ -157,7 +156,7 @@ class Leadership:
         self.append_due = True
 
     def end(self) -> None:
-        """Another term has begun, or the replica steps down in this one."""
+        """Stop leading, and fail the unconfirmed reads."""
         self._outbox.reads_lost += self.reads.abandon()
         self.transferee = NOBODY
         self.append_due = False
@@ -166,13 +165,15 @@ class Leadership:
 
     @property
     def has_committed(self) -> bool:
-        """Whether an entry of its own term is committed: the commit index is no older than any
-        write that a client was told of (§8)."""
+        """True once an entry of this term is committed.
+
+        The commit index then covers every acknowledged write (§8).
+        """
         return self._log.committed >= self.term_start
 
     @property
     def uncommitted_bytes(self) -> int:
-        """Bytes of what was proposed in this term and is not committed yet."""
+        """The size of the entries proposed in this term and not yet committed."""
         return self._log.bytes_from(max(self._log.committed, self.term_start) + 1)
 
     # -- Proposals (§5.3) ------------------------------------------------------------------------
@@ -186,7 +187,7 @@ class Leadership:
         return None
 
     def append(self, data: bytes, kind: int) -> int:
-        """Append an entry to the log, which is the first thing to do with a proposal; its index."""
+        """Append a proposal to the log and return its index."""
         index = self._log.last_index + 1
         self._log.append(Entry(self.term, index, data, kind))
         self.append_due = True
@@ -196,7 +197,7 @@ class Leadership:
     # -- The clock (D §6.2, §3.10) ---------------------------------------------------------------
 
     def tick(self, following: Collection[ReplicaId], absent: Collection[ReplicaId]) -> None:
-        """One tick of ``tick_ms`` has passed; see :meth:`Raft.tick`."""
+        """Advance the heartbeat, CheckQuorum and transfer timers; see :meth:`Raft.tick`."""
         self._heartbeat_elapsed += 1
         is_due = self._heartbeat_elapsed >= self._config.heartbeat_ticks
         if is_due:
@@ -227,8 +228,11 @@ class Leadership:
     def _has_said_all(
         self, following: Collection[ReplicaId], absent: Collection[ReplicaId]
     ) -> bool:
-        """Whether all of the log is committed, and everybody in reach, a quorum among them, has all
-        of it, follows, and has answered what a heartbeat would say now."""
+        """True if the group may quiesce.
+
+        The whole log must be committed. The reachable members must form a quorum, and each must
+        follow this leader, have the whole log, and have acknowledged the current heartbeat state.
+        """
         present = [peer for peer in self._peers.others if peer.replica not in absent]
         if not all(peer.replica in following for peer in present) or self.transferee:
             return False
@@ -248,10 +252,10 @@ class Leadership:
             for peer in present
         )
 
-    # -- What it says (§5.3, D §10.2) ------------------------------------------------------------
+    # -- Log replication: sending (§5.3, D §10.2) ------------------------------------------------
 
     def speak(self) -> None:
-        """Make the messages that are due, each kind once for all that happened."""
+        """Build the Appends and heartbeats that became due since the last Ready."""
         round_begins = False
         if self.reads.waiting and self.has_committed:
             self._peers.own.round_acked = self.reads.open(self._log.committed)
@@ -269,7 +273,7 @@ class Leadership:
             self.heartbeat_due = False
 
     def _send_appends(self, peer: Progress) -> None:
-        """Everything that ``peer`` lacks, as far as its state and the bounds allow."""
+        """Send ``peer`` the entries it lacks, as far as its state and flow control allow."""
         last_index = self._log.last_index
         if peer.state is ProgressState.SNAPSHOT or peer.probe_sent:
             return
@@ -308,7 +312,7 @@ class Leadership:
         peer.sent(last, log.size_of(entries) if entries else 0, commit)
 
     def _need_snapshot(self, peer: Progress) -> None:
-        """What ``peer`` lacks is dropped (§7). One that does not answer is left alone."""
+        """Request a snapshot for a live ``peer`` whose next entry has been compacted (§7)."""
         if peer.is_live:
             peer.become_snapshot(self._log.applied)
             self._outbox.snapshots.append(SnapshotNeeded(peer.replica, peer.pending))
@@ -316,13 +320,13 @@ class Leadership:
             peer.become_probe()
 
     def _level(self) -> int:
-        """Up to where all who answer have the log; 0 while we have not heard yet who has what."""
+        """The index that all live peers have reached; 0 until their progress is known."""
         if not self.has_committed:
             return 0
         return self._peers.needed_from(self._log.committed, spare_followers=True)
 
     def _send_heartbeat(self, peer: Progress, level: int) -> None:
-        """Commits no more than what ``peer`` surely has: a heartbeat checks no log."""
+        """Send a heartbeat. It checks no log, so its commit index is capped at ``peer.match``."""
         outbox = self._outbox
         outbox.messages.append(
             Heartbeat(
@@ -337,7 +341,7 @@ class Leadership:
         )
 
     def tell_commit(self) -> None:
-        """Tell the followers how far the log is committed, those that do not know it yet."""
+        """Send the commit index to the followers that do not have it yet."""
         outbox = self._outbox
         self.commit_untold = False
         for peer in self._peers.others:
@@ -348,7 +352,7 @@ class Leadership:
                     Commit(outbox.group, outbox.replica, peer.replica, self.term, commit)
                 )
 
-    # -- What it hears (§5.3, §7) ----------------------------------------------------------------
+    # -- Log replication: responses (§5.3, §7) ---------------------------------------------------
 
     def on_append_reply(self, message: AppendReply) -> None:
         peer = self._peers[message.source]
@@ -375,10 +379,10 @@ class Leadership:
             self._try_transfer(peer)
 
     def _on_rejection(self, peer: Progress, message: AppendReply) -> None:
-        """Step back to where the logs could agree.
+        """Move ``nextIndex`` back to where the logs could match.
 
-        The follower's last candidate is ``hint_index`` with ``hint_term``. Entries of ours that
-        have a greater term cannot agree with it or anything before it, so they are skipped.
+        The follower's last possible match is ``hint_index``, with ``hint_term``. Leader entries
+        with a greater term cannot match it or any earlier entry, so they are skipped.
         """
         hint = self._log.last_at_most(message.hint_index, message.hint_term)
         if peer.rejected(message.index, hint):
@@ -394,18 +398,18 @@ class Leadership:
             self._confirm_reads()
 
     def persisted(self) -> None:
-        """Our own disk has more of the log than before."""
+        """Count the leader's newly durable entries towards commitment."""
         self._peers.own.acked(self._log.persisted)
         self._try_commit(self._log.persisted)
 
     def unreachable(self, replica: ReplicaId) -> None:
-        """What was sent ahead to ``replica`` is taken for lost."""
+        """Treat the in-flight Appends to ``replica`` as lost."""
         peer = self._peers.find(replica)
         if peer is not None and peer.state is not ProgressState.SNAPSHOT:
             peer.become_probe()
 
     def snapshot_finished(self, target: ReplicaId, index: int) -> None:
-        """``target`` has a snapshot that ends at ``index``, durably: go on behind it."""
+        """Resume replication to ``target`` after its durable snapshot at ``index``."""
         peer = self._peers.find(target)
         if peer is not None:
             self._acked(peer, index)
@@ -418,9 +422,9 @@ class Leadership:
     # -- Commitment (§5.4.2) and reads (D §6.4) --------------------------------------------------
 
     def _try_commit(self, acked: int) -> None:
-        """Commit what a quorum has, from the first entry of our own term on.
+        """Commit the highest index that a quorum has, if it belongs to this term (§5.4.2).
 
-        ``acked`` was just acknowledged by somebody: that can commit nothing beyond it.
+        ``acked`` is the index just acknowledged, which cannot commit anything beyond itself.
         """
         log = self._log
         if acked <= log.committed:
@@ -439,7 +443,7 @@ class Leadership:
     # -- Membership (§6, D §4) -------------------------------------------------------------------
 
     def change_refusal(self, change: Change) -> Refusal | None:
-        """Why ``change`` would be refused now, though a proposal is let in."""
+        """Why ``change`` would be refused now, given that proposals are accepted."""
         peers = self._peers
         if self._configurations.change_pending:
             return Refusal.CHANGE_PENDING
@@ -456,7 +460,7 @@ class Leadership:
         return None
 
     def begin_change(self, change: Change) -> int:
-        """Append the first step of ``change``; the index of its entry."""
+        """Append the first entry of ``change`` and return its index."""
         return self._append_configuration(changed(self._peers.configuration, change))
 
     def _append_configuration(self, configuration: Configuration) -> int:
@@ -467,17 +471,17 @@ class Leadership:
         self._configurations.append((entry,))
         self._peers.take(self._configurations.latest, index + 1)
         self.append_due = True
-        # Fewer may be needed now for what is on its way; never for this entry, which is nowhere.
+        # A smaller quorum may commit earlier entries now, but not this one: no disk has it yet.
         self._try_commit(index)
         self._confirm_reads()
         return index
 
     def _finish_change(self, *, hand_over: bool = True) -> None:
-        """Something was committed, or a transfer has failed: take the step that is next.
+        """Advance a membership change after a commit or a failed leader transfer.
 
-        A joint configuration is left as soon as it is committed. A leader whose removal is hands
-        over first, if another voter is there, and then steps down. None of it during a transfer,
-        which another entry would hold up.
+        A joint configuration is left as soon as it is committed. A leader whose removal is
+        committed transfers leadership if another voter is live, and then steps down. Nothing
+        happens during a transfer, because another entry would delay it.
         """
         if self.transferee or self._configurations.latest_index > self._log.committed:
             return
@@ -491,17 +495,17 @@ class Leadership:
             else:
                 self._begin_transfer(successor)
 
-    # -- Transfer (D §3.10) ----------------------------------------------------------------------
+    # -- Leader transfer (D §3.10) ---------------------------------------------------------------
 
     def transfer(self, target: ReplicaId) -> None:
-        """Hand over to ``target``. Nothing if that is us, or no voter."""
+        """Start a leader transfer, if ``target`` is another voter."""
         if target in (self._outbox.replica, self.transferee):
             return
         if self._peers.configuration.is_voter(target):
             self._begin_transfer(target)
 
     def abort_transfer(self, target: ReplicaId) -> None:
-        """Go on leading if it is ``target`` to whom we hand over."""
+        """Abort the leader transfer, if ``target`` is its target."""
         if target == self.transferee:
             self.transferee = NOBODY
             self._finish_change(hand_over=False)
@@ -515,7 +519,7 @@ class Leadership:
         self._try_transfer(peer)
 
     def _try_transfer(self, peer: Progress) -> None:
-        """Tell the target to campaign as soon as it has everything."""
+        """Send TimeoutNow once the transfer target has the whole log."""
         if peer.replica == self.transferee and peer.match == self._log.last_index:
             outbox = self._outbox
             outbox.messages.append(

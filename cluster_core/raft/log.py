@@ -1,15 +1,15 @@
-"""The log as the Raft core sees it: a window in memory over a store that only the host writes.
+"""Raft log: an in-memory window over a log store that only the host writes.
 
-The window holds the newest entries: surely all that are not known to be durable, all appended by
-this process and not applied yet, and some older ones for followers a little behind. Older
-entries are read through a :class:`LogReader`. ::
+The window holds the newest entries: all that are not known to be durable, all that this process
+appended and has not applied, and some older ones for slightly lagging followers. Older entries are
+read through a :class:`LogReader`. ::
 
     first_index .. window ................................................. last_index
     | LogReader    | window: kept back   | to apply | to commit | to persist |
 
-Three numbers move forward on their own: ``applied <= committed <= last`` and
-``persisted <= last``. An entry may well be committed and applied before it is durable *here*:
-a quorum has it on its disks.
+Three indexes advance independently: ``applied <= committed <= last`` and ``persisted <= last``. An
+entry may be committed and applied before it is durable *locally*, because it is durable on a
+quorum.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ from cluster_core.raft.refusals import LostEntries
 __all__ = ["LogReader", "RaftLog", "entry_bytes"]
 
 _ENTRY_OVERHEAD_BYTES: Final = 64
-"""What an entry costs beside its data, about: so that a million empty ones are not free."""
+"""The approximate fixed cost of an entry, so that empty entries count towards byte limits."""
 
 
 def entry_bytes(entry: Entry) -> int:
-    """What ``entry`` counts for wherever bytes are bounded."""
+    """The size of ``entry`` for all byte limits."""
     return len(entry.data) + _ENTRY_OVERHEAD_BYTES
 
 
 class LogReader(Protocol):
-    """The entries that the host has written, durable or not.
+    """Read access to the entries that the host has written, durable or not.
 
-    Of the entry before the first (dropped by a truncation, or the last one of a snapshot, §7) the
-    index and term are kept; 0 and 0 for a log that begins at 1.
+    The index and term of the entry before the first are kept (the last compacted entry, or the last
+    one of a snapshot, §7). Both are 0 for a log that begins at 1.
     """
 
     def first_index(self) -> int:
@@ -56,22 +56,22 @@ class LogReader(Protocol):
     def entries(self, low: int, high: int, bytes_max: int) -> list[Entry]:
         """Entries with ``low <= index < high``, in order, up to about ``bytes_max`` of data.
 
-        Never none: the first one is returned even when it alone is larger.
+        The first entry is always returned, even if it is larger.
         """
         ...
 
 
 class _Write:
-    """Entries handed out in one Ready, until they are durable."""
+    """The entries of one Ready, tracked until they are durable."""
 
     __slots__ = ("index", "term", "valid")
 
     def __init__(self, index: int, term: int) -> None:
         self.index = index
         self.term = term
-        """Index and term of the last entry: the name by which the host reports the write."""
+        """Index and term of the last entry, by which the host reports the write."""
         self.valid = index
-        """The part of it that no later entry has replaced."""
+        """The highest index of this write that has not been overwritten since."""
 
 
 class RaftLog:
@@ -109,7 +109,7 @@ class RaftLog:
         self._reader = reader
         self._cache_bytes_max = cache_bytes_max
         self.first_index = reader.first_index()
-        """Of the oldest entry that can be sent; the term of the one before it is known too."""
+        """The oldest entry that can be sent. The term of its predecessor is known too."""
         self.last_index = last
         self.last_term = reader.term(last) if last else 0
         self.persisted = last
@@ -120,10 +120,11 @@ class RaftLog:
         self._first = last + 1
         """Index of the first entry of the window, or where it will be."""
         self._before_term = self.last_term
-        """Term of the entry before the window: the ``prev_term`` that is asked for most."""
+        """Term of the entry before the window, the most frequently needed ``prev_term``."""
         self._sums: list[int] = []
-        """For each entry of the window, :func:`entry_bytes` of all up to it. Only differences mean
-        something: the size of any range is one subtraction, a split by bytes one bisection."""
+        """Prefix sums of :func:`entry_bytes` over the window. Only differences matter: the size of
+        a range is one subtraction, and a split by bytes is one bisection.
+        """
         self._before_bytes = 0
         """The sum before the window."""
         self._handed = last
@@ -131,12 +132,12 @@ class RaftLog:
         self._handed_committed = applied
         """Entries up to here were handed out to be applied."""
         self._writes: deque[_Write] = deque()
-        """What was handed out and is not durable yet; as many as the host has Readys in work."""
+        """Writes that are not durable yet, at most one per outstanding Ready."""
 
-    # -- Looking ---------------------------------------------------------------------------------
+    # -- Reading ---------------------------------------------------------------------------------
 
     def term(self, index: int) -> int:
-        """Term of the entry at ``index``, from the one before the first on; 0 for index 0."""
+        """The term of the entry at ``index >= first_index - 1``; 0 for index 0."""
         offset = index - self._first
         if offset >= 0:
             return self._window[offset].term
@@ -145,21 +146,20 @@ class RaftLog:
         return self._reader.term(index) if index else 0
 
     def matches(self, index: int, term: int) -> bool:
-        """Whether the entry at ``index`` is the one of ``term`` (the consistency check of §5.3)."""
+        """True if the entry at ``index`` has ``term`` (the AppendEntries check of §5.3)."""
         if index >= self.last_index:
             return index == self.last_index and term == self.last_term
         return self.term(index) == term
 
     def is_up_to_date(self, last_index: int, last_term: int) -> bool:
-        """Whether a candidate's log that ends so is at least as up-to-date as ours (§5.4.1)."""
+        """True if a log with this last entry is at least as up-to-date as this one (§5.4.1)."""
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def last_at_most(self, index: int, term: int) -> int:
         """The greatest index up to ``index`` whose entry has at most ``term``.
 
-        Terms never decrease along a log, so a bisection finds it: a rejection costs a logarithm
-        of look-ups in the store, also when thousands of entries diverge. What is before the first
-        entry cannot be told apart any more, and counts.
+        Terms never decrease along a log, so bisection finds it in a logarithmic number of lookups,
+        even if thousands of entries diverge. Compacted entries cannot be inspected, and qualify.
         """
         high = min(index, self.last_index)
         low = min(self.first_index - 1, high)
@@ -172,9 +172,9 @@ class RaftLog:
         return low
 
     def entries(self, low: int, high: int, bytes_max: int) -> tuple[Entry, ...]:
-        """Some of the entries from ``low`` on, below ``high``: at least one, else ``bytes_max``.
+        """A prefix of the entries in ``[low, high)``: up to ``bytes_max``, but at least one.
 
-        May return fewer than fit, where the window begins.
+        It may stop early at the start of the window.
         """
         assert self.first_index <= low < high <= self.last_index + 1
         if low < self._first:
@@ -194,7 +194,7 @@ class RaftLog:
         return self._sum_before(low + len(entries)) - self._sum_before(low)
 
     def bytes_from(self, low: int) -> int:
-        """Bytes of all entries from ``low`` on, all of them in the window."""
+        """The size of all entries from ``low`` on, which must be in the window."""
         assert low >= self._first
         return self._sum_before(self.last_index + 1) - self._sum_before(low)
 
@@ -203,7 +203,7 @@ class RaftLog:
         return self._sums[place - 1] if place else self._before_bytes
 
     def unapplied(self) -> Iterator[tuple[Entry, ...]]:
-        """All entries behind what is applied, some at a time."""
+        """Yield all unapplied entries, in batches."""
         index = self.applied + 1
         while index <= self.last_index:
             entries = self.entries(index, self.last_index + 1, self._cache_bytes_max)
@@ -213,7 +213,7 @@ class RaftLog:
     # -- Appending -------------------------------------------------------------------------------
 
     def append(self, entry: Entry) -> None:
-        """Append one entry of our own (Leader Append-Only: nothing is replaced)."""
+        """Append an entry as the leader (Leader Append-Only: nothing is overwritten)."""
         assert entry.index == self.last_index + 1
         assert entry.term >= self.last_term
         self._window.append(entry)
@@ -222,10 +222,10 @@ class RaftLog:
         self.last_term = entry.term
 
     def try_append(self, prev_index: int, prev_term: int, entries: tuple[Entry, ...]) -> bool:
-        """AppendEntries, rules 2 to 4 of figure 2. False when the consistency check fails.
+        """AppendEntries, rules 2 to 4 of figure 2. Returns False if the previous entry differs.
 
-        An entry that conflicts goes, with all that follow; entries that are there already stay,
-        and so does what follows them: the message may be an old one.
+        A conflicting entry is deleted with all that follow it. Matching entries, and those after
+        them, are kept, because the message may be stale.
         """
         if not self.matches(prev_index, prev_term):
             return False
@@ -246,7 +246,7 @@ class RaftLog:
         return True
 
     def _unknown(self, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
-        """What is left of ``entries`` after those that are in the log."""
+        """The suffix of ``entries`` that the log does not contain yet."""
         for known, entry in enumerate(entries):
             if entry.index > self.last_index or self.term(entry.index) != entry.term:
                 return entries[known:]
@@ -274,23 +274,21 @@ class RaftLog:
     # -- Moving forward --------------------------------------------------------------------------
 
     def commit_to(self, index: int) -> None:
-        """Entries up to ``index`` are committed; older news than ours change nothing."""
+        """Raise the commit index to ``index``. It never decreases."""
         if index > self.last_index:
             raise LostEntries("commit beyond the log: entries were lost")
         self.committed = max(self.committed, index)
 
     @property
     def has_unwritten(self) -> bool:
-        """Whether there are entries to hand out for writing."""
         return self._handed < self.last_index
 
     @property
     def has_unapplied(self) -> bool:
-        """Whether there are committed entries to hand out."""
         return self._handed_committed < self.committed
 
     def take_unwritten(self) -> tuple[Entry, ...]:
-        """The entries that were never handed out to be written, once."""
+        """Take the entries to write. Each is returned once."""
         if self._handed == self.last_index:
             return ()
         entries = tuple(self._window[self._handed + 1 - self._first :])
@@ -299,8 +297,10 @@ class RaftLog:
         return entries
 
     def take_committed(self, bytes_max: int) -> tuple[Entry, ...]:
-        """Committed entries that were never handed out, once, about ``bytes_max`` at a time, and
-        never any behind a checkpoint together with it."""
+        """Take about ``bytes_max`` of committed entries to apply. Each is returned once.
+
+        A checkpoint entry always ends its batch.
+        """
         if self._handed_committed == self.committed:
             return ()
         entries = self.entries(self._handed_committed + 1, self.committed + 1, bytes_max)
@@ -312,11 +312,11 @@ class RaftLog:
         return entries
 
     def persisted_to(self, index: int, term: int) -> bool:
-        """The write that ended with this entry is durable, and so are all before it.
+        """Mark the write that ended with this entry, and all earlier ones, as durable.
 
-        Whether that moved ``persisted``. Entries replaced since do not count: neither on disk
-        (the write that replaces them may be there or not) nor in the log. Of two writes that end
-        with the same entry the older one is meant: the younger may still be on its way.
+        Returns True if ``persisted`` advanced. Entries overwritten since do not count, because the
+        write that replaces them may not be durable. If two writes end with the same entry, the
+        older one is meant, since the newer may still be in flight.
         """
         writes = self._writes
         for write in writes:
@@ -340,15 +340,15 @@ class RaftLog:
         self._evict()
 
     def truncated_to(self, index: int) -> None:
-        """The host has dropped everything up to ``index`` from its store (§7)."""
+        """Record that the host has compacted its log store up to ``index`` (§7)."""
         assert self.first_index - 1 <= index <= min(self.applied, self.persisted)
         self.first_index = index + 1
         assert self._reader.first_index() == self.first_index, "dropped and reported, in one turn"
 
     def restore(self, index: int, term: int) -> None:
-        """Begin anew behind a snapshot that ends with this entry (§7): nothing of ours is left.
+        """Reset to an empty log after a snapshot that ends with this entry (§7).
 
-        Writes that are still on their way were of the old log: they prove nothing any more.
+        Writes still in flight belong to the old log, and no longer advance ``persisted``.
         """
         assert index > self.committed, "a snapshot never goes back"
         assert not self.has_unwritten, "handed out before the snapshot was taken in"
@@ -366,9 +366,9 @@ class RaftLog:
         assert self._reader.first_index() == self.first_index, "taken in before it is reported"
 
     def _evict(self) -> None:
-        """Drop the oldest entries of a window that grew too large, as far as nobody needs them.
+        """Evict the oldest applied and durable entries from an oversized window.
 
-        Down to half of the bound, so that the list is moved seldom.
+        It shrinks to half of its bound, so that the list is rarely shifted.
         """
         held = self._sums[-1] - self._before_bytes if self._sums else 0
         if held <= self._cache_bytes_max:

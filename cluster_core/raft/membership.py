@@ -1,23 +1,23 @@
-"""Changes of a group's members (§6; D §4): their algebra, and the configurations of a log.
+"""Raft membership changes: single-server changes and joint consensus (§6, D §4).
 
-**When a configuration counts.** As the paper says: as soon as it is in a replica's log, committed
-or not; and no longer, should its entry be replaced. (etcd lets it count when it is applied. That
-is safe there because etcd makes the commit index durable together with the entries that follow it.
-Ours is not durable: a replica that starts again may have two changes in its log and know neither
-as committed. By the configuration of before both it could be elected with a majority that meets
-none of the new one.) So the log tells everything, and a host can neither forget nor repeat it.
+**A configuration takes effect when it is appended**, committed or not, as in the paper, and is
+reverted if its entry is overwritten. The log alone thus determines it, and the host can neither
+miss nor repeat a change. etcd waits until the entry is applied. That is safe there because etcd
+persists the commit index with later entries. Here the commit index is not durable: a restarted
+replica may have two changes in its log and know neither to be committed. Under the configuration
+before both, it could be elected by a majority disjoint from a majority of the new one.
 
-**One at a time** (§6, D §4.1). A change is let in when the one before it is applied and done, and
-something of the leader's own term is committed (without this, two changes of different leaders,
-each a step from the same configuration, could have majorities that do not meet: Ongaro, raft-dev,
-July 2015).
+**One change at a time** (§6, D §4.1). A change is accepted only when the previous one is applied
+and complete, and the leader has committed an entry of its own term. Without the second condition,
+two leaders could each move one step from the same configuration to disjoint majorities (Ongaro,
+raft-dev, July 2015).
 
-**One step or two.** Any majority of a set of voters meets any of the same set with one more or one
-less, so such a change takes effect at once (D §4.1). Any other goes through a joint configuration
-(§6, D §4.3), which the leader leaves by itself as soon as it is committed. Learners count nowhere,
-and come and go with either.
+**One step or two.** Adding or removing one voter keeps all majorities overlapping, so it takes one
+step (D §4.1). Any other change uses joint consensus (§6, D §4.3), and the leader leaves the joint
+configuration as soon as it is committed. Learners are in no quorum, so either kind of change may
+add or remove them.
 
-**What an entry holds** is the whole configuration, never a difference: to apply it is to store it.
+**An entry holds the whole configuration**, never a delta. Applying it means storing it.
 """
 
 from __future__ import annotations
@@ -47,9 +47,9 @@ _decode: Final = msgspec.msgpack.Decoder(tuple[_Members, _Members, _Members]).de
 
 
 class Change(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to become of whom; all of it happens in one change, and no replica is named twice.
+    """One atomic membership change. No replica may be named twice.
 
-    A replica is added as a learner, promoted when it has caught up, and its id never used again.
+    A replica is added as a learner and promoted when it has caught up. Its id is never reused.
     """
 
     add_learners: tuple[ReplicaId, ...] = ()
@@ -58,7 +58,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
     demote: tuple[ReplicaId, ...] = ()
     """Voters that become learners."""
     remove: tuple[ReplicaId, ...] = ()
-    """Voters or learners that go."""
+    """Voters or learners that leave the group."""
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
@@ -67,12 +67,11 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(data: bytes) -> Configuration:
-    """The configuration that such an entry holds."""
     return Configuration(*_decode(data))
 
 
 def unfit(old: Configuration, change: Change) -> bool:
-    """Whether ``change`` says nothing, or something that ``old`` makes impossible."""
+    """True if ``change`` is empty or invalid for the configuration ``old``."""
     named = (*change.add_learners, *change.promote, *change.demote, *change.remove)
     members = set(old.members)
     return (
@@ -88,7 +87,7 @@ def unfit(old: Configuration, change: Change) -> bool:
 
 
 def changed(old: Configuration, change: Change) -> Configuration:
-    """The configuration that follows ``old``: joint where one step could lose the overlap."""
+    """The configuration after ``old``. It is joint if majorities might otherwise not overlap."""
     assert not old.is_joint
     voters = _voters_after(old, change)
     learners = {*old.learners, *change.add_learners, *change.demote}
@@ -104,13 +103,13 @@ def _voters_after(old: Configuration, change: Change) -> set[ReplicaId]:
 
 
 def left(joint: Configuration) -> Configuration:
-    """The configuration that a joint one leads to (§6 ``C-new``)."""
+    """The configuration that ends joint consensus (§6 ``C-new``)."""
     assert joint.is_joint
     return Configuration(joint.voters, (), joint.learners)
 
 
 class _Later(msgspec.Struct, frozen=True):
-    """A configuration in the log that is not applied yet, with the name of its entry."""
+    """An unapplied configuration, with the index and term of its entry."""
 
     index: int
     term: int
@@ -118,10 +117,10 @@ class _Later(msgspec.Struct, frozen=True):
 
 
 class ConfigurationLog:
-    """The configurations of one log, oldest first: the applied one and those that follow it.
+    """The configurations in one log, oldest first: the applied one and its successors.
 
-    ``applied`` is that of the state machine, ``latest`` the one that counts. A leader lets in one
-    change at a time, so all but the last of a log are committed, whatever its owner knows.
+    ``applied`` is the state machine's, and ``latest`` is in effect. A leader accepts one change at
+    a time, so all but the last are committed, even if this replica does not know that yet.
     """
 
     __slots__ = ("_later", "applied")
@@ -141,11 +140,11 @@ class ConfigurationLog:
 
     @property
     def change_pending(self) -> bool:
-        """Whether a change is not yet done: not applied, or joint."""
+        """True while a change is unapplied or in joint consensus."""
         return bool(self._later) or self.applied.is_joint
 
     def undecided(self, committed: int) -> list[Configuration]:
-        """The last one that is known to be ``committed``, and all that follow it."""
+        """The last configuration known to be committed, and all later ones."""
         found = [self.applied]
         for later in self._later:
             if later.index <= committed:
@@ -154,7 +153,7 @@ class ConfigurationLog:
         return found
 
     def append(self, entries: Iterable[Entry]) -> None:
-        """Note the configurations among ``entries``, which are in the log; known ones once."""
+        """Record the configurations among the appended ``entries``, skipping known ones."""
         newest = self.latest_index
         self._later += [
             _Later(entry.index, entry.term, decode_configuration(entry.data))
@@ -163,7 +162,7 @@ class ConfigurationLog:
         ]
 
     def retain(self, contains: Callable[[int, int], bool]) -> None:
-        """Forget those whose entries were replaced: not ``contains(index, term)``."""
+        """Drop the configurations whose entries were overwritten: not ``contains(index, term)``."""
         self._later = [later for later in self._later if contains(later.index, later.term)]
 
     def applied_to(self, index: int) -> None:
@@ -171,6 +170,6 @@ class ConfigurationLog:
             self.applied = self._later.pop(0).configuration
 
     def restore(self, configuration: Configuration) -> None:
-        """Begin anew with what a snapshot says."""
+        """Reset to the configuration of a snapshot."""
         self.applied = configuration
         self._later = []

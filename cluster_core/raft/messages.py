@@ -1,8 +1,9 @@
-"""The messages of Raft, as they travel between replicas.
+"""Raft messages, log entries and hard state.
 
-All are frozen values encoded as msgpack arrays (tag first), so a message costs about a microsecond
-to write and to read. ``source`` and ``target`` are replica ids, never node ids: a replica that left
-and came back has another id and cannot be taken for one that remembers its votes.
+All are frozen values encoded as MessagePack arrays (tag first), so encoding or decoding a message
+takes about a microsecond. ``source`` and ``target`` are replica ids, never server ids. A replica
+that is removed and added again gets a new id, so it is not mistaken for one that remembers its
+votes.
 """
 
 from __future__ import annotations
@@ -14,20 +15,19 @@ import msgspec
 from cluster_core.common.types import GroupId, ReplicaId
 
 Number = Annotated[int, msgspec.Meta(ge=0)]
-"""An index, a term, a count."""
+"""An index, a term or a count."""
 
 CONFIGURATION: Final = 1
 """Kind of an entry whose data is a configuration of the group (``raft/membership.py``)."""
 
 CHECKPOINT: Final = 2
-"""Kind of an entry that changes nothing: replicas compare their state as it is right behind it."""
+"""Kind of a no-op entry at which the consistency check compares the replicas' state."""
 
 
 class Entry(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """One entry of a group's log. An empty ``data`` is the entry that a new leader begins with.
+    """One entry of a group's log. Empty ``data`` marks the no-op entry of a new leader.
 
-    ``kind`` says whose ``data`` is: 0 the state machine's, :data:`CONFIGURATION` Raft's own, and
-    :data:`CHECKPOINT` nobody's.
+    ``kind`` is 0 for a state machine command, or :data:`CONFIGURATION` or :data:`CHECKPOINT`.
     """
 
     term: Number
@@ -37,17 +37,17 @@ class Entry(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class HardState(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """What a replica must remember through a crash (Raft, figure 2). ``vote`` 0 means none."""
+    """The persistent state that must survive a crash (figure 2). ``vote`` 0 means none."""
 
     term: Number = 0
     vote: ReplicaId = 0
 
 
 class Append(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
-    """AppendEntries of Raft §5.3. ``commit`` never names an index beyond what it carries.
+    """AppendEntries (§5.3). ``commit`` never exceeds the last index that the message covers.
 
-    ``entries`` follow each other and the one at ``prev_index``; one that says otherwise cannot be
-    read, for behind the decoder it would be taken for a fault of our own log.
+    ``entries`` must be consecutive and follow ``prev_index``. Decoding rejects other messages,
+    which would later look like corruption of the local log.
     """
 
     group: GroupId
@@ -70,10 +70,10 @@ class Append(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
 
 
 class AppendReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2):
-    """Answer to an Append.
+    """The response to an Append.
 
-    Accepted: ``index`` is the last index known to match. Rejected: ``index`` is the refused
-    ``prev_index``; ``hint_index`` and ``hint_term`` let the leader skip a whole term at once.
+    On success, ``index`` is the last index known to match. On rejection, it is the rejected
+    ``prev_index``, and ``hint_index`` and ``hint_term`` let the leader skip a whole term at once.
     """
 
     group: GroupId
@@ -87,10 +87,10 @@ class AppendReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2)
 
 
 class Heartbeat(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
-    """Keeps followers quiet; ``round`` numbers the read-index round that it confirms (§6.4).
+    """The leader's heartbeat. ``round`` is the ReadIndex round that it confirms (D §6.4).
 
-    Up to ``level`` all who answer the leader have the log: followers keep what comes after it, as
-    each of them may be the next to send it.
+    All live followers have the log up to ``level``. Followers do not compact beyond it, because any
+    of them may become leader and have to send those entries.
     """
 
     group: GroupId
@@ -111,9 +111,9 @@ class HeartbeatReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag
 
 
 class Vote(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=5):
-    """RequestVote (§5.2), or its rehearsal (dissertation §9.6) when ``pre`` is set.
+    """RequestVote (§5.2), or PreVote (D §9.6) when ``pre`` is set.
 
-    ``transfer`` marks a campaign that the leader asked for: leases do not stand in its way.
+    ``transfer`` marks a campaign for a leader transfer, which overrides leader leases.
     """
 
     group: GroupId
@@ -136,7 +136,7 @@ class VoteReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=6):
 
 
 class TimeoutNow(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=7):
-    """Leadership transfer (dissertation §3.10): campaign at once."""
+    """Tells the target of a leader transfer to campaign at once (D §3.10)."""
 
     group: GroupId
     source: ReplicaId
@@ -145,10 +145,10 @@ class TimeoutNow(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=7):
 
 
 class Commit(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=8):
-    """The leader's commit index, as far as ``target`` surely has the log; asks for no answer.
+    """A one-way notice of the commit index, capped at the match index of ``target``.
 
-    An Append carries it too, but a group at rest has none to send, and an empty Append for every
-    commitment would double what a single write costs.
+    Appends carry the index too, but an idle group sends none, and an empty Append after every
+    commit would double the cost of a single write.
     """
 
     group: GroupId
@@ -159,10 +159,10 @@ class Commit(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=8):
 
 
 class SnapshotOffer(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=9):
-    """What InstallSnapshot says beside its bytes (§7): a snapshot that ends at ``index``.
+    """The metadata of InstallSnapshot (§7), for a snapshot that ends at ``index``.
 
-    The bytes travel on requests of their own, and this with them. Answered with an AppendReply:
-    at once when the target has all of it, else when it is installed.
+    It accompanies the data, which travels in separate requests. The response is an AppendReply: at
+    once if the target already has that state, otherwise after installation.
     """
 
     group: GroupId

@@ -1,7 +1,7 @@
-"""What a replica has to hand out with its next :class:`Ready`: messages in two queues, and more.
+"""Raft outbox: the output that accumulates for the next :class:`Ready`.
 
-Which queue a message belongs to is decided here, and nowhere else: what promises that something is
-durable waits for the disk, what promises nothing leaves at once.
+This module decides which messages wait for the disk. A message that promises durability is sent
+after the sync; all others are sent at once.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ __all__ = ["Outbox"]
 
 
 class Outbox:
-    """See the head of this module. ``group`` and ``replica`` are those of the sender.
+    """The pending output of one replica. ``group`` and ``replica`` identify the sender.
 
-    It remembers what of the replica's state was handed out last, so that a change is told once.
+    It remembers the state in the last Ready, so that each change is reported once.
     """
 
     __slots__ = (
@@ -62,7 +62,7 @@ class Outbox:
         self.messages: list[Message] = []
         """To send at once."""
         self.after_persist: list[Message] = []
-        """To send when everything before it is durable."""
+        """To send once all earlier writes are durable."""
         self.snapshots: list[SnapshotNeeded] = []
         self.reads: list[ReadState] = []
         self.reads_lost: list[int] = []
@@ -75,8 +75,7 @@ class Outbox:
     # -- Elections (§5.2) ------------------------------------------------------------------------
 
     def rehearse(self, voters: Iterable[ReplicaId], term: int, last: tuple[int, int]) -> None:
-        """Ask ``voters`` whether they would vote in ``term`` for a log that ends with index and
-        term ``last``: it promises nothing."""
+        """Send pre-vote requests for ``term``, at once. ``last`` is the last index and term."""
         self.messages += [
             Vote(self.group, self.replica, voter, term, *last, True) for voter in voters
         ]
@@ -84,32 +83,31 @@ class Outbox:
     def ask_for_votes(
         self, voters: Iterable[ReplicaId], term: int, last: tuple[int, int], *, transfer: bool
     ) -> None:
-        """Ask ``voters`` for their votes, and ourselves for our own: see the head of ``core.py``
-        for why the requests wait as well."""
+        """Queue vote requests and the candidate's own vote. ``core.py`` says why both wait."""
         self.after_persist += [
             Vote(self.group, self.replica, voter, term, *last, False, transfer) for voter in voters
         ]
         self.after_persist.append(VoteReply(self.group, self.replica, self.replica, term, True))
 
     def grant(self, request: Vote) -> None:
-        """Our vote in the term that is asked for; a rehearsed one binds nobody."""
+        """Grant a vote in the requested term. A pre-vote is not binding, so it does not wait."""
         reply = VoteReply(self.group, self.replica, request.source, request.term, True, request.pre)
         (self.messages if request.pre else self.after_persist).append(reply)
 
     def deny(self, request: Vote, term: int) -> None:
-        """No vote; ``term`` is ours."""
+        """Deny a vote. ``term`` is the local term."""
         self.messages.append(
             VoteReply(self.group, self.replica, request.source, term, False, request.pre)
         )
 
-    # -- A follower's answers (§5.3) -------------------------------------------------------------
+    # -- Follower responses (§5.3) ---------------------------------------------------------------
 
     def acknowledge(self, leader: ReplicaId, term: int, index: int) -> None:
-        """Everything up to ``index`` is as ``leader`` has it."""
+        """Acknowledge, once durable, that the log matches the leader's up to ``index``."""
         self.after_persist.append(AppendReply(self.group, self.replica, leader, term, index))
 
     def reject(self, message: Append, term: int, hint: int, hint_term: int) -> None:
-        """The consistency check failed; the logs may agree at ``hint``."""
+        """Reject an Append whose previous entry differs. The logs may match at ``hint``."""
         self.messages.append(
             AppendReply(
                 self.group,
@@ -129,7 +127,9 @@ class Outbox:
         )
 
     def refuse(self, message: Message, term: int) -> None:
-        """Tell a stale leader or candidate our ``term`` (§5.1); its answer promises nothing."""
+        """Send the current ``term`` to a stale leader or candidate (§5.1). This promises
+        nothing.
+        """
         if isinstance(message, Append | SnapshotOffer):
             refused = message.prev_index if isinstance(message, Append) else message.index
             self.messages.append(
@@ -140,14 +140,14 @@ class Outbox:
         elif isinstance(message, Vote):
             self.deny(message, term)
 
-    # -- Handing out -----------------------------------------------------------------------------
+    # -- Building the Ready ----------------------------------------------------------------------
 
     def hard_state_changed(self, term: int, vote: ReplicaId) -> bool:
-        """Whether they are others than those handed out last."""
+        """True if term or vote changed since the last Ready."""
         return term != self._handed_vote_term or vote != self._handed_vote
 
     def role_changed(self, role: Role, leader: ReplicaId, term: int) -> bool:
-        """Whether one of them is another than at the last Ready."""
+        """True if role, leader or term changed since the last Ready."""
         return (
             role is not self._handed_role
             or leader != self._handed_leader
@@ -164,7 +164,7 @@ class Outbox:
         entries: tuple[Entry, ...],
         committed: tuple[Entry, ...],
     ) -> Ready:
-        """Everything that is due, once."""
+        """Move all pending output into a Ready."""
         hard_state = None
         if self.hard_state_changed(term, vote):
             self._handed_vote_term = term

@@ -1,7 +1,7 @@
-"""The members of a group as its leader sees them, and what they add up to.
+"""Raft progress tracker: the leader's view of all members, and the quorums they form.
 
-Who is a member is what the configuration says that counts; whatever is known of one that stays a
-member outlives a change.
+The configuration in effect determines the members. A member's progress survives a membership
+change.
 """
 
 from __future__ import annotations
@@ -17,15 +17,16 @@ from cluster_core.raft.quorum import UNKNOWN, Configuration, VoteResult
 __all__ = ["PROMOTION_LAG_MAX", "Peers"]
 
 PROMOTION_LAG_MAX: Final = 1_000
-"""Entries that a learner may lack when it is promoted: a replica at this distance is caught up
-within much less than an election time-out, so the group cannot stand still for it (D §4.2.1)."""
+"""The most entries that a learner may lack at promotion. It can catch up on these in much less than
+an election timeout, so it does not stall the group (D §4.2.1).
+"""
 
 
 class Peers:
-    """See the head of this module. Means something only while we lead, but for ``configuration``.
+    """The :class:`Progress` of each member. Only ``configuration`` is valid on a non-leader.
 
-    ``others`` are all members but ourselves, in the order of their ids. ``own`` is always there,
-    but counts only where the configuration makes us a voter.
+    ``others`` are the other members, ordered by id. ``own`` always exists, but counts towards a
+    quorum only if this replica is a voter.
     """
 
     __slots__ = ("_config", "_match_of", "_of", "_round_of", "configuration", "others", "own")
@@ -51,11 +52,11 @@ class Peers:
         return self._of[replica]
 
     def find(self, replica: ReplicaId) -> Progress | None:
-        """What is known of another member; None of ourselves and of strangers."""
+        """The progress of another member; None for this replica and for non-members."""
         return self._of.get(replica) if replica != self.own.replica else None
 
     def take(self, configuration: Configuration, next_index: int) -> None:
-        """Let ``configuration`` count; who is new is probed at ``next_index``."""
+        """Put ``configuration`` into effect. New members are probed at ``next_index``."""
         if configuration == self.configuration:
             return
         self.configuration = configuration
@@ -70,22 +71,22 @@ class Peers:
         self.others = [peer for peer in self._of.values() if peer is not self.own]
 
     def reset(self, next_index: int) -> None:
-        """A new leader knows nothing."""
+        """Reset all progress at the start of a term."""
         for progress in (self.own, *self.others):
             progress.reset(next_index)
 
     # -- Quorums ---------------------------------------------------------------------------------
 
     def committed(self) -> int:
-        """The highest index that a quorum has on its disks."""
+        """The highest index that is durable on a quorum."""
         return self.configuration.committed(self._match_of)
 
     def confirmed(self) -> int:
-        """The latest read-index round that a quorum has answered (D §6.4)."""
+        """The latest ReadIndex round that a quorum has acknowledged (D §6.4)."""
         return self.configuration.committed(self._round_of)
 
     def heard_quorum(self) -> bool:
-        """Whether a quorum answered since the last time (D §6.2); starts the next period."""
+        """CheckQuorum (D §6.2): True if a quorum responded in this period. Starts the next one."""
         heard = {self.own.replica: True}
         for peer in self.others:
             heard[peer.replica] = peer.recent_active
@@ -93,7 +94,7 @@ class Peers:
         return self.configuration.vote_result(heard) is VoteResult.WON
 
     def could_decide(self, configuration: Configuration) -> bool:
-        """Whether those of us that answer would be a quorum by ``configuration``."""
+        """True if the live members would form a quorum of ``configuration``."""
         live = {peer.replica: peer.is_live for peer in self.others}
         live[self.own.replica] = True
         votes = {voter: live[voter] for voter in (*configuration.voters, *configuration.outgoing)}
@@ -102,7 +103,7 @@ class Peers:
     # -- Single members --------------------------------------------------------------------------
 
     def caught_up(self, learner: ReplicaId, last_index: int) -> bool:
-        """Whether it would not hold the group up as a voter (D §4.2.1)."""
+        """True if ``learner`` would not stall the group as a voter (D §4.2.1)."""
         peer = self._of[learner]
         return (
             peer.is_live
@@ -111,7 +112,7 @@ class Peers:
         )
 
     def successor(self) -> ReplicaId | None:
-        """Of the other voters that answer the one that has most, if there is one."""
+        """The other live voter with the highest match index, if there is one."""
         voters = [
             peer
             for peer in self.others
@@ -120,7 +121,7 @@ class Peers:
         return max(voters, key=lambda peer: peer.match).replica if voters else None
 
     def needed_from(self, index: int, *, spare_followers: bool) -> int:
-        """The lowest of ``index`` and what is still to be sent (see ``Raft.truncation_point``)."""
+        """Lower ``index`` so that later entries cover the peers' needs (``truncation_point``)."""
         for peer in self.others:
             if peer.state is ProgressState.SNAPSHOT:
                 index = min(index, peer.pending)

@@ -1,20 +1,19 @@
-"""What a leader knows of each peer, and how much it may send it (Raft figure 2, ``nextIndex``).
+"""Replication progress and flow control for one follower (figure 2, ``nextIndex``).
 
 A peer is in one of three states:
 
 PROBE
-    The leader does not know where the logs agree, or whether the peer hears it. One Append at a
-    time; the next one waits for an answer to it or to a heartbeat.
+    The leader does not know where the logs match, or whether the peer is reachable. It sends one
+    Append, then waits for a response to that or to a heartbeat.
 REPLICATE
-    The logs agree up to ``match``. Appends are sent ahead of their acknowledgements (pipelining,
-    dissertation §10.2.1), bounded by :class:`Inflights`; ``next`` moves when they are sent.
-
+    The logs match up to ``match``. Appends are pipelined (D §10.2.1), bounded by
+    :class:`Inflights`; ``next`` advances as they are sent.
 SNAPSHOT
-    What the peer lacks is no longer in the leader's log (§7). It gets heartbeats and no Appends
-    until it has everything up to ``pending``, by a snapshot that ends there or later; the leader
-    keeps its log from there on. It goes on to keep what the peer still lacks when that has arrived,
-    for as long as the peer comes nearer (:meth:`Progress.catch_up`): else a leader that writes much
-    while it sends would soon have dropped what comes after the snapshot, and send another one.
+    The entries that the peer lacks have been compacted (§7). It gets only heartbeats until it has
+    a snapshot that ends at ``pending`` or later, and the leader keeps its log from there on. After
+    the snapshot, the leader keeps what the peer lacks for as long as the lag shrinks
+    (:meth:`Progress.catch_up`). Otherwise a busy leader would soon compact the entries after the
+    snapshot and have to send another one.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ __all__ = ["Inflights", "Progress", "ProgressState"]
 
 
 class ProgressState(Enum):
-    """See the head of this module."""
+    """The replication mode of a peer: probing, pipelining, or waiting for a snapshot."""
 
     PROBE = "probe"
     REPLICATE = "replicate"
@@ -36,9 +35,9 @@ class ProgressState(Enum):
 
 
 class Inflights:
-    """Appends with entries that were sent and not acknowledged yet, bounded in number and bytes.
+    """The flow-control window: unacknowledged non-empty Appends, bounded in count and bytes.
 
-    The bound on bytes may be passed by one message: what is checked is whether another may leave.
+    The bound is checked before sending, so one message may exceed the byte limit.
     """
 
     __slots__ = ("_messages", "bytes", "bytes_max", "messages_max")
@@ -66,7 +65,7 @@ class Inflights:
         self.bytes += size
 
     def free_to(self, index: int) -> None:
-        """Everything up to ``index`` is acknowledged."""
+        """Release the messages acknowledged up to ``index``."""
         messages = self._messages
         while messages and messages[0][0] <= index:
             self.bytes -= messages.popleft()[1]
@@ -77,7 +76,7 @@ class Inflights:
 
 
 class Progress:
-    """One peer as its leader sees it. Invariant: ``0 <= match < next``."""
+    """The leader's view of one peer. Invariant: ``0 <= match < next``."""
 
     __slots__ = (
         "_round_end",
@@ -104,49 +103,49 @@ class Progress:
         self.reset(1)
 
     def reset(self, next_index: int) -> None:
-        """A new leader knows nothing, and guesses that the peer has all that it has itself."""
+        """Start probing at ``next_index``: a new leader assumes that the peer has its whole log."""
         assert next_index > 0
         self.state = ProgressState.PROBE
         self.match = 0
-        """The peer has, on its disk, every entry of the leader's log up to here."""
+        """``matchIndex``: the leader's log is durable on the peer up to here."""
         self.next = next_index
-        """The entry that will be sent next."""
+        """``nextIndex``: the next entry to send."""
         self.pending = 0
-        """SNAPSHOT: where the snapshot ends that the peer waits for, or before that."""
+        """SNAPSHOT: the awaited snapshot ends at this index or later."""
         self.probe_sent = False
-        """PROBE: an Append is on its way, the next one waits."""
+        """PROBE: an Append is in flight, so the next one waits."""
         self.ask = False
-        """REPLICATE: an Append is due even if it is empty, to find out what was lost."""
+        """REPLICATE: an Append is due, even an empty one, to detect lost messages."""
         self.stalled = False
-        """At the last heartbeat something was unanswered, and nothing of it was answered since."""
+        """An Append was outstanding at the last heartbeat, and none was acknowledged since."""
         self.commit_sent = 0
-        """The highest commit index that the peer was told of, as far as the leader can know."""
+        """The highest commit index sent to the peer and not known to be lost."""
         self.recent_active = False
-        """The peer answered since the last check of the quorum (dissertation §6.2)."""
+        """The peer responded in the current CheckQuorum period (D §6.2)."""
         self.was_active = False
-        """And in the period before that check."""
+        """The peer responded in the previous period."""
         self.round_acked = 0
-        """The latest read-index round that the peer confirmed (§6.4)."""
+        """The latest ReadIndex round that the peer acknowledged (D §6.4)."""
         self._round_end = 0
-        """Behind a snapshot: where the log ended when this round of catching up began."""
+        """After a snapshot: the last index of the log when this catch-up round began."""
         self._round_lag = 0
-        """What the peer lacked then."""
+        """The peer's lag when this round began."""
         self._round_match = 0
-        """``match`` when the quorum was checked last."""
+        """``match`` at the last CheckQuorum."""
         self.inflights.clear()
 
     @property
     def is_live(self) -> bool:
-        """The peer was heard within the last one or two election time-outs."""
+        """True if the peer responded within the last one to two election timeouts."""
         return self.recent_active or self.was_active
 
     @property
     def catches_up(self) -> bool:
-        """Behind a snapshot, and coming nearer."""
+        """True while the peer is reducing its lag after a snapshot."""
         return self._round_end > 0
 
     def become_probe(self) -> None:
-        """What was sent ahead may be lost: forget it, and start again behind ``match``."""
+        """Treat in-flight Appends as lost, and probe from ``match + 1``."""
         self.state = ProgressState.PROBE
         self.next = self.match + 1
         self.probe_sent = False
@@ -170,17 +169,17 @@ class Progress:
         self.next = pending + 1
 
     def snapshot_failed(self) -> None:
-        """Ask again where the logs agree, but not before the peer has answered a heartbeat."""
+        """Return to probing, but only after the peer's next heartbeat response."""
         if self.state is ProgressState.SNAPSHOT:
             self.become_probe()
             self.probe_sent = True
 
     def catch_up(self, last_index: int) -> None:
-        """The log ends at ``last_index``: see how far the peer has come behind a snapshot.
+        """Track the peer's catch-up after a snapshot. The log now ends at ``last_index``.
 
-        It catches up in rounds (D §4.2.1), each over when it has what the log held at its
-        beginning. A round that leaves as much to do as it found is the last one, and so is one
-        that a period passes in without progress.
+        Catch-up proceeds in rounds (D §4.2.1). A round ends when the peer has the log as of the
+        round's start. Catch-up ends with a round that does not reduce the lag, or with a
+        CheckQuorum period without progress.
         """
         if not 0 < self._round_end <= self.match:
             return
@@ -189,7 +188,7 @@ class Progress:
         self._round_end, self._round_lag = (last_index, lag) if nearer else (0, 0)
 
     def acked(self, index: int) -> bool:
-        """The peer has everything up to ``index``. False when that is no news."""
+        """Record an acknowledgement up to ``index``. Returns False if it is stale."""
         if index > self.match:
             self.match = index
             if self.next <= index:
@@ -207,10 +206,10 @@ class Progress:
         return True
 
     def rejected(self, index: int, hint: int) -> bool:
-        """The peer has no entry at ``index`` that agrees with ours; the logs may agree at ``hint``.
+        """Record a rejection at ``index``; the logs may match at ``hint``. False if it is stale.
 
-        False when the rejection is an old one: what is known to match cannot be refused, a
-        probe has one ``prev_index``, and nothing was sent from beyond ``next``.
+        A rejection is stale if its index is known to match, was never sent, or is not the
+        ``prev_index`` of the current probe.
         """
         if not self.match < index < self.next or self.state is ProgressState.SNAPSHOT:
             return False
@@ -222,7 +221,7 @@ class Progress:
         return True
 
     def sent(self, last_index: int, size: int, commit: int) -> None:
-        """An Append left that carries entries up to ``last_index`` (or none) and ``commit``."""
+        """Record an Append that carries ``commit`` and the entries up to ``last_index``, if any."""
         assert last_index >= self.next - 1
         assert self.state is not ProgressState.SNAPSHOT
         if self.state is ProgressState.PROBE:
@@ -234,7 +233,7 @@ class Progress:
         self.commit_sent = commit
 
     def end_period(self) -> None:
-        """The quorum was checked: what the peer answered so far was before that."""
+        """Start a new CheckQuorum period."""
         self.was_active = self.recent_active
         self.recent_active = False
         if self.match == self._round_match:
@@ -242,14 +241,15 @@ class Progress:
         self._round_match = self.match
 
     def beat(self) -> None:
-        """The regular heartbeat is sent now: its answer will tell whether what is out is lost."""
+        """Record a periodic heartbeat. Its response reveals if outstanding Appends were lost."""
         self.stalled = self.probe_sent or self.match < self.next - 1
 
     def answered_beat(self) -> bool:
-        """The peer answered a heartbeat. Whether an Append is due, to find out what is lost.
+        """Record a heartbeat response. Returns True if an Append is due, to detect losses.
 
-        It hears us, so what was out before the heartbeat was lost, unless its disk is slow. Asked
-        at most once a heartbeat, for read-index rounds come as often as there are reads.
+        The peer is reachable, so Appends sent before the heartbeat were lost, unless its disk is
+        slow. This fires at most once per periodic heartbeat, because ReadIndex rounds can be as
+        frequent as reads.
         """
         if self.stalled:
             self.stalled = False

@@ -1,8 +1,7 @@
-"""Quorums: what a set of voters has decided (Raft §5; dissertation §4.3 for joint configurations).
+"""Raft quorums: majorities of simple and joint configurations (§5, D §4.3).
 
-Pure arithmetic over a configuration. Commit indexes, votes, read-index rounds and the leader's own
-right to lead are all counted here and nowhere else, so there is one place where "majority" is
-defined.
+Commit indexes, votes, ReadIndex rounds and CheckQuorum are all counted here, so "majority" is
+defined in one place.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ __all__ = ["UNKNOWN", "Configuration", "VoteResult"]
 
 
 class VoteResult(Enum):
-    """How a vote stands."""
+    """The state of an election."""
 
     PENDING = "pending"
     WON = "won"
@@ -27,13 +26,13 @@ class VoteResult(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """Who belongs to a group. All tuples are sorted and free of duplicates.
+    """The members of a group. All tuples are sorted and free of duplicates.
 
-    While a change is under way (dissertation §4.3) ``outgoing`` holds the voters of the old
-    configuration, and every decision needs a majority of both; else it is empty. Learners receive
-    everything and decide nothing; one that is a voter of the outgoing half is being demoted.
+    During joint consensus (D §4.3), ``outgoing`` holds the old voters, and every decision needs a
+    majority of both sets; otherwise it is empty. Learners receive the log but do not vote. A
+    learner that is also in ``outgoing`` is being demoted.
 
-    Without any member it is :data:`UNKNOWN`: what a replica that joins has before its log tells.
+    The empty configuration is :data:`UNKNOWN`. A joining replica has it until it receives one.
     """
 
     voters: tuple[ReplicaId, ...]
@@ -41,7 +40,7 @@ class Configuration:
     learners: tuple[ReplicaId, ...] = ()
 
     def __post_init__(self) -> None:
-        """Raises ValueError: peers send configurations, too."""
+        """Raise ValueError if invalid. Configurations also arrive from the network."""
         if not self.voters and (self.outgoing or self.learners):
             raise ValueError("a group has a voter")
         if any(
@@ -65,7 +64,7 @@ class Configuration:
 
     @property
     def members(self) -> tuple[ReplicaId, ...]:
-        """Everybody, sorted."""
+        """All voters and learners, sorted."""
         return tuple(sorted({*self.voters, *self.outgoing, *self.learners}))
 
     def is_voter(self, replica: ReplicaId) -> bool:
@@ -79,7 +78,7 @@ class Configuration:
         return number
 
     def vote_result(self, votes: Mapping[ReplicaId, bool]) -> VoteResult:
-        """How the vote stands; voters that are not in ``votes`` have not answered yet."""
+        """Tally ``votes``. Voters that are missing from it have not responded yet."""
         result = _majority_result(self.voters, votes)
         if not self.outgoing or result is VoteResult.LOST:
             return result
@@ -88,7 +87,7 @@ class Configuration:
 
 
 UNKNOWN: Final = Configuration(())
-"""Nobody decides anything by it, and who has it never campaigns."""
+"""The empty configuration. It has no quorum, and a replica that has it never campaigns."""
 
 
 def _majority_number(voters: tuple[ReplicaId, ...], acked: Callable[[ReplicaId], int]) -> int:

@@ -1,13 +1,13 @@
-"""ReadIndex: linearizable reads without a log entry (dissertation §6.4).
+"""ReadIndex: linearizable reads without a log entry (D §6.4).
 
-1. A read notes the commit index of a leader that has committed an entry of its own term.
-2. The leader then makes sure that no newer leader had been elected at that moment: a quorum has to
-   answer a heartbeat that was sent after it.
-3. The read may be served from any state machine that has applied up to the noted index.
+1. A read records the commit index of a leader that has committed an entry of its own term.
+2. The leader confirms that it had not been deposed at that moment: a quorum must respond to a
+   heartbeat sent afterwards.
+3. Any state machine that has applied up to the recorded index may serve the read.
 
-All reads that wait when a round opens share it. Rounds are numbered, a heartbeat carries the
-number of the latest, and who answers round *n* was asked later than in any round before *n*: so the
-quorum of a round confirms all earlier ones, and lost heartbeats need no memory.
+All reads that are waiting when a round opens share it. Rounds are numbered, and a heartbeat carries
+the latest number. A response to round *n* was requested after all earlier rounds opened, so a
+quorum for one round confirms all earlier ones, and lost heartbeats need no tracking.
 """
 
 from __future__ import annotations
@@ -33,39 +33,38 @@ class _Round(msgspec.Struct, frozen=True):
 
 
 class ReadRounds:
-    """The reads of one leader that are not confirmed yet.
-
-    Bounded by the caller, who knows how many reads it let in.
-    """
+    """A leader's unconfirmed ReadIndex requests. The caller bounds their number."""
 
     __slots__ = ("_rounds", "_waiting", "latest")
 
     def __init__(self) -> None:
         self.latest = 0
-        """Number of the round opened last. Never reused, so answers of old terms are harmless."""
+        """The number of the latest round. Never reused, so responses from old terms are
+        harmless.
+        """
         self._waiting: list[int] = []
         self._rounds: deque[_Round] = deque()
 
     @property
     def waiting(self) -> bool:
-        """Whether reads wait for a round to open."""
+        """True if reads are waiting for a round to open."""
         return bool(self._waiting)
 
     @property
     def unconfirmed(self) -> bool:
-        """Whether a round waits for its quorum."""
+        """True if a round is waiting for its quorum."""
         return bool(self._rounds)
 
     def add(self, context: int) -> None:
         self._waiting.append(context)
 
     def mark(self) -> int:
-        """A number of its own for what heartbeats say from now on."""
+        """Take a new round number without reads, to recognize responses to later heartbeats."""
         self.latest += 1
         return self.latest
 
     def open(self, index: int) -> int:
-        """Open a round for every read that waits, at the commit ``index``; its number."""
+        """Open a round for all waiting reads at the commit ``index``, and return its number."""
         assert self._waiting
         assert not self._rounds or self._rounds[-1].index <= index
         self.latest += 1
@@ -74,7 +73,7 @@ class ReadRounds:
         return self.latest
 
     def confirm(self, number: int) -> list[ReadState]:
-        """A quorum answered round ``number``: the reads that may be served now."""
+        """Return the reads that are confirmed now that a quorum acknowledged round ``number``."""
         states: list[ReadState] = []
         while self._rounds and self._rounds[0].number <= number:
             done = self._rounds.popleft()
@@ -82,7 +81,7 @@ class ReadRounds:
         return states
 
     def abandon(self) -> list[int]:
-        """Leadership is lost: the contexts of all reads that were not confirmed."""
+        """Drop all unconfirmed reads on loss of leadership, and return their contexts."""
         contexts = [context for pending in self._rounds for context in pending.contexts]
         contexts += self._waiting
         self._rounds.clear()

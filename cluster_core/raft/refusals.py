@@ -1,4 +1,4 @@
-"""Why a replica does not do what its host asks of it."""
+"""Raft errors: refused proposals, requests to a non-leader, and lost log entries."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ __all__ = ["LostEntries", "NotLeading", "ProposalRefused", "Refusal"]
 
 
 class Refusal(Enum):
-    """Why a proposal was refused."""
+    """The reason for refusing a proposal."""
 
     NOT_LEADER = "not the leader"
     TRANSFERRING = "leadership is being transferred"
     TOO_MANY_UNCOMMITTED = "too many bytes wait to be committed"
 
-    # Of changes of the configuration only:
+    # Membership changes only:
     TERM_TOO_YOUNG = "nothing of this term is committed yet"
     CHANGE_PENDING = "another change is under way"
     IMPOSSIBLE = "the change does not fit the configuration"
@@ -23,7 +23,7 @@ class Refusal(Enum):
 
 
 class ProposalRefused(Exception):
-    """The proposal left nothing behind; it was certainly not and will not be executed."""
+    """The proposal was not appended, so it will never take effect."""
 
     def __init__(self, reason: Refusal) -> None:
         super().__init__(reason.value)
@@ -35,4 +35,4 @@ class NotLeading(Exception):
 
 
 class LostEntries(AssertionError):
-    """The leader counts on entries that this replica acknowledged and no longer has."""
+    """The leader relies on entries that this replica acknowledged and no longer has."""

@@ -1,4 +1,4 @@
-"""What a replica can be, and the id that is none."""
+"""Raft roles, and the null replica id."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from cluster_core.common.types import ReplicaId
 __all__ = ["NOBODY", "Role"]
 
 NOBODY: Final[ReplicaId] = 0
-"""No leader known, no vote given, no transfer under way."""
+"""The null replica id: no known leader, no vote cast, or no transfer in progress."""
 
 
 class Role(Enum):
-    """§5.1, and the rehearsal of D §9.6."""
+    """The roles of §5.1, and the pre-candidate of PreVote (D §9.6)."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"

@@ -1,7 +1,8 @@
-"""Storage: engines behind one protocol, where everything lives, and reads at a timestamp.
+"""Storage layer: key-value engines, the key layout, MVCC reads and the record cache.
 
-:class:`MemoryEngine` serves the simulator, :class:`RocksEngine` everybody else. Keys are built by
-``storage.keys``; versions are read through ``storage.mvcc``.
+:class:`RocksEngine` is the production engine and :class:`MemoryEngine` the simulator's; both
+implement one protocol. ``keys.py`` builds keys, ``mvcc.py`` reads versions, ``cache.py`` is the LRU
+cache and ``sst.py`` writes and ingests SST files.
 """
 
 from __future__ import annotations

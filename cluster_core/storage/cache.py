@@ -1,17 +1,19 @@
-"""Warm vertices: the newest records and lists of edges that a node has read, kept in its memory.
+"""Record cache: an LRU cache of the newest entity records and adjacency lists.
 
-It stands in for the engine and for nothing else: whoever reads has waited for the log and for
-intents before, and looks at the horizon afterwards. It says what the engine would, by four rules:
+The cache replaces only the engine lookup. A reader must still wait for the log and for intents
+before, and check the GC threshold afterwards. Four rules keep it coherent with the engine:
 
-1. What is kept is the *newest* state, whatever time was asked for, and it is read and entered in
-   one turn of the event loop: no write comes in between.
-2. It serves reads at or above its newest version, tombstones included. Others ask the engine.
-3. A write makes it forget, in the turn in which that goes to the engine, whatever its timestamp:
-   a commit is carried out below versions that are there already.
-4. A replica that comes to life, or is replaced by a snapshot, has nothing of the one before it. So
-   it is with one that clears a range of its keys.
+1. It stores the *newest* state, whatever timestamp was requested. That state is read and inserted
+   in one event-loop turn, so no write can intervene.
+2. An entry serves reads at or above its newest version, tombstones included. Older reads go to the
+   engine.
+3. A write invalidates its keys in the turn in which it reaches the engine, whatever its timestamp:
+   a transaction may commit below existing versions.
+4. A replica starts a new, empty generation when it is created, is replaced by a snapshot, or clears
+   a key range.
 
-Collecting history needs no rule: of the newest state it takes only tombstones, and none is kept.
+MVCC garbage collection needs no rule: of the newest state it removes only tombstones, and those are
+not cached.
 """
 
 from __future__ import annotations
@@ -28,30 +30,33 @@ from cluster_core.storage.mvcc import newest, read_at
 __all__ = ["EVERY_LABEL", "Labels", "RecordCache", "Run", "span_of"]
 
 PAIRS_MAX: Final = 1_024
-"""Of a list that is kept: they are read without a pause, in about a millisecond. Of a *hub*, which
-has more, only that is kept; its edges lie side by side, where the engine is at its best."""
+"""The longest adjacency list that is cached; reading it blocks for about a millisecond. For a
+longer one (a *hub*) only that fact is cached: its edges are contiguous, so the engine scans them
+quickly.
+"""
 RECORD_BYTES_MAX: Final = 16 << 10
-"""A larger one takes far longer to decode than to find."""
+"""The largest record that is cached. A larger one takes far longer to decode than to find."""
 
 _ENTRY_BYTES: Final = 400
 _RUN_BYTES: Final = 200
 _LABEL_BYTES: Final = 56
-"""What CPython takes for each beside its contents; a test weighs it."""
+"""CPython's overhead for an entry, a run and a label. A test checks these estimates."""
 
 _TABLES: Final = keys.ENTITY + keys.IN + keys.OUT
 _NEVER: Final = keys.TIMESTAMP_MAX + 1
 
 Labels = tuple[bytes, ...]
-"""Of edges, ascending, each with its NUL as in a key."""
+"""Edge labels in ascending order, each NUL-terminated as in a key."""
 EVERY_LABEL: Final[Labels] = (b"",)
 
 Run = tuple[bytes, bytes, bytes]
-"""A label, and of the edges with it the far ends and the ids, joined in the order of their keys:
-16 bytes an edge, where objects would take 112."""
+"""A label, with the neighbour ids and the edge ids of its edges, each concatenated in key order.
+That takes 16 bytes per edge, where objects would take 112.
+"""
 
 
 class _Kept:
-    """A record, or the edges with ``labels``, as reads see them from ``since`` on."""
+    """A cached record, or the edges with ``labels``, valid for reads at or above ``since``."""
 
     __slots__ = ("labels", "record", "runs", "since", "size")
 
@@ -70,31 +75,33 @@ class _Kept:
 
 
 class RecordCache:
-    """See the module. Beyond ``bytes_max``, what was not read for the longest time goes."""
+    """The record cache of one server. Beyond ``bytes_max``, it evicts in LRU order."""
 
     def __init__(self, engine: Engine, bytes_max: int) -> None:
         self.size = 0
         """In bytes."""
         self.hits = 0
         self.misses = 0
-        """Reads for which the engine was asked."""
+        """Reads that went to the engine."""
         self.pairs_read = 0
-        """From the engine, for lists: by it a reader knows when to pause."""
+        """Adjacency entries read from the engine. Readers use it to decide when to yield."""
         self._engine = engine
         self._bytes_max = bytes_max
         self._kept: OrderedDict[bytes, _Kept] = OrderedDict()
-        """By life, table and id."""
+        """Keyed by generation, table and id."""
         self._lives: dict[GroupId, bytes] = {}
         self._lives_begun = 0
 
     def begin(self, group: GroupId) -> None:
-        """A replica comes to life. What is kept of an earlier one is never found again, and goes
-        like all that is not read: to look for it would hold up the node."""
+        """Start a new generation for ``group``, which makes its old entries unreachable.
+
+        They age out in LRU order, because searching for them would stall the server.
+        """
         self._lives_begun += 1
         self._lives[group] = self._lives_begun.to_bytes(6, "big")
 
     def forget(self, group: GroupId, written: Iterable[bytes]) -> None:
-        """These keys, with their timestamps or without, go to the engine in this turn."""
+        """Invalidate keys, with or without timestamps, that are written in this event-loop turn."""
         if not self._kept:
             return
         life = self._lives[group]
@@ -107,7 +114,7 @@ class RecordCache:
     def record(
         self, group: GroupId, name: Name, timestamp: Timestamp = keys.TIMESTAMP_MAX
     ) -> tuple[Timestamp, bytes] | None:
-        """As :func:`read_at`, of the entity with the id of ``name``."""
+        """A cached :func:`read_at` of the entity with the id of ``name``."""
         place = self._lives[group] + keys.ENTITY + name[:ID_BYTES]
         kept = self._kept.get(place)
         if kept is not None and _serves(kept, timestamp):
@@ -127,8 +134,11 @@ class RecordCache:
     def edges(
         self, group: GroupId, table: bytes, vertex: EntityId, labels: Labels, timestamp: Timestamp
     ) -> tuple[Run, ...] | None:
-        """The entries of ``vertex`` in IN or OUT with ``labels``. None: ask the engine, for it is a
-        hub, or has changed since ``timestamp``."""
+        """The IN or OUT entries of ``vertex`` with ``labels``.
+
+        Returns None if the caller must ask the engine: the vertex is a hub, or its list has changed
+        since ``timestamp``.
+        """
         place = self._lives[group] + table + vertex
         kept = self._kept.get(place)
         if kept is not None and kept.labels in (labels, EVERY_LABEL):
@@ -141,7 +151,7 @@ class RecordCache:
             self.misses += 1
             if not self._bytes_max:
                 return None
-            # Who follows one label does not pay for the others, until those are asked for too.
+            # Load only the requested labels at first, and all labels once others are requested.
             prefix = keys.table_prefix(group, table) + vertex
             kept = self._read_edges(prefix, labels if kept is None else EVERY_LABEL)
             self._keep(place, kept)
@@ -171,7 +181,7 @@ class RecordCache:
 
 
 def span_of(prefix: bytes, label: bytes) -> tuple[bytes, bytes]:
-    """Begin and end of the entries with one of :data:`Labels`, behind group, table and vertex."""
+    """The key range of one of :data:`Labels` under ``prefix`` (group, table and vertex)."""
     begin = prefix + label
     return begin, begin[:-1] + b"\1" if label else begin + b"\xff"  # no label has this byte
 
@@ -189,7 +199,7 @@ def _last_written(pairs: list[tuple[bytes, bytes]]) -> Timestamp:
 
 
 def _newest_runs(pairs: list[tuple[bytes, bytes]]) -> tuple[Run, ...]:
-    """Of all versions of ``prefix · label · far · edge``, in their order."""
+    """Pack the newest live versions among the sorted ``prefix · label · far · edge`` pairs."""
     runs: list[tuple[bytes, list[bytes], list[bytes]]] = []
     fars: list[bytes] = []
     edges: list[bytes] = []

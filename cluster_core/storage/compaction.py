@@ -1,17 +1,15 @@
-"""What lies on the disk for nothing once hardly anybody writes, and how it goes.
+"""Idle flush and compaction: reclaims disk space when a server receives few writes.
 
-RocksDB works while it is written to. In a node that comes to rest, the write-ahead log of all that
-is in memory would stay, uncompressed, and below a range that was deleted everything that was in it.
-So what is in memory is moved to table files then, which lets go of the log, and the ranges are
-compacted. Files in which much was deleted key by key are found by RocksDB itself
-(``storage/rocks.py``).
+RocksDB flushes and compacts only in response to writes. An idle server would keep the uncompressed
+write-ahead log of its memtables, and all data under range tombstones. So this module flushes the
+memtables to SST files, which releases the log, and compacts the deleted ranges. RocksDB itself
+finds files with many point deletions (``rocks_options.py``).
 
-Where much is written memtables fill, logs end and files are merged by themselves. Two things do not
-wait for rest, both of a restore: deleted ranges are in the way of its tables
-(``storage/sst.py``), and nobody else removes what it has gathered.
+Two tasks of a restore do not wait for idleness: compacting deleted ranges, which obstruct SST
+ingestion (``sst.py``), and dropping the spent files of the GATHERED family.
 
-Merging writes the new files before it removes the old ones. What there is no room for waits: a disk
-that is filled to the last byte, if only for a moment, costs a node its replicas.
+Compaction writes new files before it removes old ones, so work that does not fit on the disk is
+postponed. A disk that fills up, even briefly, costs a server its replicas.
 """
 
 from __future__ import annotations
@@ -29,27 +27,31 @@ from cluster_core.common.ports import DATA, GATHERED, RAFT
 __all__ = ["LOOK_EVERY_S", "IdleCompaction"]
 
 LOOK_EVERY_S: Final = 10.0
-"""Between two looks at how much is written."""
+"""The interval between checks of the write rate."""
 _QUIET_BYTES: Final = 1 << 20
-"""A log that grows by less from one look to the next is one of a node at rest."""
+"""The server is idle if its write-ahead log grows by less than this between two checks."""
 _LOG_BYTES: Final = 4 << 20
-"""A log with less may stay: each flush makes a table file that must be merged with others."""
+"""A smaller log is not worth a flush, which creates an SST file that must be compacted."""
 _PAUSE_S: Final = 120.0
 _PAUSE_FACTOR: Final = 50
-"""From one time to the next pass so many times what the work took, and at least the pause: merging
-takes two percent of a core at most where a little is written and deleted all the time."""
+"""Runs are this many times their duration apart, and at least ``_PAUSE_S``. Compaction thus takes
+at most 2 % of a core under a steady trickle of writes and deletions.
+"""
 _TABLE: Final = 3
-"""Group and table: what the ranges have in common that are compacted as one."""
+"""The length of the key prefix (group and table) by which deleted ranges are merged."""
 _SMALL_BYTES: Final = 256 << 20
-"""A family with less is compacted in one go: as much as the first range would take with it, since
-that begins with all files that are not sorted in yet."""
+"""A smaller family is compacted in one run. The first range would cost as much anyway, because it
+includes all level-0 files.
+"""
 
 _Range = tuple[bytes, bytes]
 
 
 class IdleCompaction:
-    """Decides on the thread of the engine, and works on one of its own; rocksdict lets go of the
-    GIL while it flushes and compacts."""
+    """Schedules flushes and compactions on the engine's thread, and runs them on its own.
+
+    rocksdict releases the GIL during both.
+    """
 
     def __init__(self, families: Sequence[Rdict]) -> None:
         self.are_tables_coming = False
@@ -66,25 +68,27 @@ class IdleCompaction:
         return self._work is not None and not self._work.done()
 
     def deleted(self, family: int, begin: bytes, end: bytes) -> None:
-        """All in ``[begin, end)`` was deleted at once."""
+        """Record a range deletion of ``[begin, end)``."""
         ranges, table = self._deleted[family], begin[:_TABLE]
         ranges[table] = _span((ranges.get(table, (begin, end)), (begin, end)))
 
     def make_way(self, room_bytes: int) -> None:
-        """Begin to merge what was deleted of DATA, if tables are coming."""
+        """Start compacting the deleted ranges of DATA if SST files are about to be ingested."""
         if self.are_tables_coming and not self.is_at_work:
             self.are_tables_coming = False
             if ranges := self._take(DATA, room_bytes):
                 self._work = self._thread.submit(self._tidy, {DATA: ranges})
 
     def drop_spent(self) -> None:
-        """Begin to remove the files of GATHERED if all in them is deleted. It takes no room."""
+        """Start dropping the files of GATHERED if all their keys are deleted. Needs no space."""
         if not self.is_at_work and _is_spent(self._families[GATHERED]):
             self._work = self._thread.submit(_drop, self._families[GATHERED])
 
     def look(self, now: float, log_bytes: int, room_bytes: int) -> None:
-        """Begin to tidy up if it is time. ``log_bytes``: of the write-ahead log; ``room_bytes``:
-        what the work may take of the disk."""
+        """Start a flush and compaction if the server is idle and one is due.
+
+        ``log_bytes`` is the size of the write-ahead log, ``room_bytes`` the disk space available.
+        """
         grown, self._log_bytes = log_bytes - self._log_bytes, log_bytes
         if not 0 <= grown < _QUIET_BYTES or self.is_at_work:
             return
@@ -99,7 +103,7 @@ class IdleCompaction:
         self._work = self._thread.submit(self._tidy, due)
 
     def _take(self, family: int, room_bytes: int) -> list[_Range]:
-        """The ranges to compact now, one after the other; the others stay noted."""
+        """Take the ranges that fit in ``room_bytes``. The others stay pending."""
         rdict, deleted = self._families[family], self._deleted[family]
         if not deleted:
             return []
@@ -115,12 +119,12 @@ class IdleCompaction:
         return sorted(due.values())
 
     def close(self) -> None:
-        """Wait for the work under way."""
+        """Wait for the work in progress."""
         self._thread.shutdown(wait=True)
 
     def _tidy(self, due: dict[int, list[_Range]]) -> None:
         began = monotonic()
-        with suppress(Exception):  # who writes next is told of a broken or full disk
+        with suppress(Exception):  # the next write reports a broken or full disk
             for rdict in self._families:
                 rdict.flush()
             for family, ranges in due.items():
@@ -130,14 +134,14 @@ class IdleCompaction:
 
 
 def _is_spent(family: Rdict) -> bool:
-    """Whether it has files, and all in them is deleted."""
+    """True if the family has SST files but no live keys."""
     if not family.property_int_value("rocksdb.live-sst-files-size"):
         return False
     try:
         keys = family.iter()
         keys.seek_to_first()
         keys.status()
-    except Exception:  # who reads it next is told
+    except Exception:  # the next read reports it
         return False
     return not keys.valid()
 
@@ -150,16 +154,18 @@ def _drop(family: Rdict) -> None:
 
 def _beside() -> CompactOptions:
     options = CompactOptions()
-    options.set_exclusive_manual_compaction(False)  # who writes much again needs his own
-    # Else a file that is only moved down keeps its deletions.
+    options.set_exclusive_manual_compaction(False)  # automatic compactions must continue
+    # Otherwise a file that is only moved down a level keeps its tombstones.
     options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
     return options
 
 
 def _bytes_at(range_: _Range, files: Sequence[dict[str, Any]]) -> int:
-    """Of the files that are merged with a range, at most: those with keys in it, and before them
-    all that are not sorted in yet with the first level of those that are. Files of other families
-    are counted too."""
+    """An upper bound on the input size of a range compaction.
+
+    It counts the files that overlap the range, and all of level 0 and of the first non-empty level
+    below it, including files of other families.
+    """
     begin, end = range_
     first = min((one["level"] for one in files if one["level"]), default=0)
     return sum(

@@ -1,9 +1,9 @@
-"""Where everything lives: the keys of all column families.
+"""Key layout of all column families.
 
 Every key of a replica starts with its 2-byte group id, so a replica is one contiguous range per
-family: a snapshot is a range scan, a removal one range delete. After the group comes one byte for
-the table. Keys of versioned tables end in the inverted timestamp of the write, so that the newest
-version sorts first; a version with an empty value is a tombstone.
+family: a snapshot is a range scan, and a removal is one range delete. One byte for the table
+follows. Keys of MVCC tables end in the inverted timestamp of the write (``~ts``), so the newest
+version sorts first. A version with an empty value is a tombstone.
 
 ========  =====================================  ==========================================
 table     key after the group                    value
@@ -19,11 +19,11 @@ UNIQUE    unique key                      ~ts    digest of the vertex that owns 
                                                  (``graph/unique.py``)
 INDEX     index                                  index definition (``graph/indexes.py``)
 PLACEMENT group                                  in the meta group: a table of that group's replicas
-                                                 (``placement/table.py``)
+                                                 (``topology/placement/table.py``)
 CHANGE    timestamp · id                         change (``graph/parts.py``)
 DEDUPE    request                                fingerprint + result (``txn/idempotency.py``)
 ANSWER    batch · operation                      the same, of one operation of a batch
-ASKED     timestamp · request or operation       nothing: finds those two by time, while
+ASKED     timestamp · request or operation       empty: indexes those two by time, while
                                                  history is pinned
 INTENT    transaction id                         intent
 RECORD    transaction id                         transaction record
@@ -31,13 +31,13 @@ REFUSAL   transaction id                         begin timestamp
 STATE     name                                   applied index and the like
 ========  =====================================  ==========================================
 
-Entities are called by their ids, the first 8 bytes of their digests; the whole digest follows from
-the record. The functions take either and cut it.
+An entity's id is the first 8 bytes of its digest; the full digest can be derived from the record.
+The functions accept either and truncate it.
 
-A letter is never given to another table. How tables and fields may be added is in
+A table's letter is never reused. The rules for adding tables and fields are in
 ``docs/architecture.md``, *Formats*.
 
-Key building is hot, so these functions work on bytes only.
+Keys are built on the hot path, so these functions work on bytes only.
 """
 
 from __future__ import annotations
@@ -88,25 +88,31 @@ LOG_START: Final = b"M"
 HARD_STATE: Final = b"H"
 """Raft family: term and vote, ``group · H``."""
 COLLECTED: Final = b"G"
-"""Raft family: the horizon below which this node has collected, ``group · G``. Not replicated."""
+"""Raft family: the threshold below which MVCC garbage collection has run on this server, ``group ·
+G``. Not replicated.
+"""
 
 STAGED: Final = b"Y"
-"""Raft family: what has arrived of a snapshot, ``group · Y · 0`` and ``group · Y · 1 · chunk``.
-Not replicated."""
+"""Raft family: a staged incoming snapshot, ``group · Y · 0`` and ``group · Y · 1 · chunk``. Not
+replicated.
+"""
 REPLICA_RECORD: Final = b"R"
-"""Raft family: the id of the replica that is here, and of the last one that was removed,
-``group · R``. Not replicated."""
+"""Raft family: the ids of the local replica and of the last removed one, ``group · R``. Not
+replicated.
+"""
 
 DISTRUSTED: Final = b"Q"
-"""Raft family: the checkpoint at which this replica differed from the others, ``group · Q``, until
-it is replaced. Not replicated."""
+"""Raft family: the checkpoint at which this replica failed a consistency check, ``group · Q``. Kept
+until the replica is replaced. Not replicated.
+"""
 
 GATHERED: Final = b"Z"
-"""The only table of the family of that name, and the last of a group: chunks of sorted pairs,
-``group · Z · first key without its group · index of the entry · number in it``."""
+"""The only table of the GATHERED family, and the last of a group: chunks of sorted pairs, ``group ·
+Z · first key without its group · index of the entry · number in it``.
+"""
 
 NODE_SCOPE: Final = b"\xff\xff"
-"""Raft family: what belongs to the node and to no group (store id, founding, clock ceiling)."""
+"""Raft family: the prefix of server-wide keys (store id, bootstrap record, clock ceiling)."""
 
 
 def group_prefix(group: GroupId) -> bytes:
@@ -132,15 +138,15 @@ def is_entity(key: bytes) -> bool:
 
 
 def entity_id(key: bytes) -> EntityId:
-    """Of an ENTITY key, with its timestamp or without."""
+    """The id in an ENTITY key, with or without timestamp."""
     return key[3:ADJACENCY_PREFIX]
 
 
 ALL_VERSIONS: Final = b"\xff" * 9
-"""Appended to a user key: above all its versions."""
+"""Appended to a user key, this sorts after all its versions."""
 
 ADJACENCY_PREFIX: Final = 3 + ID_BYTES
-"""Group, table, id: what the OUT keys of one vertex have in common, and its IN keys."""
+"""The length of the prefix (group, table, id) that a vertex's OUT keys, or IN keys, share."""
 
 
 def out_prefix(group: GroupId, source: Name, label: str | None = None) -> bytes:
@@ -180,15 +186,15 @@ def split_adjacency(user_key: bytes) -> tuple[str, EntityId, EntityId]:
 
 @lru_cache(maxsize=4096)
 def label_prefix(group: GroupId, kind: int, label: str) -> bytes:
-    """All entities of ``kind`` (``VERTEX`` or ``EDGE`` of ``graph/records.py``) with ``label``.
+    """The prefix of all entities of ``kind`` (``VERTEX`` or ``EDGE``) with ``label``.
 
-    Remembered, since every new vertex asks: 0.3 of its 0.6 us.
+    Cached, because every new vertex needs it: that saves 0.3 of 0.6 us.
     """
     return labels_prefix(group, kind) + label.encode() + b"\0"
 
 
 def labels_prefix(group: GroupId, kind: int) -> bytes:
-    """The entries of all labels; behind it come the label, NUL and the id."""
+    """The prefix of all label entries of ``kind``. Label, NUL and id follow it."""
     return _GROUP(group) + LABEL + _KINDS[kind]
 
 
@@ -211,7 +217,7 @@ def valued(group: GroupId, index: int, kind: int, value: bytes, name: Name) -> b
 
 
 def unique(group: GroupId, key: bytes) -> bytes:
-    """The entry of a unique key; or, of an index's id alone, what all of its entries begin with."""
+    """The entry of a unique key. Given only an index id, the prefix of all its entries."""
     return _GROUP(group) + UNIQUE + key
 
 
@@ -232,7 +238,7 @@ def dedupe(group: GroupId, request: bytes) -> bytes:
 
 
 def answer(group: GroupId, operation: bytes) -> bytes:
-    """Of an operation of a batch; all of a batch begin with its name."""
+    """The idempotency record of a batch operation. ``operation`` starts with the batch's name."""
     return _GROUP(group) + ANSWER + operation
 
 
@@ -287,7 +293,7 @@ def hard_state(group: GroupId) -> bytes:
 
 
 def staged(group: GroupId) -> bytes:
-    """All that has arrived of a snapshot."""
+    """The prefix of a staged snapshot."""
     return _GROUP(group) + STAGED
 
 
@@ -304,7 +310,7 @@ def gathered(group: GroupId, first: bytes, index: int, number: int) -> bytes:
 
 
 def first_gathered(key: bytes) -> bytes:
-    """The first key in the chunk that lies under ``key``."""
+    """The first key in the chunk that is stored under ``key``."""
     return key[:2] + key[3:-12]
 
 

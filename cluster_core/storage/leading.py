@@ -1,4 +1,4 @@
-"""The first pairs of a scan, as engines give them to who reads many."""
+"""Size-bounded prefix of a scan, shared by the engines' bulk ``read``."""
 
 from __future__ import annotations
 
@@ -9,7 +9,9 @@ __all__ = ["leading"]
 
 
 def leading(pairs: Iterable[tuple[Any, Any]], size: int) -> tuple[list[bytes], list[bytes]]:
-    """Their keys and values, up to the pair with which they have ``size`` bytes."""
+    """The keys and values of ``pairs``, up to and including the pair that reaches ``size``
+    bytes.
+    """
     keys: list[bytes] = []
     values: list[bytes] = []
     for key, value in pairs:

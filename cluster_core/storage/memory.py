@@ -1,9 +1,8 @@
-"""The engine of the simulator: ordered maps in memory, and a disk that forgets.
+"""In-memory storage engine for the simulator, with crash and disk-fault injection.
 
-What a write changes is visible at once and lives in the engine. What reached the *disk* is a
-:class:`MemoryDisk`, which outlives the engine: a crash keeps everything synced and, of the batches
-that were not, a prefix of random length, as a write-ahead log does. Open a new engine on the same
-disk to restart the node.
+A write is visible at once. Durable state lives in a :class:`MemoryDisk`, which outlives the engine.
+Like a write-ahead log, it keeps all synced batches through a crash, and a random prefix of the
+unsynced ones. To restart a server, open a new engine on the same disk.
 """
 
 from __future__ import annotations
@@ -27,11 +26,10 @@ __all__ = ["MemoryBatch", "MemoryDisk", "MemoryEngine"]
 
 _Pair = tuple[bytes, bytes]
 _Change = tuple[int, bytes, bytes | None, bytes]
-"""Family, key, value, end: a put; a delete where the value is None; a range where there is an
-end."""
+"""Family, key, value and end. A None value is a delete, or a range delete if ``end`` is set."""
 
 _FETCH_MAX: Final = 64
-"""Pairs that a scan hands over at once; enough that the loop around them costs nothing."""
+"""Pairs per fetch of a scan: enough to amortize the surrounding loop."""
 
 
 def _no_delay() -> float:
@@ -39,14 +37,14 @@ def _no_delay() -> float:
 
 
 class MemoryBatch:
-    """Changes in the order in which they were given."""
+    """A write batch: an ordered list of changes."""
 
     __slots__ = ("changes", "parts", "written")
 
     def __init__(self) -> None:
         self.changes: list[_Change] = []
         self.parts: list[tuple[MemoryBatch, MemoryBatch]] = []
-        """Before these changes: others, and a table behind them."""
+        """Parts that precede ``changes``: each is a batch, followed by an ingested SST file."""
         self.written = False
 
     def put(self, family: int, key: bytes, value: bytes) -> None:
@@ -120,12 +118,12 @@ class _Families:
 
 
 class MemoryDisk:
-    """What survives a crash, and the ways in which a disk can misbehave.
+    """A simulated disk: the state that survives a crash, and injectable faults.
 
-    ``sync_delay()`` is asked at every sync for its seconds of virtual time. While ``fail_writes``
-    is set, writes raise it, and syncs do if it is StorageFailed; a write beyond ``capacity_bytes``
-    raises StorageFull, and so does opening an engine with not a byte free. All three may be changed
-    at any time.
+    ``sync_delay()`` gives the virtual duration of each sync in seconds. While ``fail_writes`` is
+    set, writes raise it; so do syncs if it is StorageFailed. A write beyond ``capacity_bytes``
+    raises StorageFull, as does opening an engine on a completely full disk. All three may be
+    changed at any time.
     """
 
     def __init__(
@@ -203,10 +201,10 @@ class MemoryEngine:
             self._to_disk(len(self._journal))
         self._check_writable()
         batch.written = True
-        self._journal.append(batch)  # also if it fails: then nobody knows whether it is on disk
+        self._journal.append(batch)  # even if it fails: a failed write may be on disk
         self._written += 1
         self._check_fault(sum(len(key) + len(value or b"") for _, key, value, _ in batch.changes))
-        for scan in list(self._scans):  # in no order, which nothing depends on
+        for scan in list(self._scans):  # the order is arbitrary and has no effect
             scan.freeze()
         self._families.apply(batch)
 
@@ -250,7 +248,7 @@ class MemoryEngine:
         return leading(self.scan(family, begin, end), size)
 
     def tidy(self) -> None:
-        """Nothing that was deleted is left here."""
+        """Do nothing: deleted keys take no space in this engine."""
 
     def disk_bytes(self) -> int:
         return self._families.size
@@ -262,17 +260,16 @@ class MemoryEngine:
         return self._families.size + self.disk.reserve.held
 
     def close(self) -> None:
-        """End as a process that exits: what it wrote stays, synced or not."""
+        """Close like an exiting process: all writes are kept, synced or not."""
         if self._gone is None:
-            # A batch that failed is on the disk, or is not: every other one.
+            # A failed batch may or may not be on disk; every other one is kept.
             lost = self._state != "ok" and self._written % 2
             self._leave("the store is closed", keep=max(0, len(self._journal) - lost))
 
     def crash(self, random: Random | None = None) -> MemoryDisk:
-        """Lose power. The disk keeps all that was synced, and a prefix of the rest: as long as
-        ``random`` has it, or none.
+        """Simulate a power failure. Every later use of this engine raises StorageFailed.
 
-        Every later use of this engine raises StorageFailed.
+        The disk keeps all synced batches and, if ``random`` is given, a random prefix of the rest.
         """
         self._check_open()
         keep = 0 if random is None else random.randrange(0, len(self._journal) + 1)
@@ -323,7 +320,7 @@ def _error(fault: type[StorageFull] | type[StorageFailed]) -> KotobaError:
 
 
 class _MemoryScan:
-    """Walks the live map until something is about to change it, then a copy of what is left."""
+    """A point-in-time scan. It iterates the live map, and copies the rest before a write."""
 
     __slots__ = (
         "__weakref__",
@@ -346,7 +343,7 @@ class _MemoryScan:
         self._buffer: Iterator[_Pair] = iter(())
         """Fetched and not delivered."""
         self._last: bytes | None = None
-        """The last key fetched: a seek never goes back behind it."""
+        """The last key fetched. A seek never moves back past it."""
         self._rest: Iterator[_Pair] = self._walk(begin, end, (True, False))
 
     def __iter__(self) -> _MemoryScan:
@@ -373,7 +370,7 @@ class _MemoryScan:
         self._rest = self._seek_rest(key)
 
     def freeze(self) -> None:
-        """Called before the map changes."""
+        """Copy the remaining pairs, because the map is about to change."""
         self._rest = iter(list(self._rest))
         self._pairs = None
         self._engine._scans.discard(self)

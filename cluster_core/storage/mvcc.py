@@ -1,20 +1,20 @@
-"""Reading versions: the newest, or the newest that is not above a timestamp.
+"""MVCC reads: the newest version of a key, or the version visible at a timestamp.
 
-A *user key* is a key of a versioned table without its timestamp; each of its versions is the pair
-``user key · inverted timestamp -> value``, newest first, and an empty value is a tombstone.
+A *user key* is a key of a versioned table without its timestamp. Each version is a pair ``user key
+· inverted timestamp -> value``, so the newest sorts first. An empty value is a tombstone.
 
-All of it rests on one invariant: **within a table no user key is a prefix of another.** Then the
-versions of a user key are exactly the keys that begin with it, and they lie side by side. It holds
-because entity keys have one length, and adjacency and label keys are a prefix of one length, a
-label without NUL, a NUL, and ids, as many in each table: two of them where one begins with the
-other have the same label, so the same length. A label must therefore never contain NUL. In keys of
-a property index a value takes the place of the label: none begins another (``graph/indexes.py``).
+Everything rests on one invariant: **within a table, no user key is a prefix of another.** The
+versions of a user key are then exactly the keys that start with it, and are contiguous. Entity keys
+have a fixed length. Adjacency and label keys consist of a fixed-length prefix, a label, a NUL and a
+fixed number of ids, so if one starts with another, both have the same label and length. A label
+must therefore never contain NUL. In property index keys, a prefix-free value takes the place of the
+label (``graph/indexes.py``).
 
-Nothing here asks the clock or waits: which timestamp may be read is for the caller to know.
+This module never reads the clock or waits. The caller must know which timestamps are safe to read.
 
-Cost, RocksDB with cached blocks: ``newest`` and ``read_at`` 3.5 us, ``scan_at`` 9 us for the three
-edges of a vertex and 1 us a version where there are many. Passing over many versions of one key
-costs a seek, not a walk.
+Cost on RocksDB with cached blocks: ``newest`` and ``read_at`` take 3.5 us; ``scan_at`` takes 9 us
+for a vertex with three edges, and 1 us per version in long scans. Skipping many versions of one key
+costs one seek.
 """
 
 from __future__ import annotations
@@ -33,8 +33,9 @@ _U64: Final = Struct(">Q")
 _pack: Final = _U64.pack
 _unpack_from: Final = _U64.unpack_from
 SKIP_MAX: Final = 8
-"""Versions passed over one by one before a seek is cheaper: a seek costs as much as about eight
-steps. It is RocksDB's own default for the same question."""
+"""Versions to step over before seeking. A seek costs about eight steps; RocksDB has the same
+default.
+"""
 
 
 def newest(engine: Engine, user_key: bytes) -> tuple[Timestamp, bytes] | None:
@@ -57,7 +58,7 @@ def read_at(
 
 
 def last_value(engine: Engine, user_key: bytes, timestamp: Timestamp = TIMESTAMP_MAX) -> bytes:
-    """Of what :func:`read_at` finds, or, where that is a tombstone, of what it ended."""
+    """The newest value at or below ``timestamp`` that is not a tombstone, or ``b""``."""
     begin = user_key + _pack(TIMESTAMP_MAX - timestamp)
     scan = engine.scan(DATA, begin, user_key + ALL_VERSIONS)
     return next((value for _, value in scan if value), b"")
@@ -80,10 +81,10 @@ def _with_timestamps(
 def scan_at(
     engine: Engine, begin: bytes, end: bytes, timestamp: Timestamp
 ) -> Iterator[tuple[bytes, Timestamp, bytes]]:
-    """What a read at ``timestamp`` sees of the user keys in ``[begin, end)`` of one table.
+    """Scan the user keys in ``[begin, end)`` of one table at ``timestamp``.
 
-    Yields ``(user_key, timestamp of the version, value)`` in key order, without tombstones, as of
-    the moment of the call.
+    Yields ``(user_key, timestamp of the version, value)`` in key order, without tombstones. Writes
+    after the call are not visible.
     """
     return _visible(engine.scan(DATA, begin, end), _pack(TIMESTAMP_MAX - timestamp))
 
@@ -91,8 +92,10 @@ def scan_at(
 def scan_newest(
     engine: Engine, begin: bytes, end: bytes, *, dead: bool = False
 ) -> Iterator[tuple[bytes, Timestamp, bytes]]:
-    """As :func:`scan_at`, of the newest version of each user key; with ``dead`` also tombstones,
-    for those who pause where there are many."""
+    """Like :func:`scan_at`, for the newest versions.
+
+    With ``dead``, tombstones are yielded too, so that the caller can pause in a long run of them.
+    """
     return _visible(engine.scan(DATA, begin, end), b"\0" * 8, dead=dead)
 
 
@@ -105,7 +108,7 @@ def _visible(
     is yielded. Measured 0.5 us a version over what the engine takes to read it.
     """
     unpack_from = _unpack_from
-    done = b""  # the user key whose visible version is behind us; it has no other one
+    done = b""  # the last user key whose visible version was found
     skipped = 0
     user_key = b""
     while pairs := scan.fetch():

@@ -1,8 +1,10 @@
-"""How much room an engine holds in reserve for the database's own bookkeeping. Pure.
+"""Disk space reserve: keeps room for the database's own writes when the disk fills up.
 
-The reserve is kept occupied, so that nobody else takes it, and given up a slice at a time, each
-only when it is needed: so a disk that was filled to the last byte has some left for what comes
-next. A node is full before any of it is given up, and until all of it is held again.
+The reserve is allocated, so that other processes cannot take it, and released one slice at a time
+as needed. A completely full disk thus still has room for the next internal write. A server reports
+itself full before it releases any of the reserve, and until it holds all of it again.
+
+:class:`Reserve` is the pure policy, and :class:`ReserveFile` applies it to a real disk.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ SLICES: Final = 4
 
 
 class Reserve:
-    """``size`` bytes are wanted, of which ``held`` are occupied: ``0 <= held <= size``."""
+    """The reserve policy. ``held`` of ``size`` bytes are allocated: ``0 <= held <= size``."""
 
     __slots__ = ("has_room", "held", "size")
 
@@ -24,14 +26,14 @@ class Reserve:
         self.size = size
         self.held = held
         self.has_room = True
-        """Whether clients may write, as of the last look."""
+        """True if clients may write, as of the last :meth:`look`."""
 
     @property
     def slice_bytes(self) -> int:
         return -(-self.size // SLICES)
 
     def look(self, free: int) -> int:
-        """How much to hold from now on, with ``free`` bytes left beside what is held."""
+        """Update ``has_room`` and return the bytes to hold. ``free`` excludes the reserve."""
         size, held = self.size, self.held
         if self.has_room:
             self.has_room = 2 * free >= size
@@ -43,6 +45,6 @@ class Reserve:
         return size if missing and free >= size + missing else held
 
     def before_opening(self, free: int) -> int:
-        """How much to hold so that half of the size is free, as far as it goes."""
+        """The bytes to hold so that half of ``size`` is free for opening the store, if possible."""
         missing = max(0, self.size - 2 * free + 1) // 2
         return max(0, self.held - missing)

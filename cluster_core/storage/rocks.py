@@ -1,19 +1,19 @@
-"""The engine that keeps its promises: RocksDB, through rocksdict.
+"""RocksDB storage engine, through rocksdict.
 
-What is particular about rocksdict 0.3.29, and how this file answers:
+The design follows from these properties of rocksdict 0.3.29:
 
-- ``write`` holds the GIL, also while it syncs; ``flush_wal`` releases it. So a batch is written
-  without sync on the loop's thread, and the log is synced by one thread of our own.
-- An iterator points into its ReadOptions, so both live in one object, as long as each other.
+- ``write`` holds the GIL, even while it syncs, but ``flush_wal`` releases it. So batches are
+  written without sync on the event loop's thread, and a dedicated thread syncs the log.
+- An iterator points into its ReadOptions, so one object owns both.
 - The database stays open, and its folder locked, while any iterator or column family handle lives.
-  So the engine knows every open scan and takes its iterator away when it closes.
+  So the engine tracks every open scan and drops its iterator on close.
 - Errors are bare exceptions with RocksDB's text.
 
-Reads within one prefix use the *cursor*: an iterator that is kept from one write to the next. Since
-every write drops it, it always shows the present. That spares a third of a point read. All others
-have an iterator of their own, for it needs a bound: one that looks for the next key walks over all
-that was deleted in front of it, and behind the end of a range that may be very much. The cursor has
-none, so it gives up after some deleted keys; then it is the turn of an iterator with a bound.
+Reads within one prefix use the *cursor*, a shared iterator that saves a third of a point read.
+Every write discards it, so it is always current. Other reads need their own iterator with an upper
+bound, because an iterator steps over all tombstones before the next live key, and there may be many
+past the end of a range. The cursor has no bound, so it gives up after ``_SKIPPED_MAX`` tombstones,
+and the read falls back to a bounded iterator.
 """
 
 from __future__ import annotations
@@ -58,27 +58,29 @@ _HEAD_MAX: Final = 16
 """Pairs that a scan reads from the cursor before it needs an iterator of its own: most adjacency
 lists are shorter."""
 _SKIPPED_MAX: Final = 500
-"""Deleted keys that the cursor passes over at a time, in some 0.2 ms. A vertex may have lost any
-number of edges."""
+"""Tombstones that the cursor skips before it gives up, in about 0.2 ms. A vertex may have any
+number of deleted edges.
+"""
 _FETCH_MAX: Final = 64
 _FETCH_BYTES_MAX: Final = 1 << 20
 _RESERVE: Final = "RESERVE"
-"""The file that holds the reserve, beside RocksDB's own."""
+"""The name of the reserve file in the data folder."""
 _RESERVE_SHARE: Final = 16
-"""On a small disk the reserve is no more than this part of it."""
+"""The reserve takes at most the disk size divided by this."""
 _WRITE_BUFFER_SHARE: Final = 64
-"""On a small disk a memtable is no more than this part of it: a reserve has room for the tables
-that two of them become."""
+"""A memtable takes at most the disk size divided by this, so that the reserve has room for the SST
+files of two memtables.
+"""
 _SOME_BYTES: Final = 256 << 10
-"""For a file without keys, and a few lines about it."""
+"""Enough free space for an SST file without keys and its metadata."""
 _CROWDED_FILES: Final = 12
-"""That are not sorted in yet. From 20 on RocksDB slows down who writes."""
+"""The number of level-0 files at which the store is crowded. RocksDB throttles writes at 20."""
 _MEASURE_INTERVAL_S: Final = 1.0
-"""The size of the folder and the room on the disk are looked up at most this often."""
+"""The minimum interval between measurements of folder size and free space."""
 
 
 class RocksBatch:
-    """A WriteBatch. It holds the engine's list of handles, not the handles: closing empties it."""
+    """A RocksDB WriteBatch. It shares the engine's list of handles, which closing empties."""
 
     __slots__ = ("_batch", "_compaction", "_delete", "_handles", "_parts", "_put")
 
@@ -86,7 +88,7 @@ class RocksBatch:
         self._handles = handles
         self._compaction = compaction
         self._parts: tuple[tuple[WriteBatch, bytes], ...] = ()
-        """Before these writes: others, and a table behind them."""
+        """Parts that precede the current batch: each is a batch, then an SST file to ingest."""
         self._begin()
 
     def _begin(self) -> None:
@@ -98,12 +100,12 @@ class RocksBatch:
         self._put(key, value, self._handles[family])
 
     def put_all(self, family: int, keys: list[bytes], values: list[bytes]) -> None:
-        """0.25 us a pair, where :meth:`put` takes 0.8: most of that is for naming the family."""
+        """Put many pairs at 0.25 us each. :meth:`put` takes 0.8 us, mostly to name the family."""
         batch = self._batch
         batch.set_default_column_family(self._handles[family])
         for at, key in enumerate(keys):
             batch[key] = values[at]
-        # A handle keeps the folder locked, and a batch that was refused lives on in a traceback.
+        # A handle keeps the folder locked, and a refused batch may live on in a traceback.
         batch.set_default_column_family(None)
         if family == GATHERED:
             self._compaction.are_tables_coming = True
@@ -112,7 +114,7 @@ class RocksBatch:
         self._delete(key, self._handles[family])
 
     def delete_range(self, family: int, begin: bytes, end: bytes) -> None:
-        if begin < end:  # the reverse is an error that RocksDB finds only when it writes
+        if begin < end:  # RocksDB would reject a reversed range only when the batch is written
             self._batch.delete_range(begin, end, self._handles[family])
             self._compaction.deleted(family, begin, end)
 
@@ -125,19 +127,17 @@ class RocksBatch:
 
 
 class RocksEngine:
-    """An :class:`~cluster_core.common.ports.Engine` in the folder ``path``, which is made if missing.
+    """An :class:`~cluster_core.common.ports.Engine` in the folder ``path``, created if missing.
 
-    Raises :class:`~cluster_core.errors.StorageFailed` where the folder cannot be opened: another
-    process uses it, it may not be written, what is in it is broken or of another format.
+    Opening raises StorageFailed if the folder is in use, unwritable, broken or of another format;
+    StorageFull if there is no room; and StorageDamaged if synced data was lost or altered
+    (``rocks_open.py``).
 
-    All methods are called from one thread. After the first failed write or sync nothing is known
-    about what is on disk (the batch may or may not be): every later write and sync of this engine
-    fails for the same reason; reads go on. An engine that is opened after it knows again: opening
-    reads the log, writes what is in it to table files, and syncs those.
-
-    Raises StorageFull where there is no room to open, and StorageDamaged if the folder has lost or
-    altered synced data (``rocks_open.py``). Damage that a read or the scrubber finds later is as
-    final as a failed write, and is recorded in the folder.
+    All methods must be called from one thread. After a failed write or sync, the batch may or may
+    not be on disk, so all later writes and syncs fail for the same reason; reads continue.
+    Reopening resolves the uncertainty: it replays the log into SST files and syncs them. Damage
+    found later by a read or the scrubber is as final as a failed write, and is recorded in the
+    folder.
     """
 
     def __init__(
@@ -212,14 +212,14 @@ class RocksEngine:
         return RocksBatch(self._handles, self._compaction)
 
     def write(self, batch: Batch) -> None:
-        """See the port. 0.7 ms for 1,024 entries of 300 bytes, 20 us for four."""
+        """Write a batch without sync: 0.7 ms for 1,024 entries of 300 bytes, 20 us for four."""
         assert isinstance(batch, RocksBatch)
         db = self._writable()
         self._cursor = None
         try:
             for before, table in batch._parts:
                 db.write(before)
-                self._sync_at_once(db)  # a table is in no log, and would overtake what is
+                self._sync_at_once(db)  # an SST file bypasses the log and must not overtake it
                 self._tables.ingest(self._families[DATA], table)
             self._writes += 1
             batch.put(RAFT, WRITES_KEY, self._writes.to_bytes(8, "big"))
@@ -236,7 +236,7 @@ class RocksEngine:
             raise self._sync_failure(error) from error
 
     async def sync(self) -> None:
-        """See the port. The loop goes on meanwhile: 0.2 ms on a fast disk, half of it threads."""
+        """Sync the log off the event loop: 0.2 ms on a fast disk, half of it thread handoff."""
         db, writes = self._writable(), self._writes
         try:
             await self._thread.run(partial(db.flush_wal, True))
@@ -261,10 +261,10 @@ class RocksEngine:
         return value
 
     def first(self, family: int, begin: bytes, end: bytes) -> _Pair | None:
-        """See the port. The point read of MVCC.
+        """The first pair in ``[begin, end)``. This is the MVCC point read.
 
-        Measured with 120,000 keys in five files and a memtable, all cached: 3.0 us, absent 1.8 us
-        (with an iterator for each call 2 us more, without prefix filters another 4).
+        With 120,000 cached keys in five files and a memtable it takes 3.0 us, or 1.8 us for a miss.
+        A new iterator per call would add 2 us, and omitting prefix filters another 4.
         """
         if family != DATA or begin[:PREFIX_BYTES] != end[:PREFIX_BYTES]:
             return next(self.scan(family, begin, end), None)
@@ -276,14 +276,14 @@ class RocksEngine:
                 cursor.status()
                 return None
             return (key, cursor.value()) if key < end else None
-        except Exception:  # it gave up; if it failed, so does the next one
+        except Exception:  # the cursor gave up; a real failure recurs in the scan
             return next(self.scan(family, begin, end), None)
 
     def scan(self, family: int, begin: bytes, end: bytes, *, reverse: bool = False) -> _Scan:
-        """See the port.
+        """Open a point-in-time scan of ``[begin, end)``.
 
-        Measured in the same way as :meth:`first`: 7.5 us for the three edges of a vertex, of which
-        the seek takes 2.6; 0.5 us a pair where there are many.
+        Measured like :meth:`first`: 7.5 us for a vertex with three edges, including 2.6 for the
+        seek, and 0.5 us per pair in long scans.
         """
         try:
             if reverse:
@@ -303,7 +303,7 @@ class RocksEngine:
             found = leading(self._families[family].items(False, begin, options), size)
         except Exception as error:
             raise self._read_failure(error) from error
-        # To ``items`` a broken block looks like an end.
+        # ``items`` treats a corrupt block as the end of the range; a scan reports it.
         return found if found[0] else leading(self.scan(family, begin, end), size)
 
     def disk_bytes(self) -> int:
@@ -325,7 +325,7 @@ class RocksEngine:
             compaction.make_way(self._room_to_merge())
         if now - self._looked_at >= LOOK_EVERY_S:
             self._looked_at = now
-            if _free_bytes(self._path) >= _SOME_BYTES:  # also where a restore has filled the disk
+            if _free_bytes(self._path) >= _SOME_BYTES:  # even if a restore has filled the disk
                 compaction.drop_spent()
             if self.state == "ok":
                 compaction.look(now, _log_bytes(self._path), self._room_to_merge())
@@ -334,28 +334,30 @@ class RocksEngine:
         return _free_bytes(self._path) - self.reserve_bytes
 
     def flush(self) -> None:
-        """Move what is in memory to table files. Never needed; slow; for tests and benchmarks."""
+        """Flush the memtables to SST files. Slow; only for tests and benchmarks."""
         self._writable()
         for family in self._families:
             family.flush()
 
     def table_bytes(self, family: int) -> int:
-        """Of the table files of ``family``. For benchmarks, as the next."""
+        """The size of the SST files of ``family``. For benchmarks."""
         return self._families[family].property_int_value("rocksdb.live-sst-files-size") or 0
 
     def table_writer(self, family: int, path: str) -> SstFileWriter:
-        """Of a table file outside of the store, compressed as old data is."""
+        """A writer for an SST file outside the store, with bottommost compression. For
+        benchmarks.
+        """
         writer = SstFileWriter(FAMILY_OPTIONS[family](Cache(1 << 20), 1 << 20))
         writer.open(path)
         return writer
 
     def close(self) -> None:
-        """Wait for the sync under way, then let go of the folder. Again is harmless."""
+        """Wait for the sync in progress, then release the folder. Idempotent."""
         db, self._db = self._db, None
         if db is None:
             return
         self._thread.close()
-        if self._compaction.is_at_work:  # it may go on for long; what is in memory is in the log
+        if self._compaction.is_at_work:  # it may take long, and the memtables are in the log
             db.cancel_all_background(True)
         self._compaction.close()
         self._scrubber.close(flush=self._state == "ok")
@@ -365,8 +367,8 @@ class RocksEngine:
         self._handles.clear()
         families, self._families = self._families, []
         for part in (*families, db):
-            # rocksdict flushes as it closes and says so when it cannot, on a full disk; what was
-            # synced is in the log all the same, and the folder is let go with the last reference.
+            # rocksdict flushes on close and raises if the disk is full. Synced data is still in the
+            # log, and the folder is released with the last reference.
             with suppress(Exception):
                 part.close()
         self._watermark.close()
@@ -382,18 +384,17 @@ class RocksEngine:
             unread: bytes | None = cursor.key()
             if unread is None:
                 cursor.status()
-        except Exception:  # it gave up; if it failed, so does the next one
+        except Exception:  # the cursor gave up; a real failure recurs below
             head, unread = [], begin
         if unread is None or unread >= end:
             return _Scan(self, iter(head), None, None, end)
-        # No write came between the two iterators, so they show the same moment.
+        # No write came between the two iterators, so they see the same state.
         return self._scan_on(head, family, unread, end, within_prefix=True)
 
     def _scan_on(
         self, head: list[_Pair], family: int, unread: bytes, end: bytes, *, within_prefix: bool
     ) -> _Scan:
-        """``head``, and then what an iterator finds from ``unread`` on; it never looks beyond
-        ``end``."""
+        """A scan that yields ``head``, then ``[unread, end)`` from a new bounded iterator."""
         options = ReadOptions()
         options.set_total_order_seek(not within_prefix)
         options.set_prefix_same_as_start(within_prefix)
@@ -433,7 +434,7 @@ class RocksEngine:
         return self._db
 
     def _failure(self, error: Exception) -> KotobaError:
-        """The error to raise for a failed write or sync; there will be no other one after it."""
+        """Put the engine into its final error state after a failed write, and return the error."""
         text = str(error)
         if (damage := damage_of(text, self._path, reading=False)) is not None:
             return self._note_damage(damage)
@@ -444,7 +445,7 @@ class RocksEngine:
         return StorageFailed("a write failed", private=f"{self._path}: {text}")
 
     def _sync_failure(self, error: Exception) -> StorageFailed:
-        self._state = "failed"  # whatever the reason: what was to be synced may be gone
+        self._state = "failed"  # whatever the cause, the unsynced data may be lost
         return StorageFailed("a sync failed", private=f"{self._path}: {error}")
 
     def _read_failure(self, error: Exception) -> StorageFailed:
@@ -470,9 +471,9 @@ class RocksEngine:
 
 
 class _ReserveFile:
-    """Occupies what a :class:`Reserve` holds of the disk, by a file of that length.
+    """A file whose length is the space that a :class:`Reserve` holds.
 
-    ``wanted`` bytes, less on a small disk.
+    The reserve has ``wanted`` bytes, or less on a small disk.
     """
 
     def __init__(self, folder: str, wanted: int) -> None:
@@ -483,7 +484,7 @@ class _ReserveFile:
         self._hold(self.reserve.before_opening(_free_bytes(folder)))
 
     def look(self) -> bool:
-        """See ``Engine.has_room``."""
+        """Resize the file for the current free space, and return ``Engine.has_room``."""
         self._hold(self.reserve.look(_free_bytes(self._folder)))
         return self.reserve.has_room
 
@@ -515,17 +516,17 @@ class _ReserveFile:
 
 
 def _occupy(path: str, size: int) -> None:
-    """A file with ``size`` in blocks of the disk, not only in name."""
+    """Create a file with ``size`` bytes of allocated blocks, not a sparse one."""
     with open(path, "wb") as file:
         if hasattr(os, "posix_fallocate"):
             os.posix_fallocate(file.fileno(), 0, size)
-        else:  # it does not exist for every platform
+        else:  # not every platform has it
             file.writelines(bytes(1 << 20) for _ in range(0, size, 1 << 20))
             file.truncate(size)
 
 
 class _Scan:
-    """The pairs of a range: a few at hand, the rest by an iterator of its own (None: no rest)."""
+    """A range scan: buffered pairs first, then those of its own iterator, if it has one."""
 
     __slots__ = (
         "__weakref__",
@@ -554,7 +555,7 @@ class _Scan:
         self._cursor = cursor
         self._options = options  # the cursor points into it
         self._last = last
-        """The bound on the far side: exclusive, in reverse inclusive."""
+        """The bound at which the scan stops: exclusive, or inclusive in reverse."""
         self._reverse = reverse
         self._cut = False
 
@@ -600,16 +601,16 @@ class _Scan:
             cursor.seek(key)
 
     def cut(self) -> None:
-        """Let go of the database, which is about to close."""
+        """Release the iterator, because the database is about to close."""
         self._cut = self._cursor is not None
         self._cursor = None
         self._options = None
 
 
 def _read(cursor: RdictIter, end: bytes, count_max: int) -> list[_Pair]:
-    """Up to ``count_max`` pairs from the position of ``cursor``; it stands on the first unread.
+    """Read up to ``count_max`` pairs, at 0.35 us each, leaving ``cursor`` on the first unread.
 
-    0.35 us a pair. Reaching the end asks for the status: a broken block looks like an end.
+    The status is checked at the end, because a corrupt block looks like the end of the data.
     """
     pairs: list[_Pair] = []
     current, value_of, step = cursor.key, cursor.value, cursor.next
@@ -653,9 +654,9 @@ def _read_back(cursor: RdictIter, begin: bytes) -> list[_Pair]:
 
 
 def _in_one_prefix(begin: bytes, end: bytes) -> bool:
-    """Whether every key in ``[begin, end)`` begins with the first bytes of ``begin``.
+    """True if every key in ``[begin, end)`` has the Bloom filter prefix of ``begin``.
 
-    For one prefix in 256, whose last byte is 255, it says no, and the read is right and slower.
+    It may return a false negative for a prefix that ends in 255. The read is then only slower.
     """
     prefix = begin[:PREFIX_BYTES]
     if len(prefix) < PREFIX_BYTES:
@@ -683,7 +684,7 @@ def _make_folder(path: str) -> None:
 
 
 def _folder_bytes(path: str) -> int:
-    """Blocks that the files of the folder take; a file that goes away meanwhile takes none."""
+    """The disk space that the folder's files occupy, ignoring files that vanish meanwhile."""
     total = 0
     with os.scandir(path) as entries:
         for entry in entries:
@@ -695,7 +696,7 @@ def _folder_bytes(path: str) -> int:
 
 
 def _log_bytes(path: str) -> int:
-    """Of the write-ahead log."""
+    """The size of the write-ahead log."""
     total = 0
     with os.scandir(path) as entries:
         for entry in entries:

@@ -28,19 +28,21 @@ __all__ = [
 
 FAMILY_NAMES: Final = {RAFT: "raft", DATA: "data", GATHERED: "gathered"}
 PREFIX_BYTES: Final = 3 + ID_BYTES
-"""Group, table and id: what all versions of an entity, and all edges of a vertex, share. DATA
-has Bloom filters on it, so a look-up opens only the files that know the entity."""
+"""The Bloom filter prefix of DATA: group, table and id. All versions of an entity, and all edges of
+a vertex, share it, so a lookup opens only the files that contain the entity.
+"""
 
 WRITE_BUFFER_BYTES_MAX: Final = 64 << 20
 _DATA_BLOCK_BYTES: Final = 4 << 10
-"""Larger ones would spare 4 % of the disk, and hold less of what is read in the same cache."""
+"""Larger blocks would save 4 % of the disk, but make the block cache less effective."""
 _RAFT_BLOCK_BYTES: Final = 16 << 10
 """Log entries have a kilobyte or two, resemble each other, and are read in order."""
 _GATHERED_BLOCK_BYTES: Final = 64 << 10
 _GATHERED_FILES_MAX: Final = 64
 _DELETED_SHARE: Final = 0.5
-"""A table file in which more of the entries than this delete others is merged with what lies below
-it although nobody writes: collected history leaves the disk. Each write deletes a few keys too."""
+"""An SST file with a larger share of tombstones is compacted even without new writes, so that
+garbage-collected versions leave the disk. Ordinary writes delete a few keys too.
+"""
 _MANIFEST_BYTES_MAX: Final = 4 << 20
 """RocksDB starts a new MANIFEST at this size. It bounds the copy that ``inventory.py`` keeps."""
 
@@ -68,8 +70,8 @@ def _family_options(cache: Cache, write_buffer_bytes: int, block_bytes: int) -> 
     blocks.set_block_cache(cache)
     blocks.set_bloom_filter(10, False)
     blocks.set_format_version(5)
-    # In pieces of 4 KiB: the filter of a whole file takes a megabyte, a shard of the cache has two.
-    # With 300,000 edges most reads loaded a filter anew, which took 100 us instead of 5.
+    # Partition index and filters into 4 KiB blocks. A whole-file filter takes 1 MB and a cache
+    # shard has 2 MB, so with 300,000 edges most reads would reload a filter: 100 us instead of 5.
     blocks.set_index_type(BlockBasedIndexType.two_level_index_search())
     blocks.set_partition_filters(True)
     blocks.set_pin_top_level_index_and_filter(True)
@@ -81,8 +83,8 @@ def _family_options(cache: Cache, write_buffer_bytes: int, block_bytes: int) -> 
     options.set_max_write_buffer_number(4)  # writes go on while a full one is flushed
     options.set_level_compaction_dynamic_level_bytes(True)
     options.set_compression_type(DBCompressionType.lz4())
-    # Compacting 500,000 edges as a whole takes 4 s of a core with zstd and 2.8 with lz4, for 9 % of
-    # the disk, and for 24 % with logs; reads cost the same.
+    # A full compaction of 500,000 edges takes 4 CPU seconds with zstd and 2.8 with lz4. zstd saves
+    # 9 % of the disk, or 24 % with logs, and reads cost the same.
     options.set_bottommost_compression_type(DBCompressionType.zstd())
     options.add_compact_on_deletion_collector_factory(0, 0, _DELETED_SHARE)
     return options
@@ -90,7 +92,7 @@ def _family_options(cache: Cache, write_buffer_bytes: int, block_bytes: int) -> 
 
 def _raft_options(cache: Cache, write_buffer_bytes: int) -> Options:
     options = _family_options(cache, write_buffer_bytes, _RAFT_BLOCK_BYTES)
-    _compress_in_haste(options)  # logs are merged again and again, and then dropped
+    _compress_in_haste(options)  # logs are compacted repeatedly and then dropped
     return options
 
 
@@ -99,8 +101,8 @@ def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
     options.set_prefix_extractor(SliceTransform.create_fixed_prefix(PREFIX_BYTES))
     options.set_memtable_prefix_bloom_ratio(0.05)
     options.set_memtable_whole_key_filtering(True)
-    # Merged files then begin at the top, and leave the last levels to tables that are ingested. A
-    # small store would else have one file at the very bottom that reaches across all partitions.
+    # Compaction then fills levels from the top and leaves the lowest to ingested SST files.
+    # Otherwise a small store would have one bottommost file that spans all partitions.
     options.set_level_compaction_dynamic_level_bytes(False)
     return options
 
@@ -112,8 +114,11 @@ def table_options() -> Options:
 
 
 def _compress_in_haste(options: Options) -> None:
-    """By the first level of zstd. Higher ones lose much time on digests, and on the entries of a
-    restore, which are compressed already; with the level below it text takes a quarter more."""
+    """Use zstd level 1.
+
+    Higher levels waste time on digests and on restore entries, which are already compressed. The
+    next lower level makes text a quarter larger.
+    """
     options.set_bottommost_compression_options(-14, 1, 0, 0, True)
 
 
@@ -126,7 +131,7 @@ def _gathered_options(cache: Cache, write_buffer_bytes: int) -> Options:
     options.set_write_buffer_size(write_buffer_bytes // 2)
     options.set_max_write_buffer_number(4)
     options.set_compression_type(DBCompressionType.none())
-    # Merged only where a scan, which opens all that are not, would take too many open files.
+    # Compact only when a scan, which opens every level-0 file, would need too many descriptors.
     files = min(_GATHERED_FILES_MAX, descriptors.for_tables() // 4)
     options.set_level_zero_file_num_compaction_trigger(files)
     options.set_level_zero_slowdown_writes_trigger(3 * files)

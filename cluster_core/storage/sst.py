@@ -1,8 +1,8 @@
-"""Table files: sorted pairs that one store writes, and any takes in as a whole.
+"""SST files: writing them outside the store, and ingesting them whole.
 
-To take one in costs a few syncs, whatever it has, as long as it can go below all that the store has
-already: nothing may lie between its first key and its last, not even a deletion. Else it lands on
-top, and is merged as single keys would be.
+Ingestion costs a few syncs regardless of size, provided that the file can go below all existing
+data: no key or tombstone may lie within its key range. Otherwise it lands in an upper level and is
+compacted like ordinary writes.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _SUFFIX: Final = ".table"
 
 
 class RocksSstWriter:
-    """A :class:`~cluster_core.common.ports.SstWriter`: 0.6 µs a pair, compressed as old data is."""
+    """A :class:`~cluster_core.common.ports.SstWriter`: 0.6 µs per pair, bottommost compression."""
 
     def __init__(self, path: Path, options: Options) -> None:
         self._path = path
@@ -54,11 +54,13 @@ class RocksSstWriter:
 
 
 class SstFiles:
-    """Those that are on their way, in the folder of a store that is open. ``options`` are those of
-    the family that they are for."""
+    """The temporary SST files in the folder of an open store.
+
+    ``options`` are those of the column family that will ingest them.
+    """
 
     def __init__(self, folder: str, options: Options) -> None:
-        own = token_hex(4)  # a draft may outlive its store
+        own = token_hex(4)  # a writer may outlive its store
         self._paths = (Path(folder, f"{own}-{number}{_SUFFIX}") for number in count())
         self._options = options
         for left in Path(folder).glob(f"*{_SUFFIX}"):
@@ -73,7 +75,7 @@ class SstFiles:
             _remove(path)
 
     def ingest(self, family: Rdict, table: bytes) -> None:
-        """RocksDB syncs the file, its folder, and the list of its files."""
+        """Ingest the SST file ``table``. RocksDB syncs the file, the folder and the MANIFEST."""
         path, options = next(self._paths), IngestExternalFileOptions()
         options.set_move_files(True)
         try:

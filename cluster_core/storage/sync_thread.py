@@ -1,7 +1,7 @@
-"""The thread that waits for the disk, so that the event loop does not.
+"""Write-ahead log sync thread: waits for the disk so that the event loop does not.
 
-An executor would do, with two futures, three locks and a semaphore for each call. Every write waits
-for a sync, on each of its nodes, so this does with a queue.
+Every write waits for a sync on each of its servers, so this uses a plain queue. An executor would
+cost two futures, three locks and a semaphore per call.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _Asked = tuple[Callable[[], None], asyncio.Future[None]]
 
 
 class SyncThread:
-    """Does what it is asked to, one after the other."""
+    """Runs sync calls on one thread, in submission order."""
 
     def __init__(self) -> None:
         self._asked: SimpleQueue[_Asked | None] = SimpleQueue()
@@ -27,13 +27,13 @@ class SyncThread:
         self._thread.start()
 
     def run(self, sync: Callable[[], None]) -> asyncio.Future[None]:
-        """Done when ``sync`` has returned; fails with what it raises."""
+        """Queue ``sync``. The future completes when it returns, or fails with its exception."""
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._asked.put((sync, done))
         return done
 
     def close(self) -> None:
-        """Wait for all that was asked for."""
+        """Wait for all queued calls, then stop the thread."""
         self._asked.put(None)
         self._thread.join()
 
@@ -43,8 +43,8 @@ class SyncThread:
             try:
                 sync()
             except BaseException as error:  # a Rust panic must not end this thread
-                failure = error.with_traceback(None)  # whose frames would keep the store open
-            with suppress(RuntimeError):  # the loop is closed: nobody waits
+                failure = error.with_traceback(None)  # its frames would keep the store open
+            with suppress(RuntimeError):  # the loop is closed, so there is no waiter
                 done.get_loop().call_soon_threadsafe(_tell, done, failure)
 
 

@@ -1,4 +1,4 @@
-"""Volumes: the place where a store lives, and where a damaged one is quarantined."""
+"""Storage volume: the data folder of a store, and the quarantine of a damaged one."""
 
 from __future__ import annotations
 
