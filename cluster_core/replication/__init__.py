@@ -1,0 +1,10 @@
+"""Multi-Raft replication: runs all Raft groups of a server on one storage engine.
+
+- ``host.py``, ``replica.py``, ``log_store.py``: the flush loop, apply, and the stored Raft log.
+- ``evaluation.py``, ``command.py``, ``intents.py``, ``locks.py``: proposer-evaluated writes.
+- ``heartbeats.py``, ``failover.py``: coalesced heartbeats, quiescence and fast leader election.
+- ``confirmed_leaders.py``, ``ack_barrier.py``, ``closed_timestamps.py``: support for reads.
+- ``mvcc_gc.py``, ``consistency_check.py``, ``snapshots/``: background maintenance.
+- ``rpc.py``, ``router.py``: peer RPC and leader routing.
+- ``clock_skew.py``: clock skew detection. ``mode.py``: restore and standby modes.
+"""

@@ -1,22 +1,21 @@
-"""Holds: answers that wait for a snapshot, so that snapshots respect real time.
+"""Acknowledgement barrier: delays responses so that multi-partition snapshots respect real time.
 
-A snapshot of several partitions at a time T raises the clock of each leader to T, one a little
-after the other. Between the first and the last of these moments one leader writes above T already,
-and another still below. Were a write above T (W1, not in the snapshot) acknowledged then, somebody
-could know of it and begin another one (W2) that gets a time below T: the snapshot would have W2
-without W1 (*causal reverse*). So from the moment at which a node raises its clock for a reader
-until the reader says that all have, the node *holds* each answer that depends on anything above T.
+A snapshot read at timestamp T raises each leader's clock to T, but not at the same instant. In
+between, one leader already writes above T while another still writes below it. If a write W1 above
+T were acknowledged then, its client could start a write W2 that lands below T. The snapshot would
+contain W2 without W1 (*causal reverse*). So from the moment a server raises its clock for a reader,
+until the reader reports that all have, it *holds* each response that depends on a timestamp above
+T.
 
-Only answers are held, never proposals or replication, so what is held is applied meanwhile. What is
-held is what a leader says: the outcome of a proposal (``Replica.written``), a refusal or a repeated
-answer (``confirm``), and the moments that it gives to readers (``coordinator/read/read_index.py``). All
-strong answers are one of these, or a snapshot, which needs no hold;
-``coordinator/read/snapshot_rounds.py`` has the argument. What promises no order in real time is not
-held: reads of closed timestamps, events, writes at ``eventual``.
+Only responses are held; proposals, replication and apply continue. The barrier covers a leader's
+proposal outcomes (``Replica.written``), its refusals and idempotent replays (``confirm``), and its
+ReadIndex responses (``coordinator/read/read_index.py``). Every strong response is one of these or a
+snapshot read, which needs no hold; ``coordinator/read/snapshot_rounds.py`` has the proof. Follower
+reads, events and ``eventual`` writes promise no real-time order and are not held.
 
-A hold cannot starve an answer: it begins only while the node's clock is not above T, so it holds
-nothing that was written before it began. And it ends by itself, for its reader may be dead. A
-reader whose hold has ended early is told so, and starts again.
+A hold cannot starve a response: it begins only while the server's clock is at most T, so it never
+delays an earlier write. It expires by itself, in case its reader has died. A reader whose hold
+expired is told so, and retries.
 """
 
 from __future__ import annotations
@@ -30,25 +29,27 @@ from cluster_core.common.types import NodeId, Timestamp
 __all__ = ["HOLD_S_MAX", "AckBarrier", "Reader"]
 
 HOLD_S_MAX: Final = 2.0
-"""No reader holds anything up for longer."""
+"""The longest that one reader can delay a response."""
 
 Reader = tuple[NodeId, int]
-"""The node that reads, and a number that it gives only once."""
+"""The reading server, and a number that it never reuses."""
 
 
 class AckBarrier:
-    """The holds of one node."""
+    """The active holds of one server, and the responses that wait for them."""
 
     def __init__(self, clock: HybridClock) -> None:
         self.lowest: Timestamp = TIMESTAMP_MAX
-        """Answers that depend on anything above it have to wait."""
+        """Responses that depend on a higher timestamp must wait."""
         self._clock = clock
         self._on: dict[Reader, tuple[Timestamp, asyncio.TimerHandle]] = {}
         self._waiting: list[tuple[Timestamp, asyncio.Future[Timestamp]]] = []
 
     def begin(self, reader: Reader, timestamp: Timestamp, seconds: float) -> bool:
-        """Raise the clock to ``timestamp`` and hold, for ``seconds`` at most, what depends on
-        anything above. False, and nothing is done, where the clock is above it already."""
+        """Raise the clock to ``timestamp`` and hold later responses for at most ``seconds``.
+
+        Returns False, and does nothing, if the clock is already above ``timestamp``.
+        """
         if self._clock.latest > timestamp:
             return False
         self._clock.merge(timestamp)
@@ -59,7 +60,7 @@ class AckBarrier:
         return True
 
     def end(self, reader: Reader) -> bool:
-        """Whether the hold was on until now."""
+        """Release the hold of ``reader``. Returns True if it was still active."""
         hold = self._on.pop(reader, None)
         if hold is None:
             return False
@@ -69,19 +70,19 @@ class AckBarrier:
         return True
 
     def end_all_of(self, node: NodeId) -> None:
-        """There is no connection to ``node`` any more: its readers have to start again."""
+        """Release all holds of a disconnected server. Its readers must retry."""
         for reader in [reader for reader in self._on if reader[0] == node]:
             self.end(reader)
 
     def answer(self, future: asyncio.Future[Timestamp], timestamp: Timestamp) -> None:
-        """Let ``future`` have its ``timestamp`` as soon as nothing holds it."""
+        """Resolve ``future`` with ``timestamp`` as soon as no hold covers it."""
         if timestamp > self.lowest:
             self._waiting.append((timestamp, future))
         elif not future.done():
             future.set_result(timestamp)
 
     async def passed(self, timestamp: Timestamp) -> None:
-        """Return when nothing holds what depends on ``timestamp``."""
+        """Wait until no hold covers ``timestamp``."""
         if timestamp > self.lowest:
             future: asyncio.Future[Timestamp] = asyncio.get_running_loop().create_future()
             self.answer(future, timestamp)

@@ -1,33 +1,30 @@
-"""How far this node's wall clock may be believed.
+"""Clock skew detection: decides how far this server's wall clock can be trusted.
 
-Timestamps follow wall clocks, and every node merges its peers'. So one clock that is far ahead
-would take the timestamps of the whole cluster along, for good. Against that each node compares its
-wall clock with those of its peers, and believes it only while it is no more than
-``clock_offset_ms_max`` ahead of their median:
+Timestamps follow wall clocks, and every server merges those of its peers. One clock that is far
+ahead would therefore drag the whole cluster's timestamps forward permanently. So a server trusts
+its wall clock only while it is at most ``clock_offset_ms_max`` ahead of its peers' median:
 
-- Measured is a lower bound: a peer reads its clock after it was asked, so ours was ahead of it by
-  at least our reading at asking minus its reading, however long the answer took. A slow network
-  makes nobody look wrong.
-- All peers are asked in one round, with one reading of our clock, and judged when they have
-  answered or are late. Of an even number the lower median counts: with one of two peers to agree,
-  we do.
-- A round in which no majority of the present members was heard, this one included if it is one,
-  changes nothing: until the first that does a clock gives no wall time at all
-  (:class:`VerifiedWallClock`).
-- By the same rounds timestamps are judged: a peer's may be a minute ahead of the wall that a
-  majority shows (:meth:`~cluster_core.common.hlc.HybridClock.vouch`), so a node whose own clock is an hour
-  behind still follows the others. Of two that disagree the later one counts the first time, and the
-  earlier one from then on: a node that starts has to follow whom it finds, a node that runs knows
-  better. Until the first round its own clock has to do.
-- What was believed goes on with the time of the event loop, which does not jump, until the next
-  comparison; so a clock that is set an hour ahead is not followed, not even until then.
+- The measured offset is a lower bound: the local reading at the time of the request, minus the
+  peer's later reading. A slow network therefore never makes a clock look wrong.
+- One round queries all peers against one local reading, and ends when they have responded or timed
+  out. With an even count the lower median is used, so agreeing with one of two peers suffices.
+- A round without a majority of the current members, counting this server if it is one, changes
+  nothing. Before the first valid round, :class:`VerifiedWallClock` gives no wall time.
+- The same rounds bound incoming timestamps, which may be a minute ahead of the majority's wall time
+  (:meth:`~cluster_core.common.hlc.HybridClock.vouch`). A server whose clock is an hour behind thus
+  still follows the others. If two clocks disagree, the later one wins in the first round and the
+  earlier one afterwards: a starting server must follow the cluster it finds, while a running one
+  knows better. Before the first round, the local clock is used.
+- Between rounds, the trusted reading advances with the monotonic clock, so a wall clock that jumps
+  ahead is never followed.
 
-A node whose clock is too far ahead leads nothing: it hands over what it leads, peers send it no
-leaderships, and it is not ready. It votes and replicates as any other, for its part of a majority
-may be needed; its timestamps follow those of the others.
+A server whose clock is too far ahead transfers its leaderships away, receives no new ones, and
+reports itself not ready. It still votes and replicates, because a majority may need it. Its
+timestamps follow those of its peers.
 
-A node whose *timestamps* are too far ahead, though the walls agree, was taken there by a wrong
-clock or a faulty peer. Its ceiling is on its disk, so no restart mends it: it says so.
+If a server's *timestamps* are too far ahead although the wall clocks agree, a wrong clock or a
+faulty peer pushed them there. The clock ceiling is on disk, so a restart does not help. The server
+logs a warning.
 """
 
 from __future__ import annotations
@@ -55,13 +52,13 @@ log = logging.getLogger("kotoba.clock")
 
 ROUND_EVERY_S: Final = 1.0
 PEERS_PER_S: Final = 10
-"""With more peers, rounds are as much further apart: a believed clock is a steady one meanwhile."""
+"""With more peers, rounds are proportionally rarer. The monotonic clock bridges the gap."""
 
 ANSWER_TIMEOUT_S: Final = 1.0
 
 
 class _Asked(msgspec.Struct, array_like=True, frozen=True):
-    """``ahead_ms``: how far the one who asks is too far ahead; 0 when it is not."""
+    """A clock request. ``ahead_ms`` is the sender's offset if that is excessive, otherwise 0."""
 
     ahead_ms: int
 
@@ -76,16 +73,16 @@ _decode_told = msgspec.msgpack.Decoder(_Told).decode
 
 
 class Reading(NamedTuple):
-    """A wall clock and a steady one, read together."""
+    """The wall clock and the monotonic clock, read together."""
 
     wall_ms: int
     steady_s: float
 
 
 class VerifiedWallClock:
-    """The port ``Clock`` of a node's timestamps: a wall clock as far as it is believed.
+    """The ``Clock`` behind timestamps: the last trusted wall time, advanced monotonically.
 
-    0 until :meth:`believe`.
+    It returns 0 until :meth:`believe` is called.
     """
 
     def __init__(self, wall: Clock) -> None:
@@ -94,7 +91,7 @@ class VerifiedWallClock:
         self._believed: Reading | None = None
 
     def read(self) -> Reading:
-        """What the clocks say, believed or not."""
+        """Read the raw clocks, trusted or not."""
         return Reading(self._wall.wall_ms(), self.steady_s())
 
     @property
@@ -102,7 +99,7 @@ class VerifiedWallClock:
         return self._believed is not None
 
     def believe(self, reading: Reading) -> None:
-        """The wall clock was right then."""
+        """Trust the wall time in ``reading``."""
         self._believed = reading
 
     def wall_ms(self) -> int:
@@ -112,8 +109,11 @@ class VerifiedWallClock:
 
 
 class ClockSkewMonitor:
-    """See the module. ``judges()`` are those whose clocks count; ``on_believed`` is called when the
-    clock gives wall time for the first time."""
+    """Compares this server's wall clock with its peers', and tracks which clocks are ahead.
+
+    ``judges()`` returns the servers whose clocks count. ``on_believed`` is called when the clock is
+    first trusted.
+    """
 
     def __init__(
         self,
@@ -132,18 +132,18 @@ class ClockSkewMonitor:
         self._offset_ms_max = offset_ms_max
         self._on_believed = on_believed
         self._peers: dict[NodeId, int] = {}
-        """Peers whose clocks are too far ahead, and by how much, as they say."""
+        """The self-reported offsets of peers whose clocks are too far ahead."""
         self._own_ahead_ms = 0
         self.measured_ms = 0
-        """How far this node's clock was ahead of the peers' median last, at least."""
+        """The last measured lower bound on this clock's lead over the peers' median."""
         self._next_round = 0.0
         self._rounds: set[asyncio.Task[None]] = set()
         self._judged = -math.inf
-        """When the round began by which the clock was judged last, in the steady clock's time."""
+        """The monotonic start time of the last round that reached a verdict."""
         self._strayed_ms = 0
         rpc.handle("clock", self._serve, timeless=True)
         clock.vouch(wall.read().wall_ms)
-        self._judge(wall.read(), [])  # a node without peers has nobody to ask
+        self._judge(wall.read(), [])  # a single server needs no round
 
     async def close(self) -> None:
         for round_ in self._rounds:
@@ -152,37 +152,36 @@ class ClockSkewMonitor:
 
     @property
     def own_ahead_ms(self) -> int:
-        """How far this node's clock is too far ahead; 0 when it is not."""
+        """This server's clock offset if it is too far ahead, otherwise 0."""
         return self._own_ahead_ms
 
     @property
     def strayed_ms(self) -> int:
-        """How far this node's timestamps are ahead of the walls, where no peer will take them."""
+        """The lead of this server's timestamps over wall time if peers reject them, otherwise 0."""
         return self._strayed_ms
 
     def ahead_ms(self) -> dict[NodeId, int]:
-        """The nodes that should lead nothing, and how far their clocks are ahead."""
+        """The servers that should not lead, with their clock offsets."""
         own = {self._rpc.node_id: self._own_ahead_ms} if self._own_ahead_ms else {}
         return own | {peer: self._peers[peer] for peer in sorted(self._peers)}
 
     def look(self, now: float) -> None:
-        """Ask the peers, now and then, and at every look until the clock is believed; ``now`` is
-        the event loop's time."""
+        """Start a round if one is due or the clock is not yet trusted. ``now`` is loop time."""
         if now >= self._next_round or not self._wall.is_believed:
             self._next_round = now + ROUND_EVERY_S * max(1, len(self._rpc.peers) / PEERS_PER_S)
             self._begin_round()
 
     def on_peer_up(self, peer: NodeId) -> None:
-        """Until the clock is believed, each peer that comes may be the one that was missing."""
+        """Start a round if the clock is not yet trusted: this peer may complete a majority."""
         if not self._wall.is_believed:
             self._begin_round()
 
     def on_peer_down(self, peer: NodeId) -> None:
-        """What it said is of no use any more."""
+        """Forget the offset that ``peer`` reported."""
         self._peers.pop(peer, None)
 
     def _begin_round(self) -> None:
-        """Also while another is under way: its answers may be lost."""
+        """Start a round, even during another one, whose responses may be lost."""
         spawn(self._ask_all(), self._rounds)
 
     async def _ask_all(self) -> None:
@@ -193,7 +192,7 @@ class ClockSkewMonitor:
         self._judge(reading, [offset for offset in offsets if offset is not None])
 
     async def _ask(self, peer: NodeId, reading: Reading) -> int | None:
-        """By how much, at least, our clock is ahead of that of ``peer``."""
+        """A lower bound on the local clock's lead over ``peer``; None without a response."""
         body = _encode(_Asked(self._own_ahead_ms))
         try:
             answer = await self._rpc.request(peer, "clock", body, deadline=within(ANSWER_TIMEOUT_S))
@@ -210,7 +209,7 @@ class ClockSkewMonitor:
         return _encode(_Told(self._wall.read().wall_ms))
 
     def _judge(self, reading: Reading, offsets: list[int]) -> None:
-        """Believe what the clock said, or not, by what the peers have said."""
+        """Trust or reject ``reading``, given its offsets from the peers."""
         judges = self._judges()
         heard = len(offsets) + (self._rpc.node_id in judges)
         if 2 * heard <= len(judges) or reading.steady_s < self._judged:
@@ -229,7 +228,7 @@ class ClockSkewMonitor:
             self._on_believed()
 
     def _vouch(self, wall_ms: int, offsets: list[int]) -> None:
-        """``offsets``: how far our wall is ahead of each node's, our own among them, sorted."""
+        """Give the hybrid clock the median wall time. ``offsets`` is sorted and includes our 0."""
         middle = len(offsets) - 1 if self._judged == -math.inf else len(offsets)
         wall_ms -= offsets[middle // 2]
         self._clock.vouch(wall_ms)

@@ -1,32 +1,31 @@
-"""Closed timestamps: up to when the past of a partition is complete.
+"""Closed timestamps: the time up to which a partition's history is final.
 
-A pair (T, i) is *closed* for a group when no entry of its log beyond i writes a version at or below
-T, whoever leads it from now on. A replica that has applied i may then serve reads at T and below
-without asking anybody, and a feed may deliver all changes up to T. A pair that is closed stays so,
-so it may be lost, late or repeated on its way.
+A pair (T, i) is *closed* for a group when no log entry beyond i writes a version at or below T,
+under any current or future leader. A replica that has applied i may then serve follower reads at or
+below T, and a changefeed may deliver all changes up to T. A closed pair stays closed, so its
+announcement may be lost, delayed or duplicated.
 
-The leader closes in two steps:
+The leader closes a timestamp in two steps:
 
-1. In one turn it takes its clock N, the last index i of its log, the lowest timestamp P at which an
-   undecided intent is prepared, those in flight included, and the highest timestamp Q that a
-   majority had passed when it was in no later term: as its members say at every tick
-   (``heartbeats.py``). T = min(N, P - 1, Q).
-2. It waits until i is applied here while it still evaluates in that term.
+1. In one event-loop turn it takes its clock N, its last log index i, the lowest prepare timestamp P
+   of any undecided intent (including those in flight), and the highest timestamp Q that a majority
+   had passed while in no later term, as reported in coalesced heartbeats (``heartbeats.py``). Then
+   T = min(N, P - 1, Q).
+2. It waits until it has applied i while still evaluating writes in that term.
 
-Where no majority was heard of late, a round of heartbeats asks: then Q is N, once a majority has
-acknowledged the round, which carried the clock.
+If no majority was heard recently, the leader runs a ReadIndex round instead. That round carries the
+clock, so Q is N once a majority has acknowledged it.
 
-Why that is enough, for an entry beyond i and each version at C that it writes:
+Proof. Take an entry beyond i, and a version that it writes at C:
 
-- It is of the same term: C is a reading of the clock after N, or the commit timestamp of an intent
-  that was undecided at step 1 or prepared later, which is not below P, or above N.
-- It is of a later term: i is committed, so its leader has all entries up to i, and with them the
-  intents of step 1 and no other ones that old. It was elected by a majority, one of which had
-  passed Q before it voted and sent its clock along; so all timestamps that it gives are above Q,
-  and what it commits of the intents is as above.
+- If the entry is of the same term, C is a clock reading after N, or the commit timestamp of an
+  intent. That intent was either undecided at step 1, so C >= P, or prepared later, so C > N.
+- If it is of a later term, that leader has all entries up to i, because i is committed. So it has
+  the intents of step 1 and no others that old, and commits them as above. One of its voters had
+  passed Q and sent its clock with the vote, so all its new timestamps are above Q.
 
-All groups that a node leads are closed together at every tick, and told with its beats, which costs
-no frame of its own. What is applied only later is told then, to those who have the partition.
+A server closes all the groups that it leads at every tick, and piggybacks the result on its
+coalesced heartbeats. If step 2 finishes later, it notifies the partition's replicas separately.
 """
 
 from __future__ import annotations
@@ -49,14 +48,14 @@ from cluster_core.replication.rpc import PeerRpc
 __all__ = ["NOTHING_CLOSED", "ClosedTimestamps", "Point", "Said"]
 
 GATHER_S: Final = 0.002
-"""What is confirmed within this time leaves in one frame: the answers of one peer come together."""
+"""Timestamps closed within this time share a frame, since one peer's responses come together."""
 
 PENDING_MAX: Final = 8
-"""Closed timestamps of a group whose index this replica has not applied yet."""
+"""The most closed timestamps that are kept per group while their index is unapplied."""
 
 
 class Point(msgspec.Struct, frozen=True, order=True, gc=False):
-    """``timestamp`` is closed, and ``last_index`` has to be applied for it."""
+    """A closed ``timestamp``, usable on a replica that has applied ``last_index``."""
 
     timestamp: Timestamp
     last_index: int
@@ -68,7 +67,7 @@ _OPEN: Final = Mode()
 
 
 class _Promise(NamedTuple):
-    """What a leader will have closed once it is acknowledged."""
+    """A point that becomes closed once it is acknowledged and applied."""
 
     replica: Replica
     evaluation: Evaluation
@@ -76,40 +75,39 @@ class _Promise(NamedTuple):
 
     @property
     def stands(self) -> bool:
-        """Whether the leadership that made it has lasted: an evaluation lives for one term."""
+        """True if the same leadership still lasts: an evaluation lives for one term."""
         return self.replica.evaluation is self.evaluation
 
 
 Said = tuple[GroupId, Timestamp, int]
-"""A group, and what is closed in it."""
+"""An announcement: group, closed timestamp and log index."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Said]).decode
 
 
 class ClosedTimestamps:
-    """What is closed in each partition, as far as this node knows. See the module."""
+    """Closes timestamps in the groups that this server leads, and tracks those of all groups."""
 
     def __init__(self, host: ReplicationHost, rpc: PeerRpc, clock: HybridClock) -> None:
         self._host = host
         self._rpc = rpc
         self._clock = clock
         self._applied: dict[GroupId, Point] = {}
-        """The newest whose index is applied here; of a group without a replica here the newest."""
+        """The newest point that is applied here, or simply the newest if there is no replica."""
         self._pending: dict[GroupId, list[Point]] = {}
-        """In ascending order: what this replica has not applied yet."""
+        """Points whose index the local replica has not applied yet, ascending."""
         self._outgoing: dict[Replica, Point] = {}
-        """Closed between two ticks, and not told yet."""
+        """Points closed between two ticks and not announced yet."""
         self._waiting: list[asyncio.Future[None]] = []
         rpc.handle_at_once("closed", self._serve_closed)
 
-    # Asking.
+    # Queries.
 
     def of(self, group: GroupId) -> Point:
-        """The newest closed timestamp that the replica here covers: all of it is applied.
+        """The newest closed timestamp whose index the local replica has applied.
 
-        Of a group without a replica here, the newest that is known; whoever reads at it elsewhere
-        waits for its index there.
+        Without a local replica, the newest known one. A remote read at it must wait for its index.
         """
         replica = self._host.replicas.get(group)
         pending = self._pending.get(group)
@@ -117,31 +115,34 @@ class ClosedTimestamps:
             self._applied[group] = pending.pop(0)
         point = self._applied.get(group, NOTHING_CLOSED)
         if replica is not None and replica.applied < point.last_index:
-            return NOTHING_CLOSED  # it came here after we had learned that
+            return NOTHING_CLOSED  # the replica was created after the point was learned
         return point
 
     def newest(self, group: GroupId) -> Point:
-        """The newest closed timestamp that this node has heard of, applied here or not."""
+        """The newest closed timestamp that this server knows, applied here or not."""
         pending = self._pending.get(group)
         return pending[-1] if pending else self._applied.get(group, NOTHING_CLOSED)
 
     def among(self, groups: Sequence[GroupId]) -> Timestamp:
-        """The lowest closed timestamp among ``groups``; 0 while that of one is not known."""
+        """The lowest closed timestamp among ``groups``; 0 while any is unknown."""
         return min((self.of(group).timestamp for group in groups), default=0)
 
     def advanced(self) -> asyncio.Future[None]:
-        """Done when something more is closed."""
+        """A future that completes when any closed timestamp advances."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.append(future)
         return future
 
-    # Closing what is led here.
+    # Closing, on the leader.
 
     def close_led(
         self, acknowledged: Callable[[Replica], Timestamp | None], resting: Timestamp
     ) -> None:
-        """Close the present in each group that is led here, or begin to. ``acknowledged`` gives the
-        Q of a leader, None where it has to be asked for; that of all that sleep is ``resting``."""
+        """Close the current time, or start to, in each group that this server leads.
+
+        ``acknowledged`` returns a leader's Q, or None if a ReadIndex round is needed. ``resting``
+        is the Q of all quiescent groups.
+        """
         for replica in self._host.replicas.values():
             evaluation = replica.evaluation
             if evaluation is None:
@@ -152,7 +153,7 @@ class ClosedTimestamps:
                     self.learn(replica.group, Point(resting, replica.applied))
                 continue
             if not replica.is_leader:
-                continue  # who was just deposed has an evaluation until its next flush
+                continue  # a deposed leader keeps its evaluation until the next flush
             passed, lowest = acknowledged(replica), evaluation.lowest_prepared
             timestamp = self._clock.latest if passed is None else min(self._clock.latest, passed)
             if lowest is not None:
@@ -180,7 +181,7 @@ class ClosedTimestamps:
             self._complete(promise)
 
     def _complete(self, promise: _Promise) -> None:
-        """It is closed between two ticks."""
+        """Record a point that closed between two ticks, and schedule its announcement."""
         replica = promise.replica
         self.learn(replica.group, promise.point)
         if not self._outgoing:
@@ -199,12 +200,14 @@ class ClosedTimestamps:
                 self.tell(peer, said)
 
     def tell(self, peer: NodeId, closed: list[Said]) -> None:
-        """Without a beat."""
+        """Announce closed timestamps outside a coalesced heartbeat."""
         self._rpc.tell(peer, "closed", _encode(closed))
 
     def of_led(self) -> list[Said]:
-        """What is closed in the groups that are led here: every peer is told, also one without a
-        replica, for it may read elsewhere, or follow."""
+        """The closed timestamps of the groups that this server leads.
+
+        They go to every peer, since one without a replica may read remotely or run a changefeed.
+        """
         return [
             (group, point.timestamp, point.last_index)
             for group, replica in self._host.replicas.items()
@@ -216,22 +219,22 @@ class ClosedTimestamps:
         self.hear(_decode(body))
 
     def hear(self, closed: list[Said]) -> None:
-        """What a peer has said."""
+        """Record a peer's announcement."""
         latest = self._clock.latest
         for group, timestamp, index in closed:
-            # It is not above its sender's clock, which came with it. One that is would stand in the
-            # way of all that come.
+            # A valid timestamp is not above the sender's clock, which came in the same frame. A
+            # higher one would mask all later announcements.
             if timestamp <= latest:
                 self.learn(group, Point(timestamp, index))
 
     def learn(self, group: GroupId, point: Point) -> None:
-        """``point`` is closed in ``group``. For each group at each tick, also on an idle node."""
+        """Record that ``point`` is closed. Runs per group and tick, even on an idle server."""
         pending = self._pending.setdefault(group, [])
         newest = pending[-1] if pending else self._applied.get(group, NOTHING_CLOSED)
         if point.timestamp <= newest.timestamp:
             return
         if len(pending) == PENDING_MAX:
-            pending[-1] = point  # the first stays, so a replica that lags comes to it some time
+            pending[-1] = point  # keep the oldest, so that a lagging replica reaches one
         else:
             pending.append(point)
         if self._waiting:

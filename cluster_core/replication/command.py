@@ -1,8 +1,8 @@
-"""The command: what a log entry of a partition carries.
+"""Replicated command: the payload of a partition's Raft log entry.
 
-An operation is evaluated once, at the leader; the log carries the mutations, and every replica
-applies them byte for byte. So replicas are identical in what they keep, and code versions may
-differ between them (CockroachDB calls this proposer-evaluated KV).
+An operation is evaluated once, on the leader. The log carries the resulting mutations, and every
+replica applies them byte for byte. Replicas therefore stay identical even if they run different
+releases. CockroachDB calls this proposer-evaluated KV.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ __all__ = ["Command", "decode_command", "encode_command"]
 
 
 class Command(msgspec.Struct, array_like=True, gc=False):
-    """Mutations of one partition, applied together.
+    """Mutations of one partition, applied atomically.
 
-    ``puts`` is flat (key, value, key, value …): a list of pairs would cost an object each. What a
-    transaction writes here every replica has in its intent, so a commit does not repeat it:
-    ``carried_out`` comes before all else that the command does, since that may replace the intent.
-    ``resolved`` names the transactions whose intents this command removes, with the commit
-    timestamp of each, or 0 where it was aborted: readers wait for exactly that.
+    ``puts`` is flat (key, value, key, value …), which saves an object per pair. A commit does not
+    repeat a transaction's writes, since every replica has them in the intent. ``carried_out`` is
+    applied before the puts and deletes, which may replace that intent. ``resolved`` lists the
+    transactions whose intents this command removes, each with its commit timestamp or 0 for an
+    abort. Readers wait for that.
     """
 
     timestamp: Timestamp
@@ -33,14 +33,15 @@ class Command(msgspec.Struct, array_like=True, gc=False):
     carried_out: list[tuple[bytes, Timestamp]] = []
     """Transactions whose intents become versions, each at its commit timestamp."""
     horizon: Timestamp = 0
-    """The partition's new horizon (``mvcc_gc.py``), which is also among ``puts``; 0: it stays."""
+    """The new GC threshold (``mvcc_gc.py``), which is also among ``puts``; 0 if unchanged."""
     cleared: list[tuple[bytes, bytes]] = []
-    """Ranges of keys that go, each up to below its end. Replicas collect old versions in their own
-    time, so a leader cannot name all that the others have there."""
+    """Half-open key ranges to delete. Replicas garbage-collect independently, so the leader cannot
+    list the keys that others have in them.
+    """
     gathered: list[bytes] = []
-    """As ``puts``, for the family GATHERED. They stay as long as the partition's mode does."""
+    """Like ``puts``, for the GATHERED family. They are kept until the partition's mode changes."""
     table: bytes = b""
-    """A table file of the engine, which comes before all else."""
+    """An SST file, which is ingested before everything else."""
 
 
 encode_command = msgspec.msgpack.Encoder().encode

@@ -1,16 +1,15 @@
-"""Who leads which group, as the nodes say of themselves, and which of them a quorum still follows.
+"""Leader confirmation: the ReadIndex quorum check (dissertation §6.4) for all groups at once.
 
-This is ReadIndex (dissertation §6.4) for all groups at once, with the reader as the one who
-counts. A reader asks each node once. A node answers, in one turn, what replicas it has, in which
-terms, and which of them lead and may evaluate, by what configuration. (That table is sent when it
-has changed since the reader saw it last, else its version.) A group's leader L of term t is
-*confirmed* when L answered, and with it a quorum of its voters by L's configuration, each in a term
-up to t. What is counted are replicas, never nodes: one whose replica has left vouches for nobody.
-So it does not matter who else is asked, or by how old a table.
+The reader counts the quorum, and queries each server once. In one event-loop turn, a server reports
+its *replica table*: its replicas, their terms, and the configuration of each one that leads and may
+evaluate writes. If the reader has the current table, only its version is sent. A group's leader L
+of term t is *confirmed* when L has responded, and so has a quorum of L's configuration, each in a
+term of at most t. Replicas are counted, not servers, so a server whose replica was removed does not
+count. Querying extra servers, or choosing them by stale placement, is therefore harmless.
 
-Terms only grow, so when the reader asked, no quorum had gone to a later term: nobody else had led
-the group after L and acknowledged anything. So what L has applied when it answers holds all that
-was acknowledged before the reader asked. No clock is trusted for it.
+Terms only grow, so no quorum had reached a later term when the reader asked, and no successor of L
+had acknowledged anything. What L has applied when it responds thus includes every write
+acknowledged before the request. The argument does not depend on clocks.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ from cluster_core.replication.replica import Replica
 __all__ = ["ConfirmedLeaders", "Here", "Leader"]
 
 VERDICTS_MAX: Final = 256
-"""Each set of nodes that answered has its own, and each partition that is read its set."""
+"""The size of the verdict cache, which has one entry per set of responding servers."""
 
 
 class Here(NamedTuple):
-    """A replica: its term, and the configuration of its group if it leads it."""
+    """A row of the replica table. ``leads`` is the configuration if the replica is the leader."""
 
     group: GroupId
     replica: ReplicaId
@@ -40,7 +39,7 @@ class Here(NamedTuple):
 
 
 class Leader(NamedTuple):
-    """``place``: of the partition among those that ``node`` leads, in the order of its table."""
+    """A confirmed leader. ``place`` is its position among the partitions that ``node`` leads."""
 
     node: NodeId
     place: int
@@ -53,18 +52,18 @@ def _see(replica: Replica | None) -> _Seen | None:
     if replica is None:
         return None
     raft = replica.raft
-    # Who has just been deposed has a new term already, and an evaluation until its next flush.
+    # A deposed leader already has the new term, but keeps its evaluation until the next flush.
     if replica.evaluation is not None and raft.is_leader:
         return replica, raft.term, replica.evaluation, raft.configuration
     return replica, raft.term, None, None
 
 
 class ConfirmedLeaders:
-    """What this node says of itself, and what it knows of the others.
+    """This server's replica table, the tables of its peers, and the leaders that they confirm.
 
-    A verdict is a matter of the versions of those who answered, so it is computed once for many
-    questions. ``first_version`` is above all that an earlier life of this node gave.
-    ``on_table(node, groups)`` is told which groups another node leads, when that may have changed.
+    A verdict depends only on the responders' table versions, so it is cached. ``first_version``
+    must exceed all versions from before a restart. ``on_table(node, groups)`` receives the groups
+    that a peer leads, whenever they may have changed.
     """
 
     def __init__(
@@ -81,19 +80,18 @@ class ConfirmedLeaders:
         self._host = host
         self._seen: dict[GroupId, _Seen] = {}
         self._known: dict[NodeId, tuple[int, list[Here]]] = {}
-        """What each node has, in its last version."""
+        """The latest version and table of each server."""
         self._at: dict[NodeId, dict[GroupId, Here]] = {}
-        """The same of the others, by group."""
+        """The peers' tables, indexed by group."""
         self._verdicts: dict[tuple[tuple[NodeId, int], ...], Mapping[GroupId, Leader]] = {}
 
     def look(self) -> int:
-        """This node's version: a new one if a replica, a term, or what is led here has changed.
+        """The local table version. It grows when a replica, term or led configuration changes.
 
-        Which configuration a follower knows says nothing. While replicas move, each change comes to
-        each of them at another time, and would end all snapshots that are under way.
+        A follower's configuration is ignored: during replica moves, each follower sees a change at
+        a different time, and each would abort all snapshot reads in progress.
 
-        Several times in each round of anybody: so it looks only at groups in which something has
-        happened.
+        This runs several times per read round, so it examines only groups with recent activity.
         """
         for group in self._host.take_stirred():
             if _see(self._host.replicas.get(group)) != self._seen.get(group):
@@ -117,45 +115,47 @@ class ConfirmedLeaders:
         self._known[self._host.node_id] = (self.version, self.table)
 
     def table_of(self, version: int, known: int) -> list[Here] | None:
-        """The table of ``version``, for a reader that knows that of ``known``. None where he has it
-        already, and where it has changed since: another one must not be taken for it."""
+        """The table of ``version``, for a reader that has version ``known``.
+
+        Returns None if the reader already has it, or if the table has changed since ``version``.
+        """
         return self.table if version == self.version != known else None
 
     def known_version(self, node: NodeId) -> int:
-        """The version of ``node``'s table that is known here; 0: none."""
+        """The latest known table version of ``node``, or 0."""
         return self._known.get(node, (0,))[0]
 
     def learn(self, node: NodeId, version: int, table: list[Here] | None) -> None:
-        """What ``node`` answered."""
+        """Record the table that ``node`` sent, if any."""
         if table is not None:
             self._known[node] = (version, table)
             self._at[node] = {here.group: here for here in table}
             self._on_table(node, [here.group for here in table if self._is_newest(here)])
 
     def _is_newest(self, here: Here) -> bool:
-        """Whether it leads, and nobody is known to lead its group in a later term."""
+        """True if the replica leads, and no leader of a later term is known for its group."""
         others = (table.get(here.group) for table in self._at.values())
         return here.leads is not None and all(
             other is None or other.leads is None or other.term <= here.term for other in others
         )
 
     def at(self, node: NodeId, group: GroupId) -> Here | None:
-        """The replica of ``group`` at another node, as that said last."""
+        """The replica of ``group`` on a peer, as last reported."""
         table = self._at.get(node)
         return None if table is None else table.get(group)
 
     def replicas_at(self, node: NodeId) -> Iterable[Here]:
-        """All at another node, as that said last."""
+        """All replicas on a peer, as last reported."""
         return self._at.get(node, {}).values()
 
     def forget(self, node: NodeId) -> None:
-        """Its stream broke: what it says next, it may say in another life."""
+        """Drop the table of a disconnected peer, which may restart before its next message."""
         self._known.pop(node, None)
         self._at.pop(node, None)
         self._verdicts.clear()
 
     def confirmed(self, versions: Mapping[NodeId, int]) -> Mapping[GroupId, Leader]:
-        """The leaders of the groups for which the answers suffice, given the version of each."""
+        """The leaders that the responses confirm, given each responder's table version."""
         key = tuple(sorted(versions.items()))
         verdict = self._verdicts.get(key)
         if verdict is None:
@@ -168,7 +168,7 @@ class ConfirmedLeaders:
         return verdict
 
     def _judge(self, versions: Mapping[NodeId, int]) -> Mapping[GroupId, Leader] | None:
-        """None where a table is not known any more."""
+        """Compute the verdict, or None if one of the table versions is no longer known."""
         leaders: dict[GroupId, tuple[Here, Leader]] = {}
         terms: dict[GroupId, dict[ReplicaId, int]] = {}
         for node in sorted(versions):
@@ -192,7 +192,7 @@ class ConfirmedLeaders:
 
 
 def _is_followed(leader: Here, terms: Mapping[ReplicaId, int]) -> bool:
-    """Whether a quorum has not gone beyond the leader's term."""
+    """True if a quorum is in no later term than the leader."""
     assert leader.leads is not None
     votes = {replica: True for replica, term in terms.items() if term <= leader.term}
     return leader.leads.vote_result(votes) is VoteResult.WON

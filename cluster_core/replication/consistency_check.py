@@ -1,22 +1,21 @@
-"""Divergence is looked for: replicas compare what their logs have made of them.
+"""Replica consistency check: detects, quarantines and rebuilds replicas whose state has diverged.
 
-Nobody should ever find anything here. But a disk that changes what was synced, or a bug, would make
-one replica differ from the others for good, and whoever reads there would be told something else.
+It should never find anything. But disk corruption or a bug could make one replica differ
+permanently, and serve wrong reads.
 
-**A checkpoint** is an entry of the log that changes nothing. Behind it every replica has the same
-state, as far as it is kept (``mvcc_gc.py``): each opens a scan there and reads it beside its work,
-taking a small share of a core, and tells the leader the digest.
+**Checkpoint.** The leader appends a no-op log entry. At that index all replicas have the same
+retained state (``mvcc_gc.py``). Each opens a scan there, hashes it in the background with a small
+share of a core, and reports the digest to the leader.
 
-**The verdict** is the leader's. Where voters that are a quorum have the same digest, whoever has
-another one differs; otherwise nobody does, for nobody can know. So a quorum of healthy replicas
-always remains.
+**Verdict.** If a quorum of voters agrees on a digest, every replica with another digest has
+diverged. Without such a quorum no replica is blamed, so a quorum of healthy replicas always
+remains.
 
-**Quarantine.** Who differs remembers it on the disk, hands its leadership over, and is withdrawn:
-it serves nothing and does not campaign. It goes on to vote and to acknowledge, for both depend on
-its log alone, which the comparison says nothing against, and which other rules look after; without
-it a group that has lost another replica would stand still. Then it asks the leader for a snapshot,
-and with it begins anew, as after a restart. Every node knows who is in quarantine, for status,
-health, events, and so that no leadership is sent there.
+**Quarantine.** A diverged replica records that on disk, gives up leadership and is withdrawn: it
+serves nothing and does not campaign. It still votes and acknowledges entries. Both depend only on
+its log, which has its own protections, and a group that has lost another replica would otherwise
+stall. It then requests a snapshot and restarts from it. Every server knows the quarantined
+replicas, for status, health and events, and to avoid leader transfers to them.
 """
 
 from __future__ import annotations
@@ -51,19 +50,21 @@ log = logging.getLogger("kotoba.comparison")
 
 PAIR_S: Final = 2e-6
 BYTE_S: Final = 3e-9
-"""What reading and hashing a pair and a byte of it takes: 2.1 us were measured for pairs of 120
-bytes. Estimated and not timed, for event loops tell the time at which their turn began."""
+"""The cost of reading and hashing a pair and a byte; 2.1 us were measured for 120-byte pairs. Work
+is estimated, not timed, because the event loop's clock gives the start of the turn.
+"""
 
 STEP_S: Final = 0.000_5
-"""Of work between two pauses."""
+"""The amount of work between two pauses."""
 
 PENDING_MAX: Final = 8
-"""Checkpoints that wait to be read: each holds a scan open. Beyond it one is passed over. Leaders
-begin nothing while they have one to read, so there is one for each leader at most."""
+"""The most checkpoints that may wait, each with an open scan; further ones are skipped. A server
+starts no check while it has one to read, so there is at most one per leading server.
+"""
 
 LOOK_S: Final = 0.5
 TELL_EVERY: Final = 10
-"""Looks between two times that peers are told the same."""
+"""The number of polls after which an unchanged quarantine list is sent again."""
 
 ASK_TIMEOUT_S: Final = 1.0
 ASK_TRIES: Final = 10
@@ -85,7 +86,7 @@ class _Verdict(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Reading(msgspec.Struct, frozen=True):
-    """A checkpoint of a replica, to be read."""
+    """A checkpoint that waits to be hashed."""
 
     replica: Replica
     index: int
@@ -100,8 +101,11 @@ _decode_groups: Final = msgspec.msgpack.Decoder(list[GroupId]).decode
 
 
 class ConsistencyChecker:
-    """See the module. ``rebuild(replica, target)`` brings a snapshot from a leader;
-    ``publish(type, node, group)`` reports ReplicaDiverged and ReplicaRebuilt."""
+    """Runs the consistency checks of one server, as leader and as follower.
+
+    ``rebuild(replica, target)`` sends a snapshot from a leader. ``publish(type, node, group)``
+    reports ReplicaDiverged and ReplicaRebuilt.
+    """
 
     def __init__(
         self,
@@ -121,21 +125,21 @@ class ConsistencyChecker:
         self._rebuild = rebuild
         self._publish = publish
         self._due: dict[GroupId, float] = {}
-        """When the next comparison of a group that is led here begins."""
+        """The time of the next check, for each group that this server leads."""
         self._readings: deque[_Reading] = deque()
         self._waiting: asyncio.Future[None] | None = None
         self._own: dict[GroupId, int] = {}
-        """The last checkpoint that the replica here has read."""
+        """The last checkpoint that each local replica has hashed."""
         self._digests: dict[GroupId, tuple[int, dict[ReplicaId, bytes]]] = {}
-        """What replicas of groups led here told of the newest checkpoint."""
+        """The digests reported for the newest checkpoint of each group that this server leads."""
         self._distrusted: set[GroupId] = set()
-        """Groups whose replica here differed, and is not replaced yet."""
+        """Groups whose local replica has diverged and is not rebuilt yet."""
         self._known: dict[NodeId, frozenset[GroupId]] = {}
-        """The same of every node."""
+        """The same for every server."""
         self._looks = 0
         self._tasks: set[asyncio.Task[None]] = set()
         self.compared = 0
-        """Checkpoints that were read here since the start."""
+        """The number of checkpoints hashed since startup."""
         host.on_checkpoint = self._open
         host.on_difference = self._distrust
         rpc.handle("compare.report", self._serve_report)
@@ -143,10 +147,10 @@ class ConsistencyChecker:
         rpc.handle("compare.rebuild", self._serve_rebuild)
         rpc.handle("compare.distrusted", self._serve_distrusted)
 
-    # Life.
+    # Lifecycle.
 
     def load(self, groups: Iterable[GroupId]) -> None:
-        """Before the replicas begin to work: those that differed are withdrawn at once."""
+        """Withdraw the replicas that are marked as diverged. Call it before replicas start."""
         for group in groups:
             if self._is_marked(group):
                 self._distrusted.add(group)
@@ -155,7 +159,7 @@ class ConsistencyChecker:
                     self._withdraw(replica)
 
     async def run(self) -> None:
-        """Compare, and see to those that differ, until cancelled."""
+        """Run checks and repair diverged replicas until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._read_all())
@@ -175,16 +179,16 @@ class ConsistencyChecker:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     def distrusted(self) -> dict[NodeId, frozenset[GroupId]]:
-        """The groups of each node whose replica differs, as far as this node knows."""
+        """The groups with a diverged replica on each server, as far as known."""
         return {node: groups for node, groups in sorted(self._known.items()) if groups}
 
     def set_members(self, others: Collection[NodeId]) -> None:
-        """What those who were removed had says nothing any more."""
+        """Forget the quarantine lists of removed servers."""
         staying = {*others, self._host.node_id}
         self._known = {node: groups for node, groups in self._known.items() if node in staying}
 
     def at(self, group: GroupId) -> frozenset[NodeId]:
-        """The nodes whose replica of ``group`` differs, as far as this node knows."""
+        """The servers whose replica of ``group`` has diverged, as far as known."""
         return frozenset(node for node, groups in self._known.items() if group in groups)
 
     def _look(self) -> None:
@@ -195,11 +199,13 @@ class ConsistencyChecker:
             self._see_to(group)
         self._tell()
 
-    # Beginning and reading.
+    # Checkpoints.
 
     def _begin_comparisons(self, now: float) -> None:
-        """One at a time, the longest overdue first: where reading all takes longer than the
-        interval, each group has its turn all the same."""
+        """Start the most overdue check, unless one is running.
+
+        Every group thus gets its turn, even if checking all takes longer than the interval.
+        """
         interval = self._config.consistency_check_interval_ms / 1000
         replicas = self._host.replicas
         for group, replica in replicas.items():
@@ -220,7 +226,7 @@ class ConsistencyChecker:
                 return
 
     def _open(self, replica: Replica, index: int) -> None:
-        """The engine has the state right behind the checkpoint ``index``: hold on to it."""
+        """Open a scan, while the engine holds exactly the state at the checkpoint ``index``."""
         if replica.failed is not None or replica.comparing or len(self._readings) >= PENDING_MAX:
             return
         replica.comparing = True
@@ -231,7 +237,7 @@ class ConsistencyChecker:
             self._waiting.set_result(None)
 
     async def _read_all(self) -> None:
-        """One after the other: together they take the share of one."""
+        """Hash the checkpoints one at a time, so that together they stay within the CPU share."""
         while True:
             while not self._readings:
                 self._waiting = asyncio.get_running_loop().create_future()
@@ -251,7 +257,7 @@ class ConsistencyChecker:
             await self._report(reading, digest)
 
     async def _read(self, reading: _Reading) -> bytes:
-        """The digest of what is kept. Raises what ends the scan, or this replica."""
+        """Hash the retained state. Raises if the scan or the replica fails."""
         replica, of_all = reading.replica, sha256()
         keeps = RetainedVersionFilter(self._engine, replica.group, reading.horizon)
         work = 0.0
@@ -268,7 +274,7 @@ class ConsistencyChecker:
         return of_all.digest()
 
     async def _report(self, reading: _Reading, digest: bytes) -> None:
-        """To whoever leads now; in vain if nobody does for long, or the replica is gone."""
+        """Send the digest to the current leader, if there is one, in up to ``ASK_TRIES`` tries."""
         replica = reading.replica
         self._own[replica.group] = reading.index
         report = _Report(replica.group, replica.id, reading.index, digest)
@@ -309,7 +315,7 @@ class ConsistencyChecker:
         self._judge(replica, report.index, digests)
 
     def _judge(self, replica: Replica, index: int, digests: dict[ReplicaId, bytes]) -> None:
-        """Only against an agreeing quorum."""
+        """Blame the replicas that differ from an agreeing quorum, if there is such a quorum."""
         configuration = replica.raft.configuration
         for digest in sorted(set(digests.values())):
             agree = {other: told == digest for other, told in digests.items()}
@@ -352,7 +358,7 @@ class ConsistencyChecker:
     # Quarantine.
 
     async def _quarantine(self, verdict: _Verdict) -> None:
-        """Of the replica here, if the verdict is on what it read last."""
+        """Quarantine the local replica, if the verdict concerns its latest checkpoint."""
         group = verdict.group
         replica = self._host.replicas.get(group)
         if replica is None or replica.id != verdict.replica or group in self._distrusted:
@@ -366,7 +372,7 @@ class ConsistencyChecker:
         await self._host.synced()
 
     def _distrust(self, replica: Replica) -> None:
-        """The mark of ``replica`` is written."""
+        """Start the quarantine of ``replica``, whose divergence marker is already written."""
         group = replica.group
         if group in self._distrusted:
             return
@@ -379,7 +385,7 @@ class ConsistencyChecker:
         self._tell()
 
     def _see_to(self, group: GroupId) -> None:
-        """The next step of a replica that differs: hand over, be withdrawn, ask for a snapshot."""
+        """Advance a quarantine by one step: transfer leadership, withdraw, request a snapshot."""
         if not self._is_marked(group):
             self._distrusted.discard(group)  # it was replaced
             return
@@ -395,7 +401,7 @@ class ConsistencyChecker:
             self._rpc.tell(replica.leader, "compare.rebuild", body)
 
     def _hand_over(self, replica: Replica) -> None:
-        """To a voter that agrees with the quorum."""
+        """Transfer leadership to a voter with another digest, or else step down."""
         _, digests = self._digests.get(replica.group, (0, {}))
         own = digests.get(replica.id)
         for voter in replica.raft.voters:
@@ -422,10 +428,10 @@ class ConsistencyChecker:
         self._rebuild(replica, target)
         return b""
 
-    # Who is in quarantine.
+    # Quarantine lists.
 
     def _tell(self) -> None:
-        """Everybody, when it has changed, and now and then all the same: it may be lost."""
+        """Broadcast the local quarantine list when it changes, and periodically in case of loss."""
         own = frozenset(self._distrusted)
         self._looks += 1
         if own != self._known.get(self._host.node_id, frozenset()) or (

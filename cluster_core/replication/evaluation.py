@@ -1,8 +1,8 @@
-"""What a leader knows beyond the applied state: the overlay of the mutations in flight in its term.
+"""Write evaluation on the leader: the applied state plus an overlay of in-flight mutations.
 
-An operation is evaluated against the database plus what earlier operations of this term will write
-once they commit. That is safe because entry n+1 of a term can only commit if entry n does. The
-overlay starts empty with the term and is thrown away with it.
+An operation is evaluated against the database and the uncommitted writes of earlier operations in
+this term. That is safe because entry n+1 of a term can commit only if entry n does. The overlay
+starts empty in each term and is discarded with it.
 """
 
 from __future__ import annotations
@@ -35,46 +35,48 @@ from cluster_core.storage import keys, mvcc
 __all__ = ["HISTORY", "Draft", "Evaluation", "timed_since"]
 
 HISTORY: Final = b"history"
-"""Name of the state that holds a partition's horizon (``mvcc_gc.py``)."""
+"""The name of the state key that holds a partition's GC threshold (``mvcc_gc.py``)."""
 
 _TIMED: Final = b"timed"
 
 _ADJACENCY: Final = keys.OUT + keys.IN
 
 PASSED_MAX: Final = 1_000
-"""Vertices of which it is remembered how many dead edges a scan need not see again."""
+"""The number of vertices for which the position after their deleted edges is cached."""
 
 
 class Evaluation:
-    """The view of one partition's leader, for one term. Implements ``graph.evaluate.View``."""
+    """A leader's view of its partition for one term. Implements ``graph.evaluate.View``."""
 
     def __init__(self, engine: Engine, group: GroupId, intents: list[Intent]) -> None:
         self.group = group
         self.indexes: Indexes = {}
         self.unique_indexes: UniqueIndexes = {}
         self.definitions = _definitions(engine, group)
-        """Of property indexes by id, as this group's log has them; those in flight included."""
+        """Index definitions by id, including those in flight."""
         self.mode: Mode = read_mode(engine, group)
-        """As this group's log has it, in flight or applied."""
+        """The group's mode, applied or in flight."""
         self.is_timed = timed_since(engine, group) is not None
-        """Whether what is remembered of requests is to be found by its time too."""
+        """True if idempotency records are also indexed by time."""
         self.locks = LockTable()
         self.held: dict[bytes, tuple[Intent, Footprint]] = {}
-        """The undecided intents that have premises, by their transactions."""
+        """The undecided intents that have a read set, by transaction."""
         self.read_floor = 0
-        """What a snapshot has been promised: who reads the present here has applied up to it."""
+        """The index promised to a snapshot read. Later strong reads must have applied it."""
         self.awaited = False
-        """Readers elsewhere wait to hear that it is committed."""
+        """Remote readers are waiting for ``read_floor`` to be committed."""
         self._engine = engine
         self._versions: dict[bytes, tuple[Timestamp, bytes, int]] = {}
         self._adjacent: dict[bytes, dict[bytes, None]] = {}
-        """Keys of ``_versions`` that are adjacency, by what those of a vertex begin with: a turn
-        may delete a thousand vertices, and each looks for its own."""
+        """The adjacency keys of ``_versions``, by vertex prefix. One turn may delete a thousand
+        vertices, and each looks up its own.
+        """
         self._owners: dict[bytes, Digest | None] = {}
-        """Whose the ENTITY keys of ``_versions`` were that have a tombstone there."""
+        """The digest of the former entity, for each ENTITY tombstone in ``_versions``."""
         self._passed: dict[bytes, bytes] = {}
-        """Where a scan of a vertex's edges begins: below it the store has no live one, nor will it
-        get one of what is in flight."""
+        """The start key for a scan of a vertex's edges. No live edge, stored or in flight, precedes
+        it.
+        """
         self._plain: dict[bytes, tuple[bytes | None, int]] = {}
         self._intents: dict[bytes, Intent] = {}
         self._flight: deque[Draft] = deque()
@@ -85,7 +87,9 @@ class Evaluation:
     def newest(self, user_key: bytes) -> tuple[Timestamp, bytes] | None:
         """The newest version of ``user_key``, with an empty value for a tombstone.
 
-        Each replica collects in its own time, so a tombstone that may be collected is none."""
+        A tombstone at or below the GC threshold counts as absent, because other replicas may
+        already have collected it.
+        """
         ahead = self._versions.get(user_key)
         if ahead is not None:
             return ahead[0], ahead[1]
@@ -95,7 +99,7 @@ class Evaluation:
         return found
 
     def record(self, user_key: bytes) -> bytes:
-        """The value of :meth:`newest`; empty where there is none."""
+        """The value of :meth:`newest`, or empty if there is none."""
         found = self.newest(user_key)
         return b"" if found is None else found[1]
 
@@ -104,22 +108,23 @@ class Evaluation:
         return self._engine.scan(DATA, begin, end)
 
     def stored_at(self, user_key: bytes, timestamp: Timestamp) -> bytes:
-        """What ``user_key`` was at ``timestamp``, by what is applied; empty where it was not."""
+        """The applied value of ``user_key`` at ``timestamp``, or empty if there was none."""
         found = mvcc.read_at(self._engine, user_key, timestamp)
         return b"" if found is None else found[1]
 
     def in_flight(self, since: Timestamp) -> list[tuple[bytes, bytes]]:
-        """The newest versions that are not applied yet, those above ``since``."""
+        """The newest unapplied version of each key, if it is above ``since``."""
         return [(key, ahead[1]) for key, ahead in self._versions.items() if ahead[0] > since]
 
     def hides_version(self, timestamp: Timestamp) -> bool:
-        """Whether a version at or below ``timestamp`` may be in flight: a follower can have applied
-        it, and a reader seen it there."""
+        """True if a version at or below ``timestamp`` may be in flight.
+
+        A follower may already have applied such a version and served it to a reader.
+        """
         return any(draft.versions and draft.oldest <= timestamp for draft in self._flight)
 
     def owner(self, user_key: bytes) -> Digest | None:
-        """Whose the ENTITY key ``user_key`` is, or was: a tombstone belongs to the version before
-        it."""
+        """The digest of the entity under the ENTITY key ``user_key``, even if it is deleted."""
         ahead = self._versions.get(user_key)
         if ahead is not None and not ahead[1]:
             return self._owners[user_key]
@@ -127,7 +132,7 @@ class Evaluation:
         return record_entity(keys.entity_id(user_key), record) if record else None
 
     def definition(self, index: int) -> IndexDefinition | None:
-        """What this partition's log knows of an index, also of one that was dropped."""
+        """The definition of an index in this partition, even of a dropped one."""
         return self.definitions.get(index)
 
     def edges(self, prefix: bytes, limit: int) -> list[bytes]:
@@ -146,8 +151,10 @@ class Evaluation:
         return mvcc.scan_newest(self._engine, begin, keys.after(prefix))
 
     def pass_dead(self, prefix: bytes, most: int) -> bool:
-        """Pass over edges of a vertex that were deleted, ``most`` of them at a time, so that
-        evaluations need not: True when there is nothing more to pass over."""
+        """Skip up to ``most`` deleted edges of a vertex, so that later evaluations need not.
+
+        Returns True when there are no more to skip.
+        """
         begin = reached = self._passed.get(prefix, prefix)
         passed = 0
         entries = mvcc.scan_newest(self._engine, begin, keys.after(prefix), dead=True)
@@ -164,7 +171,7 @@ class Evaluation:
         return passed < most or bool(ahead)
 
     def plain(self, key: bytes) -> bytes | None:
-        """The value of a key without versions: a dedupe entry, a transaction record, a refusal."""
+        """The value of an unversioned key: an idempotency record, transaction record or refusal."""
         ahead = self._plain.get(key)
         return self._engine.get(DATA, key) if ahead is None else ahead[0]
 
@@ -173,22 +180,21 @@ class Evaluation:
         return self._intents.get(transaction)
 
     def intents(self) -> Iterable[Intent]:
-        """All that are undecided."""
+        """All undecided intents."""
         return self._intents.values()
 
     @property
     def lowest_prepared(self) -> Timestamp | None:
-        """The lowest timestamp at which an undecided intent is prepared, in flight or applied: what
-        is committed of them later is not below it."""
+        """The lowest prepare timestamp of any undecided intent. None of them commits below it."""
         return min((intent.prepared for intent in self._intents.values()), default=None)
 
     @property
     def is_writing(self) -> bool:
-        """Whether versions are in flight, or a transaction is undecided."""
+        """True if versions are in flight or a transaction is undecided."""
         return bool(self._versions or self._intents)
 
     def is_detaching(self, name: Name) -> bool:
-        """Whether the deletion of a vertex in chunks holds the lock of ``name``."""
+        """True if a chunked vertex deletion holds the lock of ``name``."""
         return any(
             intent.detach and any(held == name for held, _ in intent.locks)
             for intent in self._intents.values()
@@ -196,14 +202,14 @@ class Evaluation:
 
     @property
     def horizon(self) -> Timestamp:
-        """Below it the past is not kept, once all that is in flight is applied."""
+        """The GC threshold as it will be once all in-flight entries are applied."""
         value = self.plain(keys.state(self.group, HISTORY))
         return 0 if value is None else int.from_bytes(value, "big")
 
     def begin(self, index: int) -> Draft:
-        """A draft of the entry that will be proposed at ``index``, in this turn of the loop.
+        """Start the draft of the entry at ``index``, to be proposed in this event-loop turn.
 
-        What is written to it is seen by the evaluations after it, also of the same draft.
+        Its writes are visible to later evaluations, including those of the same draft.
         """
         assert not self.is_torn(index), "only a draft to which nothing was written is not proposed"
         if self._flight and self._flight[-1].index == index:
@@ -213,12 +219,14 @@ class Evaluation:
         return draft
 
     def is_torn(self, index: int) -> bool:
-        """Whether a draft of the entry at ``index``, where the log goes on, was written to and left
-        by a bug of ours in an earlier turn: then what is seen here never happened."""
+        """True if a non-empty draft for the next log ``index`` was never proposed.
+
+        Only a bug causes that. The overlay then contains writes that never happened.
+        """
         return bool(self._flight and self._flight[-1].index == index and self._flight[-1])
 
     def applied(self, index: int) -> None:
-        """Entries up to ``index`` are in the database now: forget their overlay."""
+        """Drop the overlay of the entries up to ``index``, which are now in the database."""
         flight = self._flight
         while flight and flight[0].index <= index:
             draft = flight.popleft()
@@ -277,9 +285,9 @@ class Evaluation:
 
 
 class Draft:
-    """A command in the making. Begun, filled and proposed in one turn of the loop.
+    """A command under construction. It is begun, filled and proposed in one event-loop turn.
 
-    Each operation in it has a timestamp of its own; the command's is the last of them.
+    Each operation in it has its own timestamp. The command carries the last one.
     """
 
     __slots__ = (
@@ -304,7 +312,7 @@ class Draft:
         self.index = index
         self.timestamp: Timestamp = 0
         self.oldest: Timestamp = keys.TIMESTAMP_MAX
-        """Of its versions."""
+        """The lowest timestamp of its versions."""
         self.versions: list[bytes] = []
         self.plain: list[bytes] = []
         self._evaluation = evaluation
@@ -322,12 +330,12 @@ class Draft:
         return bool(self._puts or self._deletes or self._cleared or self._gathered or self._table)
 
     def advance(self, timestamp: Timestamp) -> None:
-        """What is written next happens at ``timestamp``."""
+        """Set the timestamp of the next operation."""
         assert timestamp > self.timestamp
         self.timestamp = timestamp
 
     def write(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
-        """A version of ``user_key``; an empty value is a tombstone."""
+        """Write a version of ``user_key``. An empty value is a tombstone."""
         self._foresee(user_key, value, timestamp)
         self._puts += (keys.versioned(user_key, timestamp), value)
 
@@ -338,13 +346,13 @@ class Draft:
             self.oldest = timestamp
 
     def put(self, key: bytes, value: bytes) -> None:
-        """A value without versions."""
+        """Write an unversioned value."""
         self._evaluation._plain[key] = (value, self.index)
         self.plain.append(key)
         self._puts += (key, value)
 
     def has_put(self, key: bytes) -> bool:
-        """Whether this command has a value for ``key``, which has no versions."""
+        """True if this command writes the unversioned ``key``."""
         ahead = self._evaluation._plain.get(key)
         return ahead is not None and ahead[1] == self.index
 
@@ -354,20 +362,23 @@ class Draft:
         self._deletes.append(key)
 
     def clear(self, begin: bytes, end: bytes) -> None:
-        """Delete a range that no evaluation reads any more: the overlay does not hear of it."""
+        """Delete a range, bypassing the overlay. No later evaluation may read it."""
         self._cleared.append((begin, end))
 
     def change(self, name: Name, description: bytes, timestamp: Timestamp) -> None:
-        """An entry of the change feed."""
+        """Write a changefeed entry."""
         self._puts += (keys.change(self._evaluation.group, timestamp, name), description)
 
     def note_asked(self, name: bytes, timestamp: Timestamp) -> None:
-        """A request was remembered under ``name``: increments and windows ask by the time."""
+        """Index the idempotency record ``name`` by time, for incremental backups and standbys."""
         if self._evaluation.is_timed:
             self._puts += (keys.asked(self._evaluation.group, timestamp, name), b"")
 
     def note_timed(self, *, is_timed: bool) -> None:
-        """From here on. What a follower is sent of requests always comes with its time."""
+        """Turn the time index of idempotency records on or off.
+
+        On a standby it is complete from the start, since records always arrive with their time.
+        """
         evaluation = self._evaluation
         if is_timed != evaluation.is_timed:
             evaluation.is_timed, key = is_timed, keys.state(evaluation.group, _TIMED)
@@ -375,7 +386,7 @@ class Draft:
             self.put(key, since.to_bytes(8, "big") if is_timed else b"")
 
     def define(self, definition: IndexDefinition) -> None:
-        """The state of an index from here on: what is evaluated next obeys it."""
+        """Set the state of an index. The next evaluation already obeys it."""
         before = self._evaluation.definitions.get(definition.id)
         assert before is None or before.state < definition.state, "a state only moves forward"
         key = keys.index_definition(self._evaluation.group, definition.id)
@@ -383,31 +394,35 @@ class Draft:
         self._evaluation._define(definition)
 
     def undefine(self, index: int) -> None:
-        """Forget an index: in the meta group, once it is GONE in every partition."""
+        """Remove an index from the meta group, once it is GONE in every partition."""
         self.delete(keys.index_definition(self._evaluation.group, index))
         self._evaluation._undefine(index)
 
     def enter(self, mode: Mode) -> None:
-        """The mode from here on: what is evaluated next obeys it. Replicas look for it in the first
-        pair of a command."""
+        """Change the mode. The next evaluation already obeys it.
+
+        This must be the command's first put, which is where replicas look for it.
+        """
         assert not self._puts
         assert mode.turn > self._evaluation.mode.turn
         self.put(mode_key(self._evaluation.group), encode_mode(mode))
         self._evaluation.mode = mode
 
     def load(self, puts: list[bytes]) -> None:
-        """Keys and values in turn that no evaluation reads before they are applied: the overlay
-        does not hear of them."""
+        """Write alternating keys and values, bypassing the overlay.
+
+        No evaluation may read them before they are applied.
+        """
         assert self._evaluation.mode.name != "open"
         self._puts += puts
 
     def gather(self, chunks: list[bytes]) -> None:
-        """Keys and values in turn, for GATHERED."""
+        """Write alternating keys and values to the GATHERED family."""
         assert self._evaluation.mode.name == "restoring"
         self._gathered += chunks
 
     def ingest(self, table: bytes) -> None:
-        """As :meth:`load`, of a table file."""
+        """Like :meth:`load`, for an SST file."""
         assert self._evaluation.mode.name == "restoring"
         assert not self._table
         self._table = table
@@ -420,7 +435,7 @@ class Draft:
         self._evaluation._take(intent)
 
     def resolve(self, intent: Intent, commit: Timestamp) -> None:
-        """Turn an intent into versions at ``commit``, or into nothing when that is 0."""
+        """Commit an intent as versions at ``commit``, or abort it if that is 0."""
         assert not commit or commit >= intent.prepared
         self._deletes.append(keys.intent(self._evaluation.group, intent.transaction))
         self._resolved.append((intent.transaction, commit))
@@ -429,8 +444,7 @@ class Draft:
             self._carry_out(intent, commit)
 
     def resolve_writes(self, intent: Intent, commit: Timestamp) -> None:
-        """Turn what ``intent`` writes into versions at ``commit``. The rest of it stays, and holds
-        the edges of a vertex that are still to go."""
+        """Commit the writes of ``intent``, but keep its locks on the edges still to be deleted."""
         assert commit >= intent.prepared
         self._carry_out(intent, commit)
         self._evaluation._drop(intent)
@@ -439,14 +453,14 @@ class Draft:
         self.prepare(rest)
 
     def _carry_out(self, intent: Intent, commit: Timestamp) -> None:
-        """Pointers and changes, too, are written then; no evaluation asks for them."""
+        """Commit the intent's writes. Its pointers and changes are never read by evaluation."""
         assert intent.transaction not in self._prepared, "it is not applied yet"
         self._carried_out.append((intent.transaction, commit))
         for user_key, value in intent.writes:
             self._foresee(user_key, value, commit)
 
     def move_horizon(self, horizon: Timestamp) -> None:
-        """Nothing that only reads below ``horizon`` can see is kept any more."""
+        """Raise the GC threshold. Versions visible only below ``horizon`` may then be collected."""
         assert self._evaluation.horizon < horizon < self.timestamp
         self.put(keys.state(self._evaluation.group, HISTORY), horizon.to_bytes(8, "big"))
         self._horizon = horizon
@@ -469,7 +483,7 @@ class Draft:
 
 
 def timed_since(engine: Engine, group: GroupId) -> Timestamp | None:
-    """Every request that the group has remembered after this time has its ASKED key."""
+    """The time after which every idempotency record has an ASKED key; None if not indexed."""
     value = engine.get(DATA, keys.state(group, _TIMED))
     return int.from_bytes(value, "big") if value else None
 

@@ -1,18 +1,17 @@
-"""Elections at once when a leader's stream breaks, one for each group.
+"""Fast failover: starts a leader election as soon as the stream to the leader breaks.
 
-Two replicas that campaign at the same time can split the votes, and then nobody leads until both
-have tried again. So one of them goes first and the other only if that comes to nothing:
+Simultaneous candidates can split the vote and leave the group without a leader until they retry. So
+campaigns are staggered:
 
-- the first of the group's voters without the lost one pre-votes at once, each further one only
-  after a multiple of what a campaign takes;
-- who sees another's pre-vote and cannot lack anything that was committed by following it, stands
-  back for a while;
-- who votes leaves it to that election, however long it takes where disks are slow, and to its
-  time-out;
-- who sees the pre-vote of a replica whose log is shorter than its own campaigns at once: the other
+- The first remaining voter starts a pre-vote at once. Each further one waits a multiple of the
+  duration of a campaign.
+- A replica that sees a pre-vote with a log at least as up-to-date as its own backs off.
+- A replica that grants a vote leaves the rest to that election and to the election timeout, however
+  slow the disks are.
+- A replica that sees a pre-vote with a less up-to-date log campaigns at once, since the other
   cannot win.
 
-Whatever comes between falls back to random delays, and after a few tries to the election time-out.
+Other cases fall back to random delays and, after a few attempts, to the election timeout.
 """
 
 from __future__ import annotations
@@ -31,11 +30,11 @@ from cluster_core.replication.replica import Replica
 __all__ = ["Failover"]
 
 ATTEMPTS_MAX: Final = 5
-"""Pre-votes after a broken stream before a group falls back to its election time-out."""
+"""Pre-vote attempts after a broken stream, before falling back to the election timeout."""
 
 
 class Failover:
-    """The timers of one host. ``campaign(replica)`` begins a campaign."""
+    """The failover timers of one server. ``campaign(replica)`` starts a campaign."""
 
     def __init__(
         self, config: RaftConfig, random: Random, campaign: Callable[[Replica], None]
@@ -47,14 +46,14 @@ class Failover:
         self._attempts: dict[GroupId, int] = {}
 
     def leader_lost(self, replica: Replica, lost: ReplicaId) -> None:
-        """The stream to the node of the leader ``lost`` broke."""
+        """Schedule a campaign, because the stream to the server of the leader ``lost`` broke."""
         others = [voter for voter in sorted(replica.raft.voters) if voter != lost]
         rank = others.index(replica.id) if replica.id in others else len(others)
         self._attempts[replica.group] = 0
         self._set(replica, self._unit_s * (2 * rank + self._random.uniform(0, 0.2)))
 
     def on_vote(self, replica: Replica, vote: Vote) -> None:
-        """``vote`` was given to the replica's Raft core. Of interest while its leader is lost."""
+        """Adjust the failover timer, if any, after the replica's Raft has processed ``vote``."""
         if replica.group not in self._timers:
             return
         raft = replica.raft
@@ -85,8 +84,8 @@ class Failover:
         if replica.failed is not None or replica.raft.leader or replica.is_leader:
             return
         if replica.raft.role is not Role.CANDIDATE:
-            # Else, to begin anew would throw away the votes that are on their way: where disks are
-            # slow, each time.
+            # A candidate must not restart: that would discard the votes in flight, and with slow
+            # disks it would do so every time.
             self._campaign(replica)
         self._attempts[replica.group] += 1
         if self._attempts[replica.group] < ATTEMPTS_MAX:

@@ -1,25 +1,24 @@
-"""Beats: what a node says to each other one at every tick, for all groups at once.
+"""Coalesced heartbeats: one message per peer and tick for all groups, which enables quiescence.
 
-Most groups are at rest most of the time, and then the heartbeats of a leader say only that it still
-leads, and the answers that its followers still follow. With 64 groups that would be hundreds of
-messages in a tick. So a group at rest has no heartbeats (``raft/leadership.py``). In their place
-each node tells the others which replicas it has, in which terms, and which of them lead
-(``confirmed_leaders.py``): once, and from then on that nothing has changed.
+Most groups are idle most of the time, and their heartbeats only confirm the leader. With 64 groups
+that would be hundreds of messages per tick. So a quiescent group sends none
+(``raft/leadership.py``). Instead each server sends its peers a *beat* with its replica table
+(``confirmed_leaders.py``): in full once, and then only its version.
 
-- A follower that hears that its leader goes on to lead does not campaign.
-- A leader that hears that its followers are in its term, and of late have heard of it, goes on. But
-  only while it has nothing to say: else their answers to that count, so a leader that cannot
-  replicate steps down.
-- Who says in which terms its replicas are says also how far its clock is, and no later leader that
-  has its vote gives a timestamp below that. So beats close timestamps as well (``closed_timestamps.py``), and
-  bring what is closed.
-- An answer is the next beat, which names the last one that came. That a node has heard of a beat,
-  and how far its clock was then, is also all that ages of snapshots need (``heard``).
+- A follower does not campaign while beats show that its leader still leads.
+- A leader passes CheckQuorum while beats show that its followers are in its term and have heard
+  from it recently. This holds only during quiescence, so a leader that cannot replicate still steps
+  down.
+- A beat carries the sender's clock with its terms, and no later leader that has the sender's vote
+  assigns a lower timestamp. So beats also advance closed timestamps (``closed_timestamps.py``), and
+  announce them.
+- Each beat acknowledges the last one received. That acknowledgement and the clock are all that
+  staleness bounds need (``heard``).
 
-Two nodes of which neither has a vote in anything that the other leads say all this at every third
-tick only. In a large cluster these are most.
+If neither of two servers votes in a group that the other leads, they exchange beats only every
+third tick. That applies to most pairs in a large cluster.
 
-A beat may be lost: each says all of it, or that the other one knows it already.
+Beats may be lost: each carries the full state, or refers to a table that the receiver has.
 """
 
 from __future__ import annotations
@@ -42,14 +41,18 @@ from cluster_core.replication.rpc import PeerRpc
 __all__ = ["CoalescedHeartbeats"]
 
 FAR_TICKS: Final = 3
-"""Between two beats to a node that has no vote in what this one leads, nor the other way round: a
-third of the time after which silence is taken for death."""
+"""Ticks between beats to a peer that shares no votes with this server: a third of the silence after
+which a server is presumed dead.
+"""
 
 
 class _Beat(msgspec.Struct, array_like=True, frozen=True):
-    """``number`` is that of its tick, ``heard`` that of the last beat of its receiver. ``version``
-    is that of the sender's table, ``known`` of the receiver's table that the sender has; ``table``
-    comes where the receiver did not have it."""
+    """One coalesced heartbeat.
+
+    ``number`` is the sender's tick, and ``heard`` the number of the receiver's last beat.
+    ``version`` is that of the sender's table, and ``known`` that of its copy of the receiver's.
+    ``table`` is included if the receiver lacks it.
+    """
 
     number: int
     heard: int
@@ -65,11 +68,11 @@ _decode: Final = msgspec.msgpack.Decoder(_Beat).decode
 
 
 class CoalescedHeartbeats:
-    """See the module.
+    """Sends and receives the beats of one server, and lets idle followers quiesce.
 
-    ``first_number`` is above all that an earlier life of this node gave. ``asked(number)`` is told
-    that beats of this number are about to leave, ``heard(peer, number, clock)`` that ``peer`` had
-    heard of them when its clock was there.
+    ``first_number`` must exceed all numbers from before a restart. ``asked(number)`` is called
+    before the beats of that number are sent. ``heard(peer, number, clock)`` reports that ``peer``
+    had received them when its clock read ``clock``.
     """
 
     def __init__(
@@ -97,27 +100,27 @@ class CoalescedHeartbeats:
         self._sent: dict[NodeId, int] = {}
         """The number of the last beat to each peer."""
         self._of_late: dict[NodeId, Timestamp] | None = None
-        """See :meth:`_lately`; None: to be found anew."""
+        """The cached result of :meth:`_lately`, or None."""
         self._steady: dict[NodeId, int] = {}
-        """Who was heard of late at the last tick, and the version of its table. Who sleeps does so
-        by this, and wakes when it changes."""
+        """The recently heard peers and their table versions, as of the last tick. Quiescent
+        replicas rely on this, and wake when it changes.
+        """
         self._near: dict[NodeId, tuple[int, int, bool]] = {}
-        """Whether each peer is, by these versions of our table and its own."""
+        """The cached result of :meth:`_is_near`, with the two table versions that it is for."""
         rpc.handle_at_once("beat", self._hear)
         host.members_heard = self.members_heard
         host.on_tick = self._tick
 
     def on_peer_down(self, peer: NodeId) -> None:
-        """What it said of late is none of late any more."""
+        """Forget the last beat of ``peer``."""
         self._words.pop(peer, None)
         self._sent.pop(peer, None)
         self._of_late = None
 
-    # What a leader knows of its followers.
+    # The leader's view of its followers.
 
     def members_heard(self, replica: Replica) -> tuple[list[ReplicaId], list[ReplicaId]]:
-        """Of the other members of a group that is led here: those that follow, and those that are
-        not to be reached (:meth:`Raft.tick`)."""
+        """The following and the unreachable members of a led group, for :meth:`Raft.tick`."""
         following, absent = [], []
         peers, term = self._rpc.peers, replica.raft.term
         for other, node in replica.members.items():
@@ -132,8 +135,7 @@ class CoalescedHeartbeats:
         return following, absent
 
     def _lately(self) -> dict[NodeId, Timestamp]:
-        """The clocks of those who have heard of us lately, and so have we of them; and we know
-        which table they mean."""
+        """The clocks of the peers that acknowledged a recent beat and whose table is known."""
         if self._of_late is None:
             self._of_late = {
                 peer: word.clock
@@ -144,8 +146,10 @@ class CoalescedHeartbeats:
         return self._of_late
 
     def acknowledged(self, replica: Replica) -> Timestamp | None:
-        """Where the clocks of a quorum were, or beyond, when it was in no later term than
-        ``replica``, which leads. None where no quorum was heard of late."""
+        """A timestamp that a quorum had passed while in no later term than the leader ``replica``.
+
+        Returns None if no quorum was heard recently.
+        """
         clocks = {replica.id: self._promised}
         lately, term = self._lately(), replica.raft.term
         for other, node in replica.members.items():
@@ -155,24 +159,24 @@ class CoalescedHeartbeats:
         return replica.raft.configuration.committed(lambda voter: clocks.get(voter, 0)) or None
 
     def _passed_by_all(self) -> Timestamp:
-        """The same for all groups that sleep: whoever is up and votes in them was heard of late."""
+        """:meth:`acknowledged` for all quiescent groups, whose live voters were heard recently."""
         clocks = (clock for peer, clock in self._lately().items() if self._is_near(peer))
         return min(self._promised, *clocks, TIMESTAMP_MAX)
 
     @property
     def _promised(self) -> Timestamp:
-        """Where the clock here is for good: what is above its ceiling a crash forgets."""
+        """The local clock, capped at its durable ceiling: a crash forgets anything higher."""
         return min(self._clock.latest, self._clock.ceiling)
 
-    # Saying.
+    # Sending.
 
     def _tick(self) -> None:
         with suppress(ClockCeiling):
-            self._clock.now()  # the latest alone stands still while nothing is written
+            self._clock.now()  # otherwise the clock stands still while nothing is written
         self._look_around()
         self._closed.close_led(self.acknowledged, self._passed_by_all())
         if not self._clock.is_covered(self._clock.latest):
-            return  # it would promise more
+            return  # a beat would promise more than the durable ceiling
         self._number += 1
         self._of_late = None
         self._asked(self._number)
@@ -196,7 +200,7 @@ class CoalescedHeartbeats:
         closed: list[Said],
     ) -> None:
         if peer not in self._lately():
-            # Its program may be an earlier one, which knows no beats.
+            # The peer may run an older release without coalesced heartbeats.
             self._closed.tell(peer, closed)
         word = self._words.get(peer)
         heard, known = (0, 0) if word is None else (word.number, word.known)
@@ -212,11 +216,11 @@ class CoalescedHeartbeats:
         self._rpc.tell(peer, "beat", _encode(beat))
 
     def _ticks_to(self, peer: NodeId) -> int:
-        """Between two beats to ``peer``."""
+        """The number of ticks between two beats to ``peer``."""
         return 1 if self._is_near(peer) else FAR_TICKS
 
     def _is_near(self, peer: NodeId) -> bool:
-        """Whether one of us has a vote in what the other leads; also while we do not know."""
+        """True if either server votes in a group that the other leads, or if that is unknown."""
         versions = self._leaders.version, self._leaders.known_version(peer)
         known = self._near.get(peer)
         if known is None or known[:2] != versions:
@@ -231,11 +235,11 @@ class CoalescedHeartbeats:
             for one, other in pairs
         )
 
-    # Hearing.
+    # Receiving.
 
     def _hear(self, peer: NodeId, request_id: int, body: bytes) -> None:
         if peer not in self._rpc.peers:
-            return  # as of Raft's messages, what is left of a broken stream
+            return  # drop the remains of a broken stream, as for Raft messages
         beat = _decode(body)
         self._leaders.learn(peer, beat.version, beat.table)
         self._words[peer] = beat
@@ -258,5 +262,5 @@ class CoalescedHeartbeats:
 
 
 def _is_led_by(one: Here, other: Here) -> bool:
-    """Whether ``one`` has a vote in what ``other`` leads."""
+    """True if ``one`` is a voter in the group that ``other`` leads."""
     return other.leads is not None and other.leads.is_voter(one.replica)

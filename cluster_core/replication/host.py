@@ -1,18 +1,18 @@
-"""All Raft groups of one node in one flush loop.
+"""Multi-Raft host: drives all Raft groups of a server in one flush loop, with group commit.
 
-A *flush* is one turn of all replicas that have something to do: their log entries, votes and
-applied mutations go into one batch, written at once; their messages leave as one frame per peer.
-The write-ahead log is then synced beside the loop while the next batch gathers, and what must wait
-for that sync (acknowledgements, votes, a leader's own count) follows it. So 64 operations in 64
-groups cost one sync and one frame per peer.
+A *flush* handles the Readys of all replicas that have work. Their log entries, votes and applied
+mutations are written as one batch, and their messages leave as one frame per peer. The write-ahead
+log is then synced off the event loop while the next batch accumulates. Acknowledgements, votes and
+the leader's own match index follow that sync. So 64 operations in 64 groups cost one sync and one
+frame per peer.
 
-The order that safety needs, kept here in one place:
+This module enforces the ordering that safety requires:
 
-1. entries and votes are in the engine before a message that could reveal them leaves this node;
-2. what :class:`~cluster_core.raft.Ready` calls ``messages_after_persist`` leaves only when the sync
-   that covers them is done; so does everything while the clock is ahead of its durable ceiling;
-3. a client is answered only after the entry is applied, which needs a durable majority;
-4. the first failed write or sync is final: nothing of it is ever reported as persisted.
+1. Entries and votes are in the engine before any message that could reveal them is sent.
+2. ``messages_after_persist`` of a :class:`~cluster_core.raft.Ready` are sent only after the sync
+   that covers them. So are all messages while the clock is ahead of its durable ceiling.
+3. A client gets its response only after the entry is applied, which requires a durable majority.
+4. The first failed write or sync is final, and none of it is ever reported as persisted.
 """
 
 from __future__ import annotations
@@ -58,23 +58,25 @@ log = logging.getLogger("kotoba.replication")
 CEILING_KEY: Final = keys.NODE_SCOPE + b"clock-ceiling"
 
 SYNCS_MEASURED: Final = 32
-"""The last ones; by a quarter of them nothing can be said yet."""
+"""The number of recent syncs whose duration is kept. A median needs a quarter of them."""
 
 TABLES_PER_FLUSH: Final = 4.0
-"""Then the other replicas wait for the next. Each holds up the loop for four syncs, and a node that
-catches up with a restore has thousands to apply."""
+"""After this many SST ingestions, the other replicas wait for the next flush. Each blocks the event
+loop for four syncs, and a server that catches up with a restore has thousands to apply.
+"""
 
 COMMIT_NOTICE_S: Final = 0.01
-"""How long after a commitment followers are told, when no Append has told them by then. What it
-delays is reads at followers and change events there; a notice at once would cost a single write as
-much again as its replication."""
+"""The delay before followers are sent a commit index that no Append has carried. It delays only
+reads and change events on followers. An immediate notice would double the replication cost of a
+single write.
+"""
 
 
 Heard = tuple[Collection[ReplicaId], Collection[ReplicaId]]
 
 
 class _Unsynced:
-    """What waits for the next sync."""
+    """The reports and messages that wait for the next sync."""
 
     __slots__ = ("ceiling", "is_asked_for", "messages", "persisted")
 
@@ -89,9 +91,11 @@ class _Unsynced:
 
 
 class _Fatal:
-    """Whatever goes wrong between a Ready and its write leaves it half done: nothing of it may ever
-    be reported as persisted, so the process is over as a replica. A write passes a dozen of these;
-    ``contextmanager`` would take four times as long."""
+    """A context in which any failure stops all replicas of this host.
+
+    A failure between a Ready and its write leaves it half done, so none of it may be reported as
+    persisted. A write passes a dozen of these; ``contextmanager`` would be four times slower.
+    """
 
     __slots__ = ("_fail", "_what")
 
@@ -110,7 +114,10 @@ class _Fatal:
 
 
 class ReplicationHost:
-    """See the module. ``send(peer, messages)`` hands a peer's messages to the mesh."""
+    """Owns the replicas of one server, and runs their ticks, flushes and syncs.
+
+    ``send(peer, messages)`` passes Raft messages to the peer RPC layer.
+    """
 
     _closed: bool = False
     holds_writes: bool = False
@@ -130,20 +137,19 @@ class ReplicationHost:
     ) -> None:
         self.node_id = node_id
         self.replicas: dict[GroupId, Replica] = {}
-        """Those that others may be served from."""
+        """The replicas that may serve requests."""
         self.joining: dict[GroupId, Replica] = {}
-        """Those that were added to their group and do not have its state yet."""
+        """Replicas that were added to their group and do not have its state yet."""
         self._withdrawn: dict[GroupId, Replica] = {}
         self.holds = AckBarrier(clock)
         self.record_cache: Final = RecordCache(engine, config.storage.cache_bytes_max)
         self.storage_error: KotobaError | None = None
         self.members_heard: Callable[[Replica], Heard] = lambda replica: ((), ())
-        """Of a group that is led here: who follows, and who is out of reach (:meth:`Raft.tick`)."""
+        """Returns the following and the unreachable members of a led group (:meth:`Raft.tick`)."""
         self.on_tick: Callable[[], None] = lambda: None
-        """Called behind the groups' ticks: the readers that begin there share the round of the
-        heartbeats."""
+        """Called after the groups' ticks, so that reads started there share the heartbeat round."""
         self.on_crash: Callable[[BaseException], None] = lambda error: None
-        """Called when a bug, not the disk, ends this host."""
+        """Called when a bug, rather than the disk, stops this host."""
         self._engine, self._clock = engine, clock
         self._config = config
         self._random = random
@@ -156,30 +162,30 @@ class ReplicationHost:
         self._scheduled = False
         self._unsynced = _Unsynced()
         self._written = False
-        """Whether anything was written since the last sync began."""
+        """True if anything was written since the last sync began."""
         self._sync_task: asyncio.Task[None] | None = None
         self._syncs = 0
-        """Begun since the start."""
+        """The number of syncs begun since startup."""
         self._sync_waiters: Waiters[None] = Waiters()
-        """Each at the number of the sync that covers all that was written before it came."""
+        """Each waits for the number of the sync that covers all writes before it."""
         self._sync_ticks: int | None = None
-        """Ticks since the sync began that is under way."""
+        """Ticks since the current sync began."""
         self._sync_times: deque[float] = deque(maxlen=SYNCS_MEASURED)
-        """Of the last ones, in seconds."""
+        """The durations of recent syncs, in seconds."""
         self._tick_task: asyncio.Task[None] | None = None
         self.syncs: Final = Durations()
         self.flushes: Final = Durations()
         self.delays: Final = Durations()
-        """Of ticks: something else held up the event loop."""
+        """The lateness of ticks, which shows how long the event loop was blocked."""
         self._failover = Failover(config.raft, random, self._campaign)
         self._leaders: dict[GroupId, tuple[ReplicaId, int]] = {}
         self._untold: dict[GroupId, Replica] = {}
-        """Groups led here whose followers have not been told of the last commitments."""
+        """Led groups whose followers have not been sent the latest commit index."""
         self.on_snapshot_needed: Callable[[Replica, SnapshotNeeded], None] = _ignore
         self.on_checkpoint: Callable[[Replica, int], None] = lambda replica, index: None
-        """Called with a replica whose state in the engine is that right behind a checkpoint."""
+        """Called while the engine holds exactly a replica's state at a checkpoint."""
         self.on_difference: Callable[[Replica], None] = lambda replica: None
-        """Called with a replica that is marked as one that differs."""
+        """Called with a replica that has been marked as diverged."""
         self._full: frozenset[NodeId] = frozenset()
 
     def add(
@@ -189,7 +195,7 @@ class ReplicationHost:
         members: dict[ReplicaId, NodeId],
         initial_cluster: Configuration,
     ) -> None:
-        """Bring this node's replica of ``group`` to life from what the engine holds."""
+        """Start the local replica of ``group`` from its state in the engine."""
         assert self.find(group) is None, "a node has one replica of a group"
         self._take_in(self._replica(group, replica, members, initial_cluster))
 
@@ -230,7 +236,7 @@ class ReplicationHost:
             self._stirred.add(replica.group)
 
     def remove(self, replica: Replica) -> None:
-        """Forget a replica that its group has let go; its range is to be deleted in this turn."""
+        """Drop a replica that left its group. The caller deletes its keys in this turn."""
         assert not replica.is_leader
         assert self.find(replica.group) is replica
         self.replicas.pop(replica.group, None)
@@ -238,7 +244,7 @@ class ReplicationHost:
         self._withdrawn.pop(replica.group, None)
         self._untold.pop(replica.group, None)
         self._retire(replica)
-        replica.members = {}  # it says nothing any more
+        replica.members = {}  # so that it sends no more messages
         why = f"{self.node_id} has no replica of partition {replica.group - 1} any more"
         self._close(replica, NoLeader(why))
 
@@ -247,15 +253,16 @@ class ReplicationHost:
         self._stirred.add(replica.group)
 
     def _retire(self, replica: Replica) -> None:
-        """It takes part in no flush any more."""
+        """Exclude ``replica`` from all further flushes."""
         replica.dirty = True
         self._dirty = [other for other in self._dirty if other is not replica]
 
-    # A replica that a snapshot replaces.
+    # Replacing a replica by a snapshot.
 
     def withdraw(self, replica: Replica) -> None:
-        """Nothing is served by ``replica`` any more; its Raft goes on. :meth:`renew` follows, or
-        :meth:`discard`."""
+        """Stop serving from ``replica`` but keep its Raft, until :meth:`renew` or
+        :meth:`discard`.
+        """
         assert self.find(replica.group) is replica
         self.replicas.pop(replica.group, None)
         self.joining.pop(replica.group, None)
@@ -263,12 +270,12 @@ class ReplicationHost:
         self._close(replica, NoLeader("this replica is being replaced by a snapshot; ask again"))
 
     def discard(self, replica: Replica) -> None:
-        """Nothing comes of a withdrawn replica and its Raft any more."""
+        """Drop a withdrawn replica together with its Raft."""
         del self._withdrawn[replica.group]
         self._retire(replica)
 
     def renew(self, replica: Replica, configuration: Configuration) -> None:
-        """A snapshot has replaced ``replica``, durably: another one goes on with its Raft."""
+        """Replace ``replica`` after a durable snapshot. The new object takes over its Raft."""
         self.discard(replica)
         renewed = self._replica(
             replica.group, replica.id, replica.members, replica.initial_cluster, before=replica
@@ -279,7 +286,7 @@ class ReplicationHost:
         self.mark(renewed)
 
     def _all(self) -> Iterator[Replica]:
-        """All whose Raft is alive."""
+        """All replicas whose Raft is running."""
         return chain(self.replicas.values(), self.joining.values(), self._withdrawn.values())
 
     def start(self) -> None:
@@ -288,7 +295,7 @@ class ReplicationHost:
             self.mark(replica)
 
     async def stop(self) -> None:
-        """Stop at once; handing over what is led here comes before it."""
+        """Stop at once. Any leader transfers must be done beforehand."""
         self._closed = True
         self._failover.close()
         tasks = [task for task in (self._tick_task, self._sync_task) if task is not None]
@@ -303,7 +310,7 @@ class ReplicationHost:
     def _stopping(self) -> Unavailable:
         return Unavailable(f"{self.node_id} is stopping")
 
-    # What others may ask.
+    # Public interface.
 
     @property
     def is_closed(self) -> bool:
@@ -311,29 +318,31 @@ class ReplicationHost:
 
     @property
     def sync_ms(self) -> float:
-        """What a sync takes, typically; 0 after too few of them."""
+        """The median duration of recent syncs; 0 if there were too few."""
         measured = 4 * len(self._sync_times) >= SYNCS_MEASURED
         return 1000 * median(self._sync_times) if measured else 0.0
 
     @property
     def is_renewing(self) -> bool:
-        """Whether snapshots are replacing replicas here."""
+        """True while any local replica is withdrawn for replacement by a snapshot."""
         return bool(self._withdrawn)
 
     def find(self, group: GroupId) -> Replica | None:
-        """This node's replica of ``group``, whether it may be served from or not."""
+        """The local replica of ``group``, whether or not it may serve requests."""
         return self.replicas.get(group) or self.joining.get(group) or self._withdrawn.get(group)
 
     def take_stirred(self) -> set[GroupId]:
-        """The groups whose replicas may be other than at the last call: they have come or gone, had
-        a flush, or wait for one. Nothing else changes a term, a role, or who is a member."""
+        """The groups whose replica was added, removed, flushed or marked since the last call.
+
+        Nothing else can change a term, a role or a configuration.
+        """
         stirred, self._stirred = self._stirred, set()
         for replica in self._dirty:
             stirred.add(replica.group)
         return stirred
 
     def mark(self, replica: Replica) -> None:
-        """``replica`` has something to do: it takes part in the next flush."""
+        """Schedule ``replica`` for the next flush, and end its quiescence."""
         if replica.sleeps:
             replica.wake(asyncio.get_running_loop().time())
         if not replica.dirty:
@@ -342,14 +351,14 @@ class ReplicationHost:
         self._schedule()
 
     def wake_all(self) -> None:
-        """What let replicas sleep may hold no more."""
+        """End the quiescence of all replicas, because its conditions may no longer hold."""
         now = asyncio.get_running_loop().time()
         for replica in self._all():
             if replica.sleeps:
                 replica.wake(now)
 
     def flush_soon(self) -> None:
-        """A flush is due though no replica asks for it: for a ceiling of the clock."""
+        """Schedule a flush that no replica needs, for example to persist the clock ceiling."""
         self._schedule()
 
     def _schedule(self) -> None:
@@ -358,7 +367,7 @@ class ReplicationHost:
             asyncio.get_running_loop().call_soon(self._flush)
 
     def on_messages(self, peer: NodeId, messages: list[Message]) -> None:
-        """Raft messages from ``peer``; those between replicas that are not here are dropped."""
+        """Step Raft messages from ``peer``. Those with an unknown source or group are dropped."""
         if self.storage_error is not None:
             return
         covered = self._clock.is_covered(self._clock.latest)
@@ -385,7 +394,7 @@ class ReplicationHost:
                 self._send(node, answers)
 
     def on_peer_down(self, peer: NodeId) -> None:
-        """The stream broke: groups led there campaign soon, not after an election timeout."""
+        """Handle a broken stream: groups led by ``peer`` campaign before their election timeout."""
         if self.storage_error is not None:
             return
         for replica in self._all():
@@ -404,7 +413,7 @@ class ReplicationHost:
         self.mark(replica)
 
     def set_full(self, nodes: frozenset[NodeId]) -> None:
-        """The disks of ``nodes`` are full, and of no others."""
+        """Record the set of servers whose disks are full."""
         if not nodes and not self._full:
             return
         self._full = nodes
@@ -412,7 +421,7 @@ class ReplicationHost:
             replica.room = self._room_of(replica)
 
     def hold_writes(self, *, are_held: bool) -> None:
-        """Those of clients, at all leaders here (``jobs/standby/restart_fence.py``)."""
+        """Block or allow client writes on all local leaders (``jobs/standby/restart_fence.py``)."""
         self.holds_writes = are_held
         for replica in (*self.replicas.values(), *self.joining.values()):
             replica.holds_writes = are_held
@@ -441,7 +450,7 @@ class ReplicationHost:
         self.flushes.add(self._steady_s() - began)
 
     def _discard(self) -> None:
-        """Nothing leaves a node whose disk failed, and nothing piles up in it."""
+        """Drop pending work: after a disk failure, nothing may be sent or accumulate."""
         dirty, self._dirty = self._dirty, []
         for replica in dirty:
             replica.dirty = False
@@ -485,7 +494,7 @@ class ReplicationHost:
             self._sync_task = spawn(self._sync_all())
 
     def _take(self, replica: Replica, ready: Ready, batch: Batch) -> int:
-        """Put into ``batch`` what ``ready`` wants written and applied; how many tables that is."""
+        """Add the writes and applies of ``ready`` to ``batch``. Returns the number of SST files."""
         if ready.hard_state is not None:
             replica.log.save_hard_state(batch, ready.hard_state)
         if ready.entries:
@@ -499,7 +508,7 @@ class ReplicationHost:
         return replica.tables_applied - before
 
     def _finish(self, replica: Replica, ready: Ready) -> None:
-        """After the write: whoever waited for it, and what is due next."""
+        """After the write, wake the replica's waiters and schedule its next work."""
         replica.written()
         if replica.differs:
             self.on_difference(replica)
@@ -511,7 +520,7 @@ class ReplicationHost:
         replica.finish_turn(ready)
         self._stirred.add(replica.group)
         if self._full:
-            replica.room = self._room_of(replica)  # its voters may be others now
+            replica.room = self._room_of(replica)  # its voters may have changed
         if self.joining and replica.group in self.joining:
             self._note_joined(replica)
         if ready.role_changed:
@@ -525,7 +534,7 @@ class ReplicationHost:
             self.mark(replica)
 
     def _tell_soon(self, replica: Replica) -> None:
-        """Followers need not know at once: most learn it from the next Append for nothing."""
+        """Schedule a commit notice. Most followers get the index from the next Append first."""
         if not self._untold:
             asyncio.get_running_loop().call_later(COMMIT_NOTICE_S, self._tell_commits)
         self._untold[replica.group] = replica
@@ -536,16 +545,13 @@ class ReplicationHost:
             self.tell_commit(replica)
 
     def tell_commit(self, replica: Replica) -> None:
-        """Let the followers of ``replica`` know what is committed, now."""
+        """Send the commit index to the followers of ``replica`` now."""
         replica.raft.tell_commit()
         if replica.raft.has_ready():
             self.mark(replica)
 
     async def synced(self) -> None:
-        """What is due is written, and everything that is written is durable.
-
-        Raises what ended this host.
-        """
+        """Flush, and wait until all writes are durable. Raises the error that stopped this host."""
         self._flush(math.inf)
         if self.storage_error is not None:
             raise self.storage_error
@@ -557,7 +563,7 @@ class ReplicationHost:
         await waiter
 
     def write(self, batch: Batch) -> None:
-        """Write ``batch`` behind all that was written before. Raises what ended this host."""
+        """Write ``batch`` after all earlier writes. Raises the error that stopped this host."""
         if self.storage_error is None:
             with self._fatal("a write"):
                 self._engine.write(batch)
@@ -566,13 +572,16 @@ class ReplicationHost:
             raise self.storage_error
 
     def persist(self, batch: Batch) -> None:
-        """As :meth:`write`, and have it synced soon, though no log is written and nobody waits."""
+        """Like :meth:`write`, and schedule a sync without waiting for it."""
         self.write(batch)
         self._unsynced.is_asked_for = True
         self.flush_soon()
 
     def truncate(self, replica: Replica, keep_bytes: int, bytes_max: int) -> None:
-        """Drop the old part of a log that has grown by half over ``keep_bytes``."""
+        """Raft log compaction: trim a log that has grown to 1.5 times ``keep_bytes``.
+
+        From ``bytes_max`` on, entries are no longer kept for lagging followers.
+        """
         raft, log = replica.raft, replica.log
         size = log.size
         if self.storage_error is not None or size < keep_bytes + keep_bytes // 2:
@@ -606,7 +615,7 @@ class ReplicationHost:
                 box.append(message)
 
     async def _sync_all(self) -> None:
-        """Sync until nothing waits: one sync for all that was written before it began."""
+        """Sync until nothing is waiting. Each sync covers all writes before its start."""
         try:
             with self._fatal("a sync"):
                 while (self._unsynced or self._sync_waiters) and self.storage_error is None:
@@ -647,8 +656,10 @@ class ReplicationHost:
     # Time.
 
     async def _tick_forever(self) -> None:
-        """A loop that was held up (or a stopped process that woke up) does not tick in a burst: it
-        would call elections for time in which nobody could be heard."""
+        """Tick periodically, without catching up after a stall or a suspended process.
+
+        A burst of ticks would start elections for a period in which no message could be received.
+        """
         ticks = Ticker(self._config.raft.tick_ms / 1000)
         while True:
             self.delays.add(await ticks.next())
@@ -681,9 +692,9 @@ class ReplicationHost:
             self._schedule()
 
     def _disk_stalled(self) -> bool:
-        """A heartbeat vouches for the disk: with a sync overdue, none is sent.
+        """True if a sync is overdue. No heartbeats are sent then, as they vouch for the disk.
 
-        Counted in ticks: in a loop that was held up, the sync may have ended long ago.
+        This counts ticks, not time: after an event-loop stall, the sync may have ended long ago.
         """
         if self._sync_ticks is None:
             return False
@@ -705,8 +716,7 @@ class ReplicationHost:
                 self._engine.write(self._engine.batch())  # raises the engine's own error
 
     def _fail_storage(self, error: KotobaError) -> None:
-        """Final for this host: from here on it has no replicas, so this node leads nothing and
-        vouches for nothing. What clients ask of it is asked of others."""
+        """Stop all replicas permanently. Other servers handle this server's client requests."""
         if self.storage_error is not None:
             return
         level = logging.WARNING if isinstance(error, StorageFull) else logging.ERROR
@@ -714,7 +724,7 @@ class ReplicationHost:
         self.storage_error = error
         self._sync_waiters.fail(error)
         self._unsynced = _Unsynced()
-        # After damage, reads that are under way are repeated at another replica.
+        # After damage, reads in progress are retried on another replica.
         kind = NoLeader if isinstance(error, StorageDamaged) else Unavailable
         for replica in self._all():
             if replica.is_leader:
@@ -749,7 +759,7 @@ class ReplicationHost:
                 self._on_leader(replica)
 
     def transfer(self, replica: Replica, node: NodeId) -> bool:
-        """Hand the leadership of ``replica``'s group to ``node``; False when that is impossible."""
+        """Start a leader transfer to ``node``. Returns False if that is impossible."""
         target = replica.voter_at(node)
         if not replica.is_leader or target is None or target == replica.id:
             return False
@@ -758,12 +768,12 @@ class ReplicationHost:
         return True
 
     def retire(self) -> None:
-        """This node is about to stop: none of its replicas begins to campaign any more."""
+        """Keep all replicas from campaigning, because this server is about to stop."""
         for replica in self._all():
             replica.raft.retire()
 
     def abort_transfers(self, node: NodeId) -> None:
-        """``node`` does not take leaderships any more: go on with those on their way to it."""
+        """Abort all leader transfers to ``node``, which no longer accepts them."""
         for replica in self.replicas.values():
             target = replica.voter_at(node)
             if target is not None and replica.is_leader:
@@ -772,5 +782,5 @@ class ReplicationHost:
 
 
 def _ignore(replica: Replica, need: SnapshotNeeded) -> None:
-    """A host without snapshots: the need is handed out again."""
+    """Fail the request on a host without a snapshot sender. Raft will repeat it."""
     replica.raft.snapshot_failed(need.target)

@@ -1,8 +1,7 @@
-"""Intents: what an undecided transaction will write to a partition, and holds locked there.
+"""Write intents: the provisional writes and locks of undecided transactions in a partition.
 
-They are part of the replicated state, under their transaction's id. Every replica keeps an index of
-the applied ones in memory, for readers: a read at T waits for the intents prepared at or below T on
-what it reads.
+Intents are replicated state, keyed by transaction id. Every replica indexes the applied ones in
+memory. A read at T waits for the intents on its entities that were prepared at or below T.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ __all__ = ["Intent", "IntentIndex", "decode_intent", "encode_intent"]
 
 
 class Intent(msgspec.Struct, array_like=True, gc=False):
-    """One transaction's part in one partition. Keys of ``writes`` get their timestamp at commit."""
+    """A transaction's intent in one partition. ``writes`` get their timestamp at commit."""
 
     transaction: bytes
     begin: Timestamp
@@ -33,10 +32,11 @@ class Intent(msgspec.Struct, array_like=True, gc=False):
     pointers: list[tuple[bytes, bytes]]
     changes: list[tuple[EntityId, bytes]]
     detach: EntityId = b""
-    """A vertex of which all edges go when the transaction commits, in entries of their own
-    (``txn/detach.py``): the intent stays until they are gone."""
+    """A vertex whose edges are deleted on commit, in separate log entries (``txn/detach.py``). The
+    intent remains until they are gone.
+    """
     read_set: ReadSet | None = None
-    """What nobody may touch until the decision (``txn/read_validation.py``)."""
+    """The reads that no write may touch until the decision (``txn/read_validation.py``)."""
 
     @property
     def only_reads(self) -> bool:
@@ -44,7 +44,7 @@ class Intent(msgspec.Struct, array_like=True, gc=False):
 
     @property
     def only_holds(self) -> bool:
-        """It stands for edges of ``detach``, and for nothing else that is to be written."""
+        """True if the intent only locks the edges of ``detach``, and has no other writes."""
         return bool(self.detach) and not self.writes
 
     def committed(self, group: GroupId, commit: Timestamp) -> tuple[list[bytes], list[bytes]]:
@@ -67,19 +67,20 @@ class IntentIndex:
         self._intents: dict[bytes, tuple[Intent, float]] = {}
         self._by_entity: dict[EntityId, dict[bytes, None]] = {}
         self._unlisted: dict[bytes, Intent] = {}
-        """Not in ``_by_entity`` until a reader asks: most come and go unseen, and to list the locks
-        of an edge on three nodes takes 15 µs."""
+        """Intents that enter ``_by_entity`` only when a reader asks. Most are resolved unseen, and
+        indexing the locks of an edge on three servers takes 15 µs.
+        """
         self._waiting: dict[bytes, Waiters[Timestamp]] = {}
         self.detaching: set[EntityId] = set()
-        """Vertices whose edges here are held by a transaction: a read that met such an edge, by
-        whatever way, waits for the vertex as well."""
+        """Vertices whose local edges are locked by a transaction. A read that finds such an edge,
+        by any path, also waits for the vertex.
+        """
 
     def __len__(self) -> int:
         return len(self._intents)
 
     def add(self, intent: Intent, now: float) -> None:
-        """``now`` is when this replica saw it: its coordinator's silence counts from there. It may
-        take the place of one of the same transaction, of which it is what remains."""
+        """Add an intent, or replace it by its remainder. The coordinator timeout starts ``now``."""
         if (before := self._intents.get(intent.transaction)) is not None:
             self._unlink(before[0])
         self._intents[intent.transaction] = (intent, now)
@@ -88,7 +89,7 @@ class IntentIndex:
             self.detaching.add(intent.detach)
 
     def remove(self, transaction: bytes, commit: Timestamp) -> None:
-        """The transaction is decided here: ``commit`` is its timestamp, 0 when it was aborted."""
+        """Remove a resolved intent and wake its waiters. ``commit`` is 0 for an abort."""
         found = self._intents.pop(transaction, None)
         if found is not None:
             self._unlink(found[0])
@@ -121,7 +122,7 @@ class IntentIndex:
         return [intent for intent, _ in self._intents.values()]
 
     def heard_of(self, transaction: bytes, now: float) -> None:
-        """Its coordinator's silence counts from now."""
+        """Restart the coordinator timeout of ``transaction``."""
         found = self._intents.get(transaction)
         if found is not None:
             self._intents[transaction] = (found[0], now)
@@ -133,8 +134,11 @@ class IntentIndex:
     def undecided(
         self, timestamp: Timestamp, names: Collection[Name] | None, *, past_holds: bool = False
     ) -> Intent | None:
-        """Some intent prepared at or below ``timestamp`` on one of ``names`` (None: on any, but
-        with ``past_holds`` those that only hold edges, and never one that only reads)."""
+        """An intent on one of ``names`` that was prepared at or below ``timestamp``, if any.
+
+        If ``names`` is None, any intent counts except read-only ones and, with ``past_holds``,
+        those that only lock edges.
+        """
         if not self._intents:
             return None
         if names is None:
@@ -152,12 +156,12 @@ class IntentIndex:
         return None
 
     def decided(self, transaction: bytes) -> asyncio.Future[Timestamp]:
-        """The commit timestamp of an undecided transaction, or 0, once it is applied here."""
+        """A future for the commit timestamp, or 0 for an abort, once that is applied here."""
         assert transaction in self._intents
         return self._waiting.setdefault(transaction, Waiters()).wait()
 
     def abandon(self, error: Exception) -> None:
-        """Nothing is decided here any more."""
+        """Fail all waiters, because this replica applies no more decisions."""
         for waiters in self._waiting.values():
             waiters.fail(error)
         self._waiting.clear()

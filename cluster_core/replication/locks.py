@@ -1,8 +1,7 @@
-"""Locks of undecided transactions, and who waits for them.
+"""Lock table: the entity locks of undecided transactions, and their waiters.
 
-A lock is held on the id of an entity: SHARED says that a vertex must go on existing, WRITE that
-the entity's record changes, EXCLUSIVE that it appears or goes away. So edges of one hub are not
-serialised, and no edge dangles.
+SHARED requires a vertex to keep existing, WRITE changes an entity's record, and EXCLUSIVE creates
+or deletes the entity. Edges of one hub can therefore be created concurrently, and no edge dangles.
 """
 
 from __future__ import annotations
@@ -19,18 +18,18 @@ __all__ = ["LockTable", "Priority"]
 
 Lock = tuple[EntityId, LockKind]
 Priority = tuple[int, bytes]
-"""(begin timestamp, transaction id): the smaller is the older, and the older waits."""
+"""Begin timestamp and transaction id. The smaller is older, and only the older waits (wait-die)."""
 
 _SHARED: Final = LockKind.SHARED
 _NOBODY: Final[dict[bytes, tuple[LockKind, Priority]]] = {}
 
 
 class LockTable:
-    """The locks of one partition as its leader sees them: those in flight included.
+    """The locks of one partition on its leader, including those in flight.
 
-    SHARED goes with SHARED and WRITE, WRITE with SHARED only, EXCLUSIVE with nothing. SHARED locks
-    are kept apart, so that the next edge of a hub does not look at all those in the making: while a
-    graph is loaded, a hub has hundreds. A transaction holds one lock of an entity, its strongest.
+    SHARED is compatible with SHARED and WRITE, WRITE only with SHARED, and EXCLUSIVE with nothing.
+    SHARED locks are stored separately, so that a new edge need not examine the hundreds that a hub
+    has during a load. A transaction holds only its strongest lock on an entity.
     """
 
     def __init__(self) -> None:
@@ -63,7 +62,7 @@ class LockTable:
     def conflict(
         self, locks: Iterable[Lock], transaction: bytes
     ) -> tuple[EntityId, Priority] | None:
-        """The first lock in the way of ``locks``, with the oldest of those that hold it."""
+        """The first entity with a conflicting lock, and the priority of its oldest holder."""
         for entity, wanted in locks:
             if entity not in self._stronger and (wanted is _SHARED or entity not in self._shared):
                 continue
@@ -81,20 +80,20 @@ class LockTable:
         return None
 
     def released(self, entity: EntityId) -> asyncio.Future[None]:
-        """Done when a lock on ``entity`` is released next. Who gives up waiting need not say so."""
+        """A future for the next lock release on ``entity``. The caller may abandon it."""
         future = self._waiting.setdefault(entity, Waiters()).wait()
         unheeded(future)
         return future
 
     def abandon(self, error: Exception) -> None:
-        """This node leads no longer: nobody waits here any more."""
+        """Fail all waiters, because this server no longer leads."""
         for waiters in self._waiting.values():
             waiters.fail(error)
         self._waiting.clear()
 
 
 def _drop(table: dict[EntityId, dict[bytes, Any]], entity: EntityId, transaction: bytes) -> bool:
-    """Whether the transaction was among the holders; now it is not."""
+    """Remove the transaction from the holders. Returns True if it was one."""
     holders = table.get(entity)
     if holders is None or holders.pop(transaction, None) is None:
         return False

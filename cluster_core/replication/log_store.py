@@ -1,4 +1,4 @@
-"""A group's log and votes on the engine: what Raft reads back, and what a flush writes."""
+"""Raft log store: a group's log entries and hard state in the storage engine."""
 
 from __future__ import annotations
 
@@ -17,17 +17,18 @@ from cluster_core.storage import keys
 __all__ = ["INITIAL_TERM", "LogStore", "first_entry"]
 
 INITIAL_TERM: Final = 1
-"""Of an entry with which a log begins before anybody leads."""
+"""The term of a bootstrap entry, which precedes the first election."""
 
 _HEAD: Final = Struct(">QQ")
-"""Of a stored entry: its kind in the highest byte and its term in the others; then the bytes of all
-entries that the log ever had up to this one, so that two of them tell what lies between."""
+"""The header of a stored entry: its kind (highest byte) and term, then the cumulative size of the
+log up to this entry. The size of any range is the difference of two headers.
+"""
 _ENTRY_BYTES: Final = 32
-"""What an entry takes beside its data."""
+"""The overhead of an entry beyond its data."""
 _KIND_SHIFT: Final = 56
 _TERM_MASK: Final = (1 << _KIND_SHIFT) - 1
 _START: Final = Struct(">QQQ")
-"""Index, term and bytes of the entry before the first."""
+"""Index, term and cumulative size of the entry before the first."""
 _encode = msgspec.msgpack.Encoder().encode
 _decode_hard_state = msgspec.msgpack.Decoder(HardState).decode
 
@@ -35,19 +36,21 @@ _decode_hard_state = msgspec.msgpack.Decoder(HardState).decode
 def first_entry(
     group: GroupId, data: bytes, term: int = INITIAL_TERM
 ) -> Iterator[tuple[bytes, bytes]]:
-    """What is stored of a log that begins with an entry on which all of its members have agreed
-    before any of them leads. Nobody campaigns in its term any more."""
+    """The stored pairs of a log whose first entry all members agreed on before any election.
+
+    The hard state starts at ``term``, so no replica campaigns in that term.
+    """
     head = _HEAD.pack(term, len(data) + _ENTRY_BYTES)
     yield keys.log_entry(group, 1), head + data
     yield keys.hard_state(group), _encode(HardState(term=term))
 
 
 class LogStore:
-    """The log of one group: one key an entry, in its value first kind, term and bytes so far.
+    """The log of one group, with one key per entry.
 
-    ``last_index`` follows :meth:`append`, so it counts what was written, synced or not. Of the
-    entry before the first, which a truncation or a snapshot dropped, index and term are kept; they
-    are 0 and 0 for a log that begins at 1 (Raft, figure 2).
+    ``last_index`` follows :meth:`append`, so it includes unsynced entries. The index and term of
+    the entry before the first are kept after log compaction or a snapshot. Both are 0 for a log
+    that begins at 1 (Raft, figure 2).
     """
 
     def __init__(self, engine: Engine, group: GroupId) -> None:
@@ -63,7 +66,7 @@ class LogStore:
         )
         self._last = self._find_last()
         self._last_bytes: int | None = None
-        """As the last entry has it, once one was appended."""
+        """The cumulative size at the last entry, once known."""
 
     def _find_last(self) -> int:
         begin = keys.log_entry(self._group, 0)
@@ -82,18 +85,18 @@ class LogStore:
         return self._before_term if index == self._before else self._head(index)[0] & _TERM_MASK
 
     def bytes_up_to(self, index: int) -> int:
-        """Of the entries up to ``index``; 0 below the first."""
+        """The size of the entries up to ``index``; 0 below the first."""
         return self._head(index)[1] - self._before_bytes if index > self._before else 0
 
     @property
     def size(self) -> int:
-        """Of all entries, in bytes."""
+        """The size of all entries, in bytes."""
         if self._last_bytes is None:
             self._last_bytes = self._bytes_before(self._last + 1)
         return self._last_bytes - self._before_bytes
 
     def index_behind(self, size: int) -> int:
-        """The first entry up to which there are ``size`` bytes or more."""
+        """The first index at which the log reaches ``size`` bytes."""
         return bisect_left(
             range(self._last + 1), size, lo=self._before, hi=self._last, key=self.bytes_up_to
         )
@@ -120,7 +123,7 @@ class LogStore:
         return entries
 
     def truncate(self, batch: Batch, index: int) -> None:
-        """Drop the log up to ``index``, in a batch behind all that was written before."""
+        """Compact the log up to ``index``. ``batch`` must be written after all earlier writes."""
         assert self._before < index <= self._last
         head, size = self._head(index)
         group = self._group
@@ -130,7 +133,7 @@ class LogStore:
         self._begin_behind(batch, index, head & _TERM_MASK, size)
 
     def replace(self, batch: Batch, index: int, term: int) -> None:
-        """Forget the whole log; it begins behind the last entry of a snapshot."""
+        """Replace the log by an empty one that starts after the last entry of a snapshot."""
         batch.delete_range(RAFT, keys.log_entry(self._group, 0), self._end)
         self._begin_behind(batch, index, term, 0)
         self._last, self._last_bytes = index, 0
@@ -158,8 +161,7 @@ class LogStore:
         self._last, self._last_bytes = last, size
 
     def _bytes_before(self, first: int) -> int:
-        """As the entry before ``first`` tells; the last one may be in a batch that is not written
-        yet."""
+        """The cumulative size before ``first``. The last entry may be in an unwritten batch."""
         if first == self._last + 1 and self._last_bytes is not None:
             return self._last_bytes
         return self._before_bytes if first - 1 == self._before else self._head(first - 1)[1]

@@ -1,20 +1,20 @@
-"""The mode of a group: whether clients may write to it, and read it; and what its past lacks.
+"""Group modes for restore and standby operation, and the gaps that they leave in history.
 
 =========  =====================  ==================  ===========================================
-mode       clients write          clients read        closed and collected
+mode       client writes          client reads        closed timestamps and garbage collection
 =========  =====================  ==================  ===========================================
-open       yes                    yes                 yes
+open       yes                    yes                 both
 restoring  503 ``unavailable``    503                 neither: versions are added in the past
-following  403 ``read_only``      whole windows       up to the last whole window
-fenced     403 ``read_only``      yes                 nothing is collected: it may be asked for
+following  403 ``read_only``      complete windows    up to the last complete window
+fenced     403 ``read_only``      yes                 no collection: history may be requested
 =========  =====================  ==================  ===========================================
 
-Each log has the mode as an entry of its own, the meta group's too, and a leader obeys that of the
-log which it leads, in flight or applied. So no leader can be uninformed: behind that entry nothing
-of a client is written, whoever leads. What was prepared before it is still decided.
+A mode change is an entry in each group's log, including the meta group's. A leader obeys the mode
+in its own log, applied or in flight. So no leader can miss it, and no client write follows an entry
+that forbids writes. Transactions prepared earlier are still decided.
 
-The meta group numbers the modes in *turns*, and a group only ever takes a later one: a request that
-was held up cannot bring an earlier mode back.
+The meta group numbers the modes in *turns*. A group accepts only a later turn, so a delayed request
+cannot bring back an earlier mode.
 """
 
 from __future__ import annotations
@@ -34,22 +34,24 @@ __all__ = ["Gap", "Mode", "ModeName", "decode_mode", "encode_mode", "mode_key", 
 ModeName = Literal["open", "restoring", "following", "fenced"]
 
 Gap = tuple[Timestamp, Timestamp]
-"""The graph at the second time is as it was at the first. Whoever has seen a time between the two
-has seen what is not here."""
+"""A gap in history: the graph at the second time equals the graph at the first. A client that has
+read between the two has seen data that this cluster lacks.
+"""
 
 
 class Mode(msgspec.Struct, array_like=True, frozen=True):
-    """See the module."""
+    """The mode of a group, with its turn and the gaps in the cluster's history."""
 
     name: ModeName = "open"
     turn: int = 0
     gaps: tuple[Gap, ...] = ()
     """Oldest first."""
     begins: Timestamp = 0
-    """When the cluster opened after a restore. Nothing before it is read, whatever the horizon: it
-    was closed, and is not as it was then."""
+    """The time at which the cluster opened after a restore. Earlier reads are refused regardless of
+    the GC threshold: those times were closed, and the restore has changed their contents.
+    """
     source: str = ""
-    """While it follows: where clients find the cluster that takes writes."""
+    """On a standby: the address of the primary, for clients."""
 
     def next(self, name: ModeName) -> Mode:
         return msgspec.structs.replace(self, name=name, turn=self.turn + 1, source="")
@@ -58,20 +60,23 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
         return msgspec.structs.replace(self.next("following"), source=source)
 
     def copied(self, at: Timestamp, source: str) -> Mode:
-        """The one in which a cluster goes on that was given what its source had at that time."""
+        """The mode of a standby that has copied its primary as of ``at``."""
         return Mode("following", self.turn + 1, (), at, source)
 
     def promoted(self, gap: Gap) -> Mode:
-        """The one in which a follower goes on without its source, of which it lacks ``gap``."""
+        """The mode of a promoted standby, which lacks the primary's writes in ``gap``."""
         return Mode("open", self.turn + 1, (*self.gaps, gap), self.begins)
 
     def restored(self, gap: Gap) -> Mode:
-        """The one in which a cluster goes on that was given the graph of another time."""
+        """The mode of a cluster that was restored to the graph of another time."""
         return Mode("open", self.turn + 1, (*self.gaps, gap), gap[1])
 
     def closes(self, timestamp: Timestamp) -> bool:
-        """Whether the leader of a partition may close that time of its clock. A follower closes the
-        ends of its windows instead; and a feed would pass over a gap."""
+        """True if a leader may close ``timestamp`` by its own clock.
+
+        A standby closes the ends of its windows instead. A time before the end of the last gap is
+        not closed, because a changefeed would pass over the gap.
+        """
         if self.name in ("restoring", "following"):
             return False
         return not self.gaps or timestamp >= self.gaps[-1][1]
@@ -81,7 +86,7 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
         return self.name in ("open", "following")
 
     def refusal(self) -> KotobaError:
-        """What a client is told whom it keeps from something."""
+        """The error for a client request that this mode forbids."""
         assert self.name != "open"
         if self.name == "restoring":
             why = "the cluster is being restored, and opens when that is done: kotoba restore"
@@ -92,8 +97,11 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
         return ReadOnly(why, mode=self.name, source=self.source)
 
     def kept(self, seen: Timestamp, who: str) -> Timestamp:
-        """The time at which to go on for ``who``, who has seen the graph at ``seen``: behind a gap
-        that begins there. Raises HistoryLost."""
+        """The time at which a client that has seen the graph at ``seen`` continues.
+
+        That is the end of any gap that starts at ``seen``. Raises HistoryLost, naming ``who``, if
+        ``seen`` lies inside a gap.
+        """
         for since, until in self.gaps:
             if since < seen < until:
                 raise HistoryLost(
@@ -114,6 +122,6 @@ def mode_key(group: GroupId) -> bytes:
 
 
 def read_mode(engine: Engine, group: GroupId) -> Mode:
-    """The one that is applied."""
+    """The applied mode of ``group``."""
     value = engine.get(DATA, mode_key(group))
     return Mode() if value is None else decode_mode(value)

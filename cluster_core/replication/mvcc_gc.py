@@ -1,18 +1,17 @@
-"""History: which versions of the past are kept, and how the rest is collected.
+"""MVCC garbage collection: removes versions that no read at or above the GC threshold can see.
 
-Each partition has a *horizon*, a timestamp that its leader moves forward by entries of the log, so
-that at one applied index every replica has the same one. Kept are all versions above the horizon,
-and for each key the newest at or below it unless that is a tombstone: exactly what reads at the
-horizon or later can see. A read below the horizon is refused, by whoever has applied it.
+Each partition has a *GC threshold* (``horizon`` in the code). Its leader advances it through the
+log, so all replicas agree on it at a given applied index. Retained are all versions above the
+threshold and, for each key, the newest one at or below it unless that is a tombstone. A replica
+refuses reads below its applied threshold.
 
-- A horizon is never above what is closed and applied at its leader, so no version at or below an
-  applied horizon is ever added: what this replica decides to collect stays decided.
-- Nor is it above the lowest *pin* that the partition's log has (``jobs/backup/pins.py``).
-- Each replica collects on its own, in steps that are short, and only below a horizon that it has
-  applied. A read looks at the horizon once more when it has read everything: if it had been
-  overtaken by a collection, it finds out there.
-- Of one key the tombstone goes together with the last version below it, or after it: a crash, or a
-  read between two steps, never brings a deleted entity back to life.
+- The threshold never exceeds the leader's applied closed timestamp. No version is ever added at or
+  below it, so a decision to collect stays valid.
+- It never exceeds the lowest *pin* in the partition's log (``jobs/backup/pins.py``).
+- Each replica collects independently, in short steps, and only below its applied threshold. A read
+  checks the threshold again when it finishes, to detect that collection overtook it.
+- A tombstone is removed together with the last version below it, or later. A crash, or a read
+  between two steps, therefore never resurrects a deleted entity.
 """
 
 from __future__ import annotations
@@ -57,24 +56,26 @@ VERSIONED: Final = (keys.ENTITY, keys.IN, keys.LABEL, keys.OUT, keys.PROPERTY, k
 """The tables whose keys end in an inverted timestamp."""
 
 _BY_TIME: Final = (keys.CHANGE, keys.ASKED)
-"""Those whose keys begin with one."""
+"""The tables whose keys begin with a timestamp."""
 
 ADVANCES: Final = 16
-"""A horizon moves this often in the time of one retention: so much more than that is kept at most,
-and an idle partition costs no more entries."""
+"""The GC threshold advances this many times per retention period. That bounds both the excess
+history and the log entries of an idle partition.
+"""
 
 STEP_PAIRS: Final = 512
-"""Pairs that one step looks at: a millisecond or two."""
+"""Pairs examined per step, which takes a millisecond or two."""
 
 PAUSE_S: Final = 0.02
-"""Behind a whole step: a collection takes a tenth of a core at most, for some 25,000 pairs/s.
-The first of a new cluster finds nothing, and is over before anybody has written."""
+"""The pause after a full step. It limits collection to a tenth of a core, or about 25,000 pairs/s.
+The first pass in a new cluster finds nothing, and ends before the first write.
+"""
 
 _PAUSE_MIN: Final = 0.05
-"""Of that, behind a step that has found nothing."""
+"""The fraction of ``PAUSE_S`` that follows an empty step."""
 
 LOOK_EVERY_S: Final = 0.5
-"""Between two looks at whether there is anything to do."""
+"""The interval between checks for work."""
 
 _U64: Final = Struct(">Q")
 _AFTER_VERSION: Final = b"\0"
@@ -82,28 +83,28 @@ _PINNED: Final = b"pinned"
 
 
 class Pinned(msgspec.Struct, array_like=True, frozen=True):
-    """The lowest of all pins, as of a version of their table; None: there is none."""
+    """The lowest history pin as of a version of the pin table. ``floor`` is None without pins."""
 
     version: int = 0
     floor: Timestamp | None = None
     cluster: str = ""
-    """Whose table: one that was recovered may go on from an older version."""
+    """The cluster that owns the pin table. A recovered cluster may resume from an older version."""
 
 
 def pinned(evaluation: Evaluation) -> Pinned:
-    """What the log of a partition has, in flight or applied."""
+    """The pin in the partition's log, applied or in flight."""
     value = evaluation.plain(keys.state(evaluation.group, _PINNED))
     return Pinned() if value is None else msgspec.msgpack.decode(value, type=Pinned)
 
 
 def pin(draft: Draft, group: GroupId, lowest: Pinned) -> None:
-    """Who pins history will ask what came after a time, requests too."""
+    """Record the lowest pin. Its holder also reads idempotency records by time, so index them."""
     draft.put(keys.state(group, _PINNED), msgspec.msgpack.encode(lowest))
     draft.note_timed(is_timed=lowest.floor is not None)
 
 
 class VersionFilter:
-    """Tells of the pairs of a versioned table, given in key order, which are kept."""
+    """Decides which pairs of an MVCC table are retained. Pairs must come in key order."""
 
     __slots__ = ("_done", "_oldest")
 
@@ -113,7 +114,7 @@ class VersionFilter:
 
     @property
     def done(self) -> bytes:
-        """The user key whose newest version at or below the horizon was seen last."""
+        """The last user key whose newest version at or below the GC threshold has been seen."""
         return self._done
 
     def keeps(self, key: bytes, value: bytes) -> bool:
@@ -126,8 +127,10 @@ class VersionFilter:
 
 
 def kept_pairs(engine: Engine, group: GroupId, horizon: Timestamp) -> Iterator[tuple[bytes, bytes]]:
-    """All pairs of a group that are kept at ``horizon``, in key order, however far its collection
-    has come: what two replicas with the same applied index have in common."""
+    """Yield a group's pairs that are retained at the GC threshold ``horizon``, in key order.
+
+    Replicas at the same applied index agree on these, however far each has collected.
+    """
     prefix = keys.group_prefix(group)
     keeps = RetainedVersionFilter(engine, group, horizon)
     for key, value in engine.scan(DATA, prefix, keys.after(prefix)):
@@ -136,10 +139,10 @@ def kept_pairs(engine: Engine, group: GroupId, horizon: Timestamp) -> Iterator[t
 
 
 class RetainedVersionFilter:
-    """Tells of all pairs of a group, given in key order, which are kept at ``horizon``. Those of a
-    scan that was opened in the past too, as long as nothing above ``horizon`` is collected.
+    """Decides which pairs of a group are retained at ``horizon``. Pairs must come in key order.
 
-    Pointers to versions are none of them, but a version that lacks its pointer is not kept either.
+    It also works on an older scan, provided that nothing above ``horizon`` has been collected.
+    Version pointers are excluded, but so is any version that lacks its pointer.
     """
 
     def __init__(self, engine: Engine, group: GroupId, horizon: Timestamp) -> None:
@@ -159,8 +162,10 @@ class RetainedVersionFilter:
         return table != keys.VERSION
 
     def _is_pointed_to(self, key: bytes, record: bytes) -> bool:
-        """Pointers are looked at from the versions that they lead to. To find the version of a
-        pointer would be to walk over all those of its entity."""
+        """True if the version has its pointer, or needs none.
+
+        Checking from the pointer's side would mean walking all versions of the entity.
+        """
         if not record or is_first_version(record):
             return True
         entity = keys.entity_id(key)
@@ -169,14 +174,14 @@ class RetainedVersionFilter:
 
 
 class GcPass:
-    """One pass over a replica's tables, below one horizon; in steps, so that it can pause."""
+    """One incremental garbage collection pass over a replica, at a fixed GC threshold."""
 
     def __init__(self, engine: Engine, group: GroupId, horizon: Timestamp) -> None:
         self.horizon = horizon
         self.collected = 0
-        """Pairs that were given up."""
+        """The number of pairs deleted."""
         self.looked_at = 0
-        """Pairs, in the last step."""
+        """The number of pairs examined in the last step."""
         self._engine = engine
         self._group = group
         self._tables = list(VERSIONED)
@@ -184,12 +189,12 @@ class GcPass:
         self._done = b""
         self._begun = False
         self._tombstone = b""
-        """The last one that was passed."""
+        """The key of the last tombstone seen."""
         self._above: tuple[bytes, frozenset[Digest]] = (b"", frozenset())
-        """The tombstone of an entity, and its versions since then, as of this step."""
+        """An entity's tombstone and its later versions, cached for this step."""
 
     def step(self) -> bool:
-        """Collect a little more; False when the pass is complete."""
+        """Run one step. Returns False when the pass is complete."""
         batch, self.looked_at = self._engine.batch(), 0
         if not self._begun:
             self._begun = True
@@ -210,7 +215,7 @@ class GcPass:
         prefix = keys.table_prefix(self._group, table)
         sieve = VersionFilter(self.horizon, self._done)
         self._above = (b"", frozenset())
-        tombstone = b""  # waits for the versions below it to be given up with it
+        tombstone = b""  # deleted only after the versions below it
         begin = self._position
         scan = self._engine.scan(DATA, self._position or prefix, keys.after(prefix))
         while pairs := scan.fetch():
@@ -230,7 +235,7 @@ class GcPass:
             self.looked_at += len(pairs)
             if self.looked_at >= STEP_PAIRS and (tombstone != begin or len(batch)):
                 self._done = sieve.done
-                if tombstone:  # not all below it was seen: begin there again
+                if tombstone:  # older versions may remain, so resume at the tombstone
                     self._position, self._done = tombstone, b""
                 return
         if tombstone:
@@ -247,8 +252,10 @@ class GcPass:
                 batch.delete(DATA, keys.version(self._group, version))
 
     def _came_again(self, key: bytes, version: Digest) -> bool:
-        """Whether the entity got this very version once more: who creates a deleted one again with
-        its key, and updates it as before, gets the same CIDs."""
+        """True if the entity has the same version again after its tombstone.
+
+        Recreating a deleted entity by key and repeating its updates yields the same CIDs.
+        """
         tombstone = self._tombstone
         if tombstone[:-8] != key[:-8]:
             return False
@@ -261,7 +268,7 @@ class GcPass:
 
 
 class MvccGarbageCollector:
-    """Moves the horizons of the partitions that are led here, and collects in all that are here."""
+    """Advances the GC thresholds of the led partitions, and collects in all local replicas."""
 
     def __init__(
         self,
@@ -278,10 +285,10 @@ class MvccGarbageCollector:
         self._retention = config.replication.history_retention_ms << COUNTER_BITS
         self._deadline_s = config.limits.timeout_ms / 1000
         self._done: dict[GroupId, tuple[Replica, Timestamp]] = {}
-        """Below which horizon each replica has nothing to collect any more."""
+        """The GC threshold up to which each replica is fully collected."""
 
     async def run(self) -> None:
-        """Look after all partitions until cancelled."""
+        """Maintain all local partitions until cancelled."""
         looks = Ticker(LOOK_EVERY_S)
         while True:
             await looks.next()
@@ -297,7 +304,7 @@ class MvccGarbageCollector:
                     report_failure(log, "collecting in group %d failed", replica.group)
 
     def _advance(self, replica: Replica) -> None:
-        """Propose a later horizon, where this node leads and it is worth an entry."""
+        """On the leader, propose a higher GC threshold if the gain is worth a log entry."""
         evaluation = replica.evaluation
         if evaluation is None or not evaluation.mode.collects:
             return
@@ -314,7 +321,7 @@ class MvccGarbageCollector:
         unheeded(replica.propose(draft, deadline))
 
     async def _collect(self, replica: Replica) -> None:
-        """Everything below the horizon that is applied here now."""
+        """Collect everything below the currently applied GC threshold."""
         done = replica, replica.horizon
         if replica.comparing or self._done.get(replica.group) == done:
             return
@@ -325,7 +332,7 @@ class MvccGarbageCollector:
         mode = replica.mode
         while self._host.replicas.get(replica.group) is replica and replica.failed is None:
             if replica.mode is not mode or not mode.collects:
-                return  # a deletion may be there before the version that it ends
+                return  # a tombstone may arrive before the version that it deletes
             if not collection.step():
                 log.debug("group %d: %d pairs collected", replica.group, collection.collected)
                 return

@@ -1,8 +1,8 @@
-"""One replica: a Raft group's member on this node, with the state that its log builds.
+"""Replica: the local member of a Raft group, and the replicated state machine that its log drives.
 
-The replica owns what is particular to its group: the Raft core, the log, the applied index, the
-intents, and, while it leads, the evaluation of new commands. The :class:`ReplicationHost` owns what
-all groups of a node share: the flush, the sync, the frames.
+The replica owns its group's Raft core, log, applied index and intents and, while it leads, the
+evaluation of new commands. :class:`ReplicationHost` owns what all groups share: the flush, the sync
+and the frames.
 """
 
 from __future__ import annotations
@@ -51,55 +51,59 @@ __all__ = [
 log = logging.getLogger("kotoba.replication")
 
 Room = Literal["enough", "elsewhere", "nowhere"]
-"""Whether the disks of a group may take what clients write: yes; yes, but not this node's; no, for
-a majority of the voters' disks are full."""
+"""The disk space for a group's client writes: available, available only on other servers, or
+exhausted on a majority of the voters.
+"""
 
 _RECORD: Final = keys.RECORD[0]
 
 APPLIED_STATE: Final = b"applied"
 CONFIGURATION_STATE: Final = b"configuration"
 HIGHEST_STATE: Final = b"highest-replica"
-"""The names under which a replica notes, in its own state, how far that goes, the configuration
-there, and the highest id that the group ever had."""
+"""The names of the state keys for the applied index, the applied configuration, and the highest
+replica id that the group has ever had.
+"""
 
 _APPLIED: Final = Struct(">QQ")
 """Applied index and the timestamp of the last command."""
 
 
 def applied_state(group: GroupId, index: int, timestamp: Timestamp) -> tuple[bytes, bytes]:
-    """Key and value of DATA which say that the log is applied up to ``index``."""
+    """The DATA key and value that record ``index`` as applied."""
     return keys.state(group, APPLIED_STATE), _APPLIED.pack(index, timestamp)
 
 
 def read_applied(engine: Engine, group: GroupId) -> tuple[int, Timestamp]:
-    """Up to where the log is applied, and the timestamp of the last command up to there."""
+    """The applied index, and the timestamp of the last applied command."""
     value = engine.get(DATA, keys.state(group, APPLIED_STATE))
     return (0, 0) if value is None else _APPLIED.unpack(value)
 
 
 class Replica:
-    """See the module. ``members`` names the node of each replica id of the group, and is replaced
-    as the partition table changes. ``founding`` is the configuration with which the group began, or
-    UNKNOWN for a replica that was added since.
+    """One replica: proposes commands, applies committed entries and serves ReadIndex.
 
-    ``before`` is what this replica was until a snapshot replaced it: the state is read anew, and
-    its Raft goes on.
+    ``members`` maps replica ids to servers, and is replaced when the partition table changes.
+    ``initial_cluster`` is the group's first configuration, or UNKNOWN for a replica added later.
+
+    ``before`` is the object that a snapshot has replaced. Its Raft and log are reused, and the
+    state is read again.
     """
 
     differs: bool = False
-    """It lacked an intent that a command refers to: its state is not that of the others."""
+    """True if the state has diverged: a command referred to an intent that this replica lacks."""
 
     sleeps: bool = False
-    """Nothing happens in its group, and beats say and hear all there is (``heartbeats.py``): it has no
-    ticks until somebody marks it."""
+    """True during quiescence. Coalesced heartbeats (``heartbeats.py``) replace the replica's ticks
+    until it is marked.
+    """
 
     holds_writes: bool = False
-    """The cluster was down, and another may have taken its place."""
+    """True while the restart fence blocks writes, because a standby may have been promoted."""
 
     tables_applied: int = 0
 
     mode: Mode
-    """As it is applied; a leader obeys that of its evaluation."""
+    """The applied mode. A leader obeys the mode of its evaluation instead."""
 
     def __init__(
         self,
@@ -124,13 +128,16 @@ class Replica:
         self.log: LogStore = LogStore(engine, group) if before is None else before.log
         self.intents = IntentIndex()
         self.records: dict[bytes, bytes] = {}
-        """The applied transaction records, by key. There are few, but thousands a second come and
-        go: to look for them in the store is to read over all that were deleted."""
+        """The applied transaction records, by key. Few are live but thousands per second are
+        deleted, so scanning the store for them would mostly read tombstones.
+        """
         self.evaluation: Evaluation | None = None
         self.holds = holds
         self.commands_applied = 0
         self.dedupe_refused: frozenset[bytes] = frozenset()
-        """Whose requests are not remembered, as the last sweep found it (``txn/idempotency.py``)."""
+        """The clients that get no more idempotency records, as of the last sweep
+        (``txn/idempotency.py``).
+        """
         self._engine = engine
         self._record_cache = record_cache
         self._clock = clock
@@ -141,9 +148,9 @@ class Replica:
         self.initial_cluster = initial_cluster
         self.applied, self.applied_timestamp = read_applied(engine, group)
         self.horizon: Timestamp = 0
-        """Below it the past is not kept any more (``mvcc_gc.py``)."""
+        """The applied GC threshold (``mvcc_gc.py``)."""
         self.highest_id: ReplicaId = 0
-        """The highest replica id that the group ever had, as far as it is applied here."""
+        """The highest replica id in any applied configuration."""
         self._read_state()
         self.raft: Raft = before.raft if before else self._start_raft(config, random)
         self._proposals: dict[int, tuple[int, asyncio.Future[Timestamp], float]] = {}
@@ -153,16 +160,16 @@ class Replica:
         self._read_context = 0
         self._applied_waiters: Waiters[int] = Waiters()
         self._leading_waiters: Waiters[int] = Waiters()
-        """As those, and to be told when the leadership is lost."""
+        """Like ``_applied_waiters``, but failed when leadership is lost."""
         self.failed: KotobaError | None = None
-        """Set once the node's disk failed, it stops, or a snapshot takes this replica's place."""
+        """Set once the disk has failed, the server stops, or a snapshot replaces this replica."""
         self.room: Room = "enough"
         self.checkpoint = 0
-        """Of an entry of that kind that is the last one in the batch of this flush, else 0."""
+        """The index of the checkpoint entry that ends this flush's batch, or 0."""
         self.comparing = False
-        """Its state at a checkpoint is being read: nothing below it is collected."""
+        """True while a consistency check reads this replica. Garbage collection waits for it."""
         self.shunned: frozenset[NodeId] = frozenset()
-        """The nodes whose replica of this group differed, and may not lead."""
+        """The servers whose replica of this group has diverged and may not lead."""
         self._role_waiters: Waiters[None] = Waiters()
         self._durable_waiters: Waiters[None] = Waiters()
         self._level_since: dict[ReplicaId, float] = {}
@@ -170,7 +177,7 @@ class Replica:
         self.records.update(self.scan(keys.RECORD))
 
     def _read_state(self) -> None:
-        """What the state machine was when it was last written."""
+        """Load the mode, the GC threshold and the highest replica id."""
         self._mode_key = mode_key(self.group)
         self.mode = read_mode(self._engine, self.group)
         value = self._engine.get(DATA, keys.state(self.group, HISTORY))
@@ -204,17 +211,19 @@ class Replica:
 
     @property
     def has_joined(self) -> bool:
-        """Whether it has applied that it is a member: from then on it is a replica like any other.
-        Before, it is empty or far behind, and nobody may be served from it."""
+        """True once the applied configuration includes this replica.
+
+        Until then it is empty or far behind, and must not serve requests.
+        """
         return self.id in self.raft.applied_configuration.members
 
     def voter_at(self, node: NodeId) -> ReplicaId | None:
-        """The voter of the group that is at ``node``."""
+        """The group's voter on the server ``node``, if any."""
         voters = self.raft.voters
         return next((voter for voter in voters if self.members.get(voter) == node), None)
 
     def propose_configuration(self, change: Change) -> None:
-        """Begin to change the members. Raises ProposalRefused."""
+        """Start a membership change. Raises ProposalRefused."""
         self.raft.propose_configuration(change)
         self._mark(self)
 
@@ -222,7 +231,7 @@ class Replica:
 
     @property
     def leader(self) -> NodeId | None:
-        """The node that leads the group, as far as this replica knows."""
+        """The server that leads the group, as far as this replica knows."""
         return self.members.get(self.raft.leader)
 
     @property
@@ -230,7 +239,7 @@ class Replica:
         return self.raft.role is Role.LEADER
 
     def changed_role(self) -> asyncio.Future[None]:
-        """Done at the next change of role, leader or readiness to evaluate."""
+        """A future for the next change of role, leader or readiness to evaluate."""
         return self._role_waiters.wait()
 
     def _update_evaluation(self) -> None:
@@ -249,8 +258,7 @@ class Replica:
             self._role_waiters.tell(None)
 
     def _bury_proposals(self) -> None:
-        """All that is in the log is applied and of a leader's earlier term at most: what was
-        proposed here and is not among it never will be."""
+        """Fail the remaining proposals: the whole log is applied, so they will never commit."""
         for _, future, _ in self._proposals.values():
             if not future.done():
                 future.set_exception(NoLeader("the leader changed; the write was not executed"))
@@ -259,9 +267,9 @@ class Replica:
     # Writing.
 
     def draft(self) -> Draft:
-        """Begin a command; it must be proposed, or found empty, in this turn of the loop.
+        """Begin a command. Unless it stays empty, it must be proposed in this event-loop turn.
 
-        Raises NoLeader or Overloaded before anything was done.
+        Raises NoLeader or Overloaded, without side effects.
         """
         evaluation = self.evaluation
         if evaluation is None:
@@ -275,8 +283,10 @@ class Replica:
         return evaluation.begin(self.raft.last_index + 1)
 
     def require_whole(self, evaluation: Evaluation) -> None:
-        """Give up the leadership, and with it ``evaluation``, where that is torn: the next leader
-        begins with what is applied. Raises NoLeader."""
+        """If ``evaluation`` is torn, step down to discard it, and raise NoLeader.
+
+        The next leader starts from the applied state.
+        """
         if evaluation.is_torn(self.raft.last_index + 1):
             log.error("a write to %s failed half-way; it gets another leader", title_of(self.group))
             self.raft.step_down()
@@ -284,9 +294,9 @@ class Replica:
             raise NoLeader("the leader of this partition begins anew; ask again")
 
     def require_open(self) -> None:
-        """What clients write asks here first; what ends a transaction or keeps a promise does not.
+        """Admit a client write. Writes that resolve transactions or keep promises skip this.
 
-        Raises what the mode refuses with (``mode.py``), and what :meth:`require_room` does.
+        Raises the mode's refusal (``mode.py``), or as :meth:`require_room` does.
         """
         evaluation = self.evaluation
         if evaluation is not None and evaluation.mode.name != "open":
@@ -299,18 +309,18 @@ class Replica:
         self.require_room()
 
     def require_room(self) -> None:
-        """Raises StorageFull, or NoLeader while the leadership moves to a node with room."""
+        """Raise StorageFull, or NoLeader while leadership moves to a server with disk space."""
         if self.room == "nowhere":
             raise StorageFull("the disks of this partition's nodes are full")
         if self.room == "elsewhere":
             raise NoLeader("the leadership of this partition moves to a node with room")
 
     def propose(self, draft: Draft, deadline: float) -> asyncio.Future[Timestamp]:
-        """Propose what :meth:`draft` began.
+        """Propose a command from :meth:`draft`.
 
-        The future gets the draft's timestamp once the entry is applied. It fails with NoLeader when
+        The future gets the draft's timestamp once the entry is applied. It fails with NoLeader if
         another entry was committed in its place (certainly not executed), and with OutcomeUnknown
-        at ``deadline``, in the time of the event loop.
+        at ``deadline``, in event-loop time.
         """
         index, term = self.raft.propose(draft.encode())
         assert index == draft.index, "a draft is proposed in the turn that began it"
@@ -338,10 +348,10 @@ class Replica:
     # Reading.
 
     def read_barrier(self) -> asyncio.Future[int]:
-        """The index that a linearizable read must have applied (ReadIndex, dissertation §6.4).
+        """ReadIndex (dissertation §6.4): the index that a linearizable read must have applied.
 
-        Done when leadership was confirmed by a majority after this call, and that index is applied
-        here. All readers of a turn share one round. Fails with NoLeader.
+        The future completes once a majority has confirmed leadership after this call and that index
+        is applied here. All readers of one turn share a round. It fails with NoLeader.
         """
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self.failed is not None or not self.is_leader:
@@ -354,12 +364,14 @@ class Replica:
         return future
 
     def reached(self, index: int) -> asyncio.Future[int]:
-        """Done when ``index``, which is committed, is applied here."""
+        """A future that completes when the committed ``index`` is applied here."""
         return self._when_applied(index, self._applied_waiters)
 
     def reached_while_leading(self, index: int) -> asyncio.Future[int]:
-        """Done when ``index``, which need not be committed, is applied here. Fails with NoLeader
-        when the leadership is lost: then ``index`` may never be applied."""
+        """A future that completes when the possibly uncommitted ``index`` is applied here.
+
+        It fails with NoLeader when leadership is lost, since ``index`` may then never be applied.
+        """
         if self.evaluation is None:
             future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
             future.set_exception(NoLeader("leadership was lost; ask again"))
@@ -377,7 +389,7 @@ class Replica:
         return future
 
     def owes_commit(self) -> bool:
-        """Whether a reader elsewhere waits to hear of what is committed now."""
+        """True, once, if a remote reader is waiting for the current commit index."""
         evaluation = self.evaluation
         if evaluation is None or not evaluation.awaited or self.applied < evaluation.read_floor:
             return False
@@ -386,27 +398,29 @@ class Replica:
 
     @property
     def has_reached_read_floor(self) -> bool:
-        """Whether it leads, and has applied what a snapshot was promised."""
+        """True on a leader that has applied the index promised to snapshot reads."""
         return self.evaluation is not None and self.applied >= self.evaluation.read_floor
 
     def read_floor_reached(self) -> asyncio.Future[int]:
-        """Done when this leader has applied what a snapshot was promised (``read_floor``): any read
-        of the present must see what a snapshot before it saw. Fails with NoLeader."""
+        """A future that completes when this leader has applied its ``read_floor``.
+
+        A strong read must see everything that an earlier snapshot read saw. Fails with NoLeader.
+        """
         evaluation = self.evaluation
         return self.reached_while_leading(0 if evaluation is None else evaluation.read_floor)
 
     @property
     def kept_since(self) -> Timestamp:
-        """Below it nothing is read: it is collected, or from before a restore."""
+        """The oldest readable timestamp: the GC threshold, or the end of a restore."""
         return max(self.horizon, self.mode.begins)
 
     def require_readable(self) -> None:
-        """Raise Unavailable while a restore has brought only a part of the graph."""
+        """Raise Unavailable while a restore is incomplete."""
         if self.mode.name == "restoring":
             raise self.mode.refusal()
 
     def require_intact(self) -> None:
-        """Raise what ended this replica: what it calls applied may not be in the store."""
+        """Raise the error that stopped this replica: its applied state may not be in the store."""
         if self.failed is not None:
             raise self.failed
 
@@ -416,7 +430,7 @@ class Replica:
         return self._engine.scan(DATA, prefix, keys.after(prefix))
 
     def state(self, name: bytes) -> bytes | None:
-        """The applied value of a state of that name."""
+        """The applied value of the state key ``name``."""
         return self._engine.get(DATA, keys.state(self.group, name))
 
     def table(self, table: bytes) -> list[tuple[bytes, bytes]]:
@@ -425,22 +439,24 @@ class Replica:
         return [(key[len(prefix) :], value) for key, value in self.scan(table)]
 
     def durable(self, index: int) -> asyncio.Future[None]:
-        """Done when this node's own disk has the entry at ``index``, whatever others have."""
+        """A future that completes when ``index`` is durable locally, regardless of other
+        replicas.
+        """
         return self._durable_waiters.wait(index)
 
     def persisted(self, index: int, term: int) -> None:
-        """The sync that covers the entries up to ``index`` is done."""
+        """Report that the entries up to ``index`` are synced."""
         self.raft.persisted(index, term)
         if self._durable_waiters:
             self._durable_waiters.tell(None, up_to=index)
 
     @property
     def is_idle(self) -> bool:
-        """Whether it waits for nothing: no outcome, read or transaction."""
+        """True if no flush, proposal, read or intent is pending."""
         return not (self.dirty or self._proposals or self._readers or self._reading or self.intents)
 
     def wake(self, now: float) -> None:
-        """Something happens. Until now its followers had all of the log, if it leads."""
+        """End quiescence, during which the followers of a leader had the whole log."""
         self.sleeps = False
         for other in self._level_since:
             if self.raft.match_index(other) >= self.raft.commit:
@@ -458,15 +474,15 @@ class Replica:
                 self._level_since.setdefault(other, now)
 
     def level_since(self, other: ReplicaId, now: float) -> float:
-        """When ``other`` was last seen with all of the log; ``now`` while it is."""
+        """The last time at which ``other`` had the whole log; ``now`` if it still does."""
         if self.raft.match_index(other) >= self.raft.last_index:
             return now
         return self._level_since.setdefault(other, now)
 
-    # The turn of this replica in a flush.
+    # This replica's part of a flush.
 
     def start_reads(self) -> None:
-        """Hand the readers that gathered to Raft, before :meth:`Raft.ready` is taken."""
+        """Start one ReadIndex for all waiting readers. Call it before :meth:`Raft.ready`."""
         if not self._readers:
             return
         readers, self._readers = self._readers, []
@@ -496,8 +512,10 @@ class Replica:
         batch.put(DATA, self._applied_key, _APPLIED.pack(self.applied, self.applied_timestamp))
 
     def _ingest(self, batch: Batch, table: bytes) -> None:
-        """A table parts the batch, and a crash may keep only what is before it: that has to say how
-        far it goes."""
+        """Ingest an SST file, which splits the batch.
+
+        A crash may keep only the first part, so that part records its own applied index.
+        """
         batch.put(DATA, *applied_state(self.group, self.applied - 1, self.applied_timestamp))
         batch.ingest(table)
         self.tables_applied += 1
@@ -544,8 +562,7 @@ class Replica:
         self.mode = mode
 
     def _carry_out(self, batch: Batch, transaction: bytes, commit: Timestamp) -> None:
-        """Only times are added to what the intent has: all replicas write the same, also those of
-        another version of this program."""
+        """Commit an intent's writes. Only timestamps are added, so all releases write the same."""
         intent = self.intents.get(transaction)
         if intent is None:
             self.differs = True
@@ -572,7 +589,7 @@ class Replica:
             future.set_exception(NoLeader("the leader changed; the write was not executed"))
 
     def written(self) -> None:
-        """The batch of this flush is in the engine: whoever waited for it may look now."""
+        """Wake the waiters, now that this flush's batch is in the engine."""
         self.raft.applied_to(self.applied)
         if self.evaluation is not None:
             self.evaluation.applied(self.applied)
@@ -584,7 +601,7 @@ class Replica:
                 waiters.tell(self.applied, up_to=self.applied)
 
     def finish_turn(self, ready: Ready) -> None:
-        """After :meth:`written`: reads that were confirmed, and what a new role changes."""
+        """After :meth:`written`, complete the confirmed reads and handle role changes."""
         for state in ready.reads:
             for future in self._reading.pop(state.context, ()):
                 if state.index <= self.applied:
@@ -608,7 +625,7 @@ class Replica:
         self._durable_waiters.fail(lost)
 
     def close(self, error: KotobaError) -> None:
-        """Nothing more will be decided here. What was proposed may be executed all the same."""
+        """Stop the replica and fail all waiters. Pending proposals may still commit elsewhere."""
         self.failed = error
         unknown = OutcomeUnknown(f"{error.detail}; the write may have been executed")
         proposed = [future for _, future, _ in self._proposals.values()]

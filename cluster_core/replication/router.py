@@ -1,4 +1,4 @@
-"""Who leads which group, as far as this node knows; and how to ask that node."""
+"""Leader routing: finds the leader of a group and retries requests against it."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from cluster_core.topology.placement.table import GroupTable
 __all__ = ["Router", "confirm"]
 
 RETRY_DELAY_S = 0.02
-"""Between two tries to reach a leader; an election takes tens of milliseconds."""
+"""The delay between attempts to reach a leader. An election takes tens of milliseconds."""
 
 
 class Router:
-    """See the module. Groups without a replica here are known by hints of those that lead them.
+    """Tracks each group's leader: from the local replica if there is one, otherwise from hints.
 
-    ``tables`` is kept up to date by its owner.
+    The owner keeps ``tables`` up to date.
     """
 
     def __init__(
@@ -35,10 +35,11 @@ class Router:
         self.tables = tables
         self._hints: dict[GroupId, NodeId] = {}
         self.claims: dict[GroupId, NodeId] = {}
-        """Who said last that it leads. That is said once, while a hint goes with any request that
-        fails, and only another request brings it back."""
+        """The server that last claimed to lead each group. Unlike a hint, a claim survives a failed
+        request, since it is announced only once.
+        """
         self._electorates: dict[GroupId, tuple[GroupTable, frozenset[NodeId]]] = {}
-        """With the table that each follows from."""
+        """The cached electorate of each group, with the table that it was derived from."""
         rpc.handle("leader_of", self._serve_leader_of)
 
     @property
@@ -46,15 +47,14 @@ class Router:
         return self.host.node_id
 
     def leading(self, group: GroupId) -> tuple[Replica, Evaluation]:
-        """This node's replica of ``group``, which leads, and what it evaluates with in this turn of
-        the loop. Raises NoLeader."""
+        """The local leader of ``group`` and its evaluation, for this turn. Raises NoLeader."""
         replica = self.host.replicas.get(group)
         if replica is None or replica.evaluation is None:
             raise NoLeader(f"{self.node_id} does not lead {title_of(group)}")
         return replica, replica.evaluation
 
     def led_here(self) -> list[GroupId]:
-        """The groups of partitions that this node leads and may evaluate for."""
+        """The partition groups that this server leads and may evaluate writes for."""
         return [
             group
             for group, replica in self.host.replicas.items()
@@ -66,7 +66,7 @@ class Router:
         return self._hints.get(group) if replica is None else replica.leader
 
     def ready_leader(self, group: GroupId) -> NodeId | None:
-        """The leader of ``group`` if it is known and, when it is this node, may evaluate."""
+        """The leader of ``group``, unless it is unknown or is this server and not yet ready."""
         replica = self.host.replicas.get(group)
         if replica is None:
             return self._hints.get(group)
@@ -75,8 +75,7 @@ class Router:
         return replica.leader
 
     def electorate(self, groups: Iterable[GroupId]) -> frozenset[NodeId]:
-        """The nodes that may have voters of ``groups``, as far as this node knows: its table may be
-        old."""
+        """The servers that may have voters of ``groups``, by a possibly stale partition table."""
         nodes: frozenset[NodeId] = frozenset()
         for group in groups:
             table, known = self.tables[group], self._electorates.get(group)
@@ -86,8 +85,10 @@ class Router:
         return nodes
 
     async def find_leader(self, group: GroupId, deadline: float) -> NodeId:
-        """The node that leads ``group`` and is ready to; waits for an election. Raises NoLeader, or
-        Unavailable when this node stops."""
+        """The ready leader of ``group``, waiting for an election if necessary.
+
+        Raises NoLeader, or Unavailable when this server stops.
+        """
         loop = asyncio.get_running_loop()
         while True:
             if self.host.is_closed:
@@ -108,8 +109,7 @@ class Router:
     async def leaders(
         self, groups: Sequence[GroupId], deadline: float
     ) -> dict[GroupId, NodeId | None]:
-        """The leader of each of ``groups``, looked for at the same time; None where none is known
-        by ``deadline``."""
+        """Find the leaders of ``groups`` concurrently; None for any not found by ``deadline``."""
         found = await asyncio.gather(*(self._leader_or_none(group, deadline) for group in groups))
         return dict(zip(groups, found, strict=True))
 
@@ -120,27 +120,27 @@ class Router:
             return None
 
     def learn(self, group: GroupId, node: NodeId) -> None:
-        """``node`` leads ``group``, of which there is no replica here."""
+        """Record that ``node`` leads ``group``, which has no local replica."""
         self._hints[group] = node
 
     def learn_led(self, node: NodeId, groups: list[GroupId]) -> None:
-        """``node`` leads ``groups``, and no others."""
+        """Record that ``node`` leads exactly ``groups``."""
         self._hints = {group: other for group, other in self._hints.items() if other != node}
         self._hints.update(dict.fromkeys(groups, node))
         self.claims = {group: other for group, other in self.claims.items() if other != node}
         self.claims.update(dict.fromkeys(groups, node))
 
     def may_try_again(self, deadline: float) -> bool:
-        """Whether there is time for another try, and this node takes part in its cluster."""
+        """True if there is time for another attempt and this server is not stopping."""
         soon = asyncio.get_running_loop().time() + RETRY_DELAY_S
         return soon < deadline and not self.host.is_closed
 
     def forget(self, group: GroupId) -> None:
-        """The hint turned out wrong."""
+        """Drop a hint that proved wrong."""
         self._hints.pop(group, None)
 
     def on_peer_down(self, peer: NodeId) -> None:
-        """Hints that name ``peer`` are worth nothing now."""
+        """Drop the hints that name ``peer``."""
         self._hints = {group: node for group, node in self._hints.items() if node != peer}
 
     async def _ask_for_leader(self, group: GroupId, deadline: float) -> None:
@@ -166,7 +166,7 @@ class Router:
     async def at_leader(
         self, group: GroupId, deadline: float, ask: Callable[[NodeId], Awaitable[bytes]]
     ) -> bytes:
-        """``await ask(leader of group)``, again after an answer that means "not executed"."""
+        """Await ``ask(leader)``, and retry after NoLeader, which means "not executed"."""
         while True:
             node = await self.find_leader(group, deadline)
             try:
@@ -182,12 +182,12 @@ class Router:
 
 
 class confirm:  # noqa: N801
-    """What was evaluated here just now holds: leadership is confirmed and all in the log applied.
+    """An awaitable that validates an evaluation: leadership is confirmed and the log applied.
 
-    An evaluation that writes nothing (not found, a failed precondition, a repeated request) saw the
-    overlay or the state of a leader that may be deposed, so its answer waits for this, as a strong
-    read does. What "now" is, is taken at the call; the awaiting may come later. Raises NoLeader
-    when the leadership did not last. One that is never awaited costs nothing.
+    An evaluation that writes nothing (not found, a failed precondition, a repeated request) may
+    have seen uncommitted writes or the state of a deposed leader. Its response must wait for this,
+    like a strong read. The log position is captured at the call, and may be awaited later. Raises
+    NoLeader if leadership was lost. It costs nothing unless awaited.
     """
 
     __slots__ = ("_evaluation", "_index", "_replica")

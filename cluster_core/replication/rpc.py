@@ -1,12 +1,12 @@
-"""Frames between the nodes: Raft messages one way, requests and their answers both ways.
+"""Peer RPC: frames between servers, for one-way Raft messages and for requests and responses.
 
-Every frame carries its sender's clock. A receiver raises its own clock to it before it looks at the
-rest, so a round of heartbeats that is confirmed was also a promise of a majority never to lead with
-an earlier clock (rule: a leader serves T only if a majority acknowledged a clock >= T). For the
-same reason a frame whose clock is too far ahead to be true is dropped unread.
+Every frame carries the sender's hybrid clock, which the receiver merges before anything else. A
+confirmed heartbeat round is thus also a majority's promise never to lead with an earlier clock: a
+leader serves T only if a majority has acknowledged a clock >= T. A frame whose clock is implausibly
+far ahead is dropped unread.
 
-Only *timeless* requests and their answers carry no clock: by them a node finds out whose clock is
-wrong, or who is alive, so they have to pass also when a clock is wrong.
+Only *timeless* requests and their responses carry no clock. They detect clock skew and failures, so
+they must get through even when a clock is wrong.
 """
 
 from __future__ import annotations
@@ -43,21 +43,22 @@ REQUEST: Final = 2
 REPLY: Final = 3
 ERROR: Final = 4
 CANCEL: Final = 5
-"""Nobody waits for the answer to the request of this id any more."""
+"""The caller no longer waits for the response to the request with this id."""
 
 NO_ANSWER: Final = 0
-"""The id of a request that asks for no answer."""
+"""The id of a one-way request."""
 
 RAFT_FRAME_BYTES: Final = 4 << 20
-"""Raft messages that are more than this together travel in several frames. A node that comes back
-may lack a megabyte in each group: a frame of all that is one that no stream would take."""
+"""Larger sets of Raft messages are split across frames. A returning server may lack a megabyte in
+each group, and one frame with all of it would exceed the stream's limit.
+"""
 
 EXPIRE_EVERY_S: Final = 0.02
-"""How much later than asked for a request may time out."""
+"""The resolution of request timeouts."""
 
 
 class Frame(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """``id`` tells which request an answer belongs to; Raft messages have none."""
+    """One frame. ``id`` matches a response to its request, and is 0 for Raft messages."""
 
     kind: int
     id: int
@@ -66,7 +67,7 @@ class Frame(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Request(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """``origin``: on whose behalf, see :mod:`cluster_core.common.tracing`."""
+    """The body of a request frame. ``origin`` is the context of ``common/tracing.py``."""
 
     method: str
     body: bytes
@@ -82,13 +83,13 @@ _decode_fields = msgspec.msgpack.Decoder(dict[str, Any]).decode
 
 RequestHandler = Callable[[NodeId, bytes], Awaitable[bytes]]
 PromptHandler = Callable[[NodeId, int, bytes], None]
-"""Gets the request's id too, and answers it with ``reply`` or ``reply_error``."""
+"""A synchronous handler. It gets the request id, and calls ``reply`` or ``reply_error``."""
 
 _Answer = TypeVar("_Answer")
 
 
 def decoded(answer: bytes, decode: Callable[[bytes], _Answer]) -> _Answer:
-    """What :meth:`PeerRpc.request` has brought. Raises OutcomeUnknown where that cannot be read."""
+    """Decode the result of :meth:`PeerRpc.request`. Raises OutcomeUnknown if it is malformed."""
     try:
         return decode(answer)
     except UNREADABLE:
@@ -98,7 +99,7 @@ def decoded(answer: bytes, decode: Callable[[bytes], _Answer]) -> _Answer:
 def read_answer(
     answer: asyncio.Future[bytes], decode: Callable[[bytes], _Answer]
 ) -> _Answer | None:
-    """What came of :meth:`PeerRpc.ask`; None for a failure, and for what cannot be read."""
+    """Decode the result of :meth:`PeerRpc.ask`; None if it failed or is malformed."""
     if answer.cancelled() or answer.exception() is not None:
         return None
     try:
@@ -108,12 +109,13 @@ def read_answer(
 
 
 class PeerRpc:
-    """This node's side of the peer mesh, above a :class:`~cluster_core.common.ports.Transport`.
+    """This server's RPC endpoint, on top of a :class:`~cluster_core.common.ports.Transport`.
 
-    ``on_messages(peer, messages)`` gets the Raft messages. A request is answered by the handler
-    registered for its method; what the handler raises travels back as that error. A request whose
-    peer is lost, or whose answer is late, fails as *unknown*: it may have been executed.
-    ``first_request``: no lower number is given to a request, for an answer to it may be under way.
+    ``on_messages(peer, messages)`` receives the Raft messages. A request goes to the handler
+    registered for its method, and the handler's error is returned to the caller. A request whose
+    peer is lost or whose response is late fails with OutcomeUnknown, since it may have been
+    executed. Request ids start above ``first_request``, because responses to earlier ones may still
+    arrive.
     """
 
     def __init__(
@@ -132,7 +134,7 @@ class PeerRpc:
         self._cancellable: set[str] = set()
         self._timeless: set[str] = set()
         self._serving: dict[tuple[NodeId, int], asyncio.Task[None]] = {}
-        """Requests under way here that may be cancelled."""
+        """The cancellable requests that are being served."""
         self._prompt: dict[str, PromptHandler] = {}
         self.last_request = first_request
         self._pending: dict[int, tuple[NodeId, asyncio.Future[bytes], float]] = {}
@@ -149,8 +151,11 @@ class PeerRpc:
         cancellable: bool = False,
         timeless: bool = False,
     ) -> None:
-        """``cancellable``: the handler may be given up half-way, when nobody waits for it.
-        ``timeless``: see the module."""
+        """Register the handler of ``method``.
+
+        A ``cancellable`` handler may be interrupted when its caller stops waiting. The frames of a
+        ``timeless`` method carry no clock.
+        """
         assert method not in self._handlers, method
         self._handlers[method] = handler
         if cancellable:
@@ -161,7 +166,7 @@ class PeerRpc:
     def handle_at_once(
         self, method: str, handler: PromptHandler, *, timeless: bool = False
     ) -> None:
-        """``handler`` is called before any later frame is looked at, and without a task."""
+        """Register a handler that runs without a task, before any later frame is processed."""
         assert method not in self._prompt, method
         self._prompt[method] = handler
         if timeless:
@@ -177,8 +182,11 @@ class PeerRpc:
         self._transport.send(peer, frame)
 
     async def request(self, peer: NodeId, method: str, body: bytes, *, deadline: float) -> bytes:
-        """Ask ``peer``. Raises the error it answers with, NoLeader when there is no connection (so
-        nothing was sent), or OutcomeUnknown."""
+        """Send a request to ``peer`` and return the response.
+
+        Raises the peer's error, NoLeader if there is no connection (nothing was sent), or
+        OutcomeUnknown.
+        """
         if peer not in self._up:
             raise NoLeader(f"there is no connection to {peer}")
         request_id, answer = self.expect(peer, deadline=deadline)
@@ -196,7 +204,7 @@ class PeerRpc:
     def ask(
         self, peer: NodeId, method: str, body: bytes, *, deadline: float
     ) -> asyncio.Future[bytes]:
-        """As :meth:`request`, without a coroutine."""
+        """Like :meth:`request`, but returns a future instead of a coroutine."""
         request_id, answer = self.expect(peer, deadline=deadline)
         if peer in self._up:
             self._send_request(peer, request_id, method, body)
@@ -206,12 +214,12 @@ class PeerRpc:
         return answer
 
     def tell(self, peer: NodeId, method: str, body: bytes) -> None:
-        """A request that asks for no answer, and may be lost."""
+        """Send a one-way request, which may be lost."""
         if peer in self._up:
             self._send_request(peer, NO_ANSWER, method, body)
 
     def expect(self, peer: NodeId, *, deadline: float) -> tuple[int, asyncio.Future[bytes]]:
-        """A number that ``peer`` may answer once, and the future of that answer."""
+        """Allocate a request id that ``peer`` may respond to once, and the response's future."""
         self.last_request += 1
         loop = asyncio.get_running_loop()
         future: asyncio.Future[bytes] = loop.create_future()
@@ -221,8 +229,10 @@ class PeerRpc:
         return self.last_request, future
 
     def _expire(self) -> None:
-        """Give up on late answers, and look again while others are waited for. One timer for all
-        requests: one each would cost a tenth of what a forwarded write costs in all."""
+        """Time out late requests, and rearm while others are pending.
+
+        All requests share one timer. One each would add a tenth to the cost of a forwarded write.
+        """
         loop = asyncio.get_running_loop()
         now = loop.time()
         late = [key for key, (_, _, deadline) in self._pending.items() if deadline <= now]
@@ -233,7 +243,7 @@ class PeerRpc:
         self._expiring = loop.call_later(EXPIRE_EVERY_S, self._expire) if self._pending else None
 
     def forget(self, request_id: int) -> None:
-        """Nobody waits for this answer any more."""
+        """Stop waiting for a response."""
         self._pending.pop(request_id, None)
 
     def reply(self, peer: NodeId, request_id: int, body: bytes, *, timeless: bool = False) -> None:
@@ -247,9 +257,11 @@ class PeerRpc:
         self._send(peer, ERROR, request_id, error.fields())
 
     def on_frames(self, peer: NodeId, frames: list[bytes]) -> None:
-        """Raft messages of a peer that is down are dropped: what is left of a broken stream would
-        make a leader of one whose groups have just begun to elect another. A frame that cannot be
-        read is lost alone."""
+        """Process frames from ``peer``. A malformed frame is dropped without affecting others.
+
+        Raft messages from a peer that is down are dropped too: the remains of a broken stream would
+        reinstate a leader that its groups have begun to replace.
+        """
         for data in frames:
             try:
                 self._on_frame(peer, _decode_frame(data))
@@ -273,14 +285,14 @@ class PeerRpc:
 
     @property
     def peers(self) -> frozenset[NodeId]:
-        """The nodes to which there is a connection."""
+        """The connected servers."""
         return frozenset(self._up)
 
     def on_peer_up(self, peer: NodeId) -> None:
         self._up.add(peer)
 
     def on_peer_down(self, peer: NodeId) -> None:
-        """Requests to ``peer`` will not be answered any more, nor can those of ``peer`` be."""
+        """Fail the pending requests to ``peer``, and cancel the cancellable ones from it."""
         self._up.discard(peer)
         for node, request_id in sorted(self._serving):
             if node == peer:
@@ -302,7 +314,7 @@ class PeerRpc:
             if not future.done():
                 future.set_exception(OutcomeUnknown("this node is stopping"))
         self._pending.clear()
-        self._up.clear()  # whoever still wants to ask through a closed mesh gets NoLeader
+        self._up.clear()  # later requests fail with NoLeader
 
     def _send_request(
         self,

@@ -1,4 +1,4 @@
-"""Futures: of those who wait for something to happen at one replica, and of nobody any more."""
+"""Wait lists: futures that wait for a replica's progress, such as an applied index."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ _Told = TypeVar("_Told")
 
 
 class Waiters(Generic[_Told]):
-    """Those who wait for one kind of thing, each ``at`` its place in the order of such things.
+    """Futures that wait for one kind of event, each ``at`` a position in its sequence.
 
-    Who gives up cancels his future, and need not say so: it is let go as others come. So what never
-    happens, in a group without a quorum for an hour, holds no more than those who wait at a time.
+    A caller gives up by cancelling its future, which is pruned as others are added. So memory stays
+    proportional to the live waiters, even in a group that has no quorum for an hour.
     """
 
     __slots__ = ("_bound", "_waiting")
@@ -40,7 +40,7 @@ class Waiters(Generic[_Told]):
         self._waiting.append((at, future))
 
     def tell(self, told: _Told, *, up_to: int = 0) -> None:
-        """It has happened, for all who wait at ``up_to`` or before."""
+        """Resolve all futures at positions up to ``up_to`` with ``told``."""
         waiting, self._waiting = self._waiting, []
         for one in waiting:
             at, future = one
@@ -52,7 +52,7 @@ class Waiters(Generic[_Told]):
                 self._waiting.append(one)
 
     def fail(self, error: Exception) -> None:
-        """It will not happen here any more."""
+        """Fail all futures with ``error``."""
         waiting, self._waiting = self._waiting, []
         for _, future in waiting:
             if not future.done():
@@ -60,7 +60,7 @@ class Waiters(Generic[_Told]):
 
 
 def unheeded(future: asyncio.Future[Any]) -> None:
-    """Nobody asks for the outcome of ``future`` any more, so a failure is no error."""
+    """Mark ``future`` as possibly unawaited, so that its failure is not logged."""
     future.add_done_callback(_look)
 
 

@@ -1,11 +1,10 @@
-"""The event bus of one node: cluster events and changes of the graph, to whoever listens.
+"""Event bus: delivers cluster events and changefeed changes to this server's subscribers.
 
-Changes come from the node's feed (``feed.py``), complete and in the order of their timestamps. A
-subscription that begins in the past is *behind* at first: the feed gives it what it missed, as fast
-as it reads, and then it joins those who get every change as it is published.
+Changes come from ``feed.py``, complete and in timestamp order. A subscription that starts in the
+past is *behind*: the changefeed sends it the missed changes at its own pace, and it then joins the
+live stream.
 
-A subscriber that cannot keep up is dropped; nothing here ever waits for one, so the node is never
-slowed down.
+Publishing never waits. A subscriber that cannot keep up is dropped, so it cannot slow the server.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ from cluster_core.graph.events import Change, ClusterEvent, Event, Resolved, Slo
 __all__ = ["EventBus", "Subscription"]
 
 EVENT_BYTES: Final = 500
-"""Of an event without its labels and its entity, about."""
+"""The approximate size of an event without its labels and its record."""
 
 
 class Subscription:
-    """Events in order, from the subscription on. Raises SlowReader once some were missed."""
+    """An ordered, bounded queue of events. Iterating raises SlowReader after an overflow."""
 
     def __init__(
         self,
@@ -43,11 +42,10 @@ class Subscription:
     ) -> None:
         self.changes = changes
         self.entities = entities
-        """Whether its changes come with their records."""
+        """True if its changes include their records."""
         self.wants = wanted
         self.behind = since
-        """While it catches up: it was given all changes up to here, and gets none that are
-        published."""
+        """During catch-up, the timestamp up to which it has all changes. It gets no live ones."""
         self._joined_at: Timestamp = 0
         self._queue: deque[Event] = deque()
         self._queue_max = queue_max
@@ -64,11 +62,11 @@ class Subscription:
 
     @property
     def open(self) -> bool:
-        """Whether there is still somebody who reads."""
+        """True unless it is closed, has overflowed or has failed."""
         return not (self._closed or self._overflowed or self._error)
 
     def give(self, event: Event) -> None:
-        """Called by the bus."""
+        """Queue a live event, except a change that catch-up delivers instead."""
         if not isinstance(event, ClusterEvent) and (
             self.behind is not None or event.timestamp <= self._joined_at
         ):
@@ -88,10 +86,10 @@ class Subscription:
             self._bytes += size
         self._wake()
 
-    # What the feed does for those who are behind.
+    # Catch-up, driven by the changefeed.
 
     async def room(self) -> None:
-        """Return when half of the queue is free, or nobody reads any more."""
+        """Wait until half of the queue is free, or the subscription has ended."""
         while self.open and (
             len(self._queue) > self._queue_max // 2 or self._bytes > self._bytes_max // 2
         ):
@@ -99,8 +97,10 @@ class Subscription:
             await self._room
 
     def catch_up(self, changes: list[Change], reached: Timestamp | None = None) -> None:
-        """The changes that come next after those that it has; with ``reached`` they are all up to
-        there. Whoever gives many waits for room, whatever the timestamps are."""
+        """Queue the next missed changes. With ``reached``, they are complete up to that timestamp.
+
+        The queue bound is not checked, so a caller with many changes must wait for :meth:`room`.
+        """
         assert self.behind is not None
         events: list[Event] = [change for change in changes if self.wants(change)]
         if reached is not None:
@@ -112,17 +112,17 @@ class Subscription:
         self._wake()
 
     def fall_behind(self, resolved: Timestamp) -> None:
-        """What is published next is not given to it: it catches up from ``resolved``."""
+        """Leave the live stream, to catch up from ``resolved``."""
         assert self.behind is None
         self.behind = max(resolved, self._joined_at)
 
     def join(self) -> None:
-        """It has all that was published up to now; from here on it gets what is published."""
+        """Join the live stream. The subscription must have all changes published so far."""
         assert self.behind is not None
         self._joined_at, self.behind = self.behind, None
 
     def fail(self, error: Exception) -> None:
-        """Whoever iterates gets ``error`` after the events that are queued."""
+        """Raise ``error`` to the subscriber after the queued events."""
         self._error = error
         self._wake()
 
@@ -150,7 +150,7 @@ class Subscription:
             await self._waiter
 
     def close(self) -> None:
-        """No more events; whoever iterates ends after those that are queued."""
+        """End the subscription after the queued events."""
         if not self._closed:
             self._closed = True
             self._on_close(self)
@@ -168,28 +168,28 @@ class Subscription:
 
 
 class EventBus:
-    """See the module."""
+    """The subscriptions of one server, and the fan-out of events to them."""
 
     def __init__(self, queue_max: int, bytes_max: int) -> None:
         self._queue_max = queue_max
         self._bytes_max = bytes_max
         self._subscriptions: dict[Subscription, None] = {}
         self.change_listeners = 0
-        """Subscribers that want changes: without any, none is even read."""
+        """The number of subscribers to changes. Without any, no changes are read."""
         self.entity_listeners = 0
-        """Of them, those who want the entities too."""
+        """The number of those that also want the records."""
         self.dropped = 0
-        """Subscribers that did not keep up."""
+        """The number of subscribers dropped for being too slow."""
         self._listened = asyncio.Event()
         self.resolved: Timestamp | None = None
-        """All changes up to here were published, to those who wanted any; None: nobody did."""
+        """The resolved timestamp: all changes up to it are published. None without subscribers."""
 
     @property
     def subscribers(self) -> int:
         return len(self._subscriptions)
 
     async def listened(self) -> None:
-        """Return when somebody wants changes."""
+        """Wait until there is a subscriber to changes."""
         await self._listened.wait()
 
     def publish(self, event: Event) -> None:
@@ -197,8 +197,11 @@ class EventBus:
             subscription.give(event)
 
     def publish_changes(self, changes: list[Change], reached: Timestamp) -> None:
-        """All changes after :attr:`resolved` up to ``reached``; at once, so that nobody joins in
-        the middle of them. They have their records if anybody wants these."""
+        """Publish all changes after :attr:`resolved` up to ``reached``.
+
+        This is atomic, so no subscriber joins midway. The changes must carry their records if any
+        subscriber wants them.
+        """
         assert self.resolved is not None
         assert self.resolved <= reached
         for change in changes:
@@ -208,8 +211,10 @@ class EventBus:
         self.resolved = reached
 
     def fall_behind(self, reached: Timestamp) -> list[Subscription]:
-        """Let who gets what is published take what lies between :attr:`resolved` and ``reached``
-        for himself; returns them."""
+        """Advance :attr:`resolved` to ``reached`` without publishing.
+
+        Returns the live subscriptions, which now have to catch up individually.
+        """
         assert self.resolved is not None
         assert self.resolved < reached
         fallen = [
@@ -230,11 +235,11 @@ class EventBus:
         entities: bool = False,
         since: Timestamp | None = None,
     ) -> Subscription:
-        """``types``: names of event types, with ``Change`` and ``Resolved`` (None: all).
-        ``labels`` and ``partitions`` narrow the changes; labels that a vertex loses count as well.
-        With ``entities`` changes have their records; with ``since`` they begin behind it.
+        """Subscribe to the event ``types``, including ``Change`` and ``Resolved``; None for all.
 
-        Resolved goes along with Change: without it nobody knows how far he has come.
+        ``labels`` and ``partitions`` filter the changes; a label that a vertex loses also matches.
+        With ``entities``, changes include their records. With ``since``, they start after that
+        timestamp. Change implies Resolved, which a subscriber needs to track its position.
         """
         changes = changes and (types is None or "Change" in types or "Resolved" in types)
 
@@ -262,7 +267,7 @@ class EventBus:
         if changes:
             self._listened.set()
         if self.resolved is not None:
-            subscription.give(Resolved(timestamp=self.resolved))  # where its changes begin
+            subscription.give(Resolved(timestamp=self.resolved))  # its starting position
         return subscription
 
     def _note_dropped(self) -> None:
@@ -278,11 +283,11 @@ class EventBus:
 
     @property
     def behind(self) -> list[Subscription]:
-        """Those who have to catch up."""
+        """The subscriptions that have to catch up."""
         return [one for one in self._subscriptions if one.behind is not None and one.open]
 
     def fail_changes(self, error: Exception) -> None:
-        """The changes that are next are not to be had any more."""
+        """Fail all subscriptions to changes, because the next changes are no longer available."""
         for subscription in list(self._subscriptions):
             if subscription.changes:
                 subscription.fail(error)

@@ -1,22 +1,22 @@
-"""The change feed: every committed change of the graph, once, in the order of the timestamps.
+"""Changefeed: every committed change of the graph, once, in timestamp order.
 
-Each partition keeps its changes by timestamp, as long as its history is kept. The feed of a node
-reads them up to the lowest closed timestamp among all partitions: none at or below it can come any
-more, so what it publishes is complete, and each timestamp, also that of a transaction over several
-partitions, is published whole. A partition without a leader closes nothing, which holds the feed up
-and is seen: no :class:`~cluster_core.graph.events.Resolved` comes.
+Each partition stores its changes by timestamp, back to the GC threshold. A server's changefeed
+reads them up to the lowest closed timestamp of all partitions. No more changes can appear at or
+below it, so the output is complete and each timestamp is published whole, even for a
+multi-partition transaction. A partition without a leader closes nothing. That stalls the feed
+visibly: no :class:`~cluster_core.graph.events.Resolved` arrives.
 
-Whoever begins in the past gets what it missed from the same reading, at its own pace, and joins the
-others when it has come to where they are. So a consumer that begins again behind the last Resolved
-that it was given misses nothing, at whichever node.
+A subscriber that starts in the past catches up through the same reads, at its own pace, and then
+joins the live stream. A consumer that resumes from its last Resolved thus misses nothing, on any
+server.
 
-A timestamp may have any number of changes: a vertex is deleted with all its edges at one. What
-would fill half of a subscriber's queue at once is not published: all subscribers fall behind, and
-each takes it at its own pace, piece by piece. No step of this holds up the event loop for long, and
-none has all changes of such a timestamp in memory.
+One timestamp may have any number of changes, as when a vertex is deleted with all its edges. A
+batch that would fill half of a subscriber's queue is not published live. All subscribers fall
+behind instead, and fetch it piece by piece. No step blocks the event loop for long, or holds all
+changes of such a timestamp in memory.
 
-Who wants the entities too gets them from ``versions.py``, where they are read once the changes are
-known. What cannot be read now holds the changes back.
+``versions.py`` reads the entity records for subscribers that want them. A record that cannot be
+read yet holds back the changes.
 """
 
 from __future__ import annotations
@@ -61,23 +61,24 @@ __all__ = ["Feed", "read_piece", "read_portion"]
 log = logging.getLogger("kotoba.feed")
 
 GATHER_S: Final = 0.02
-"""Between the first partition that closes something and a reading: the others follow closely."""
+"""The delay between the first closed timestamp and a read; other partitions follow closely."""
 
 PACE_S: Final = 0.01
-"""Between two readings while there is more: subscribers read what they got meanwhile."""
+"""The pause between consecutive reads, in which subscribers drain their queues."""
 
 UNIT_CHANGES: Final = 2_048
-"""Changes in one reading, of all partitions; a few more where one timestamp has more."""
+"""Changes per read, across all partitions. A read may take more to finish a timestamp."""
 
 TIMESTAMP_CHANGES: Final = 256
-"""So many more of a partition, where it takes them to end a timestamp; one that has yet more is
-read by itself, in pieces."""
+"""The extra changes per partition that a read may take to finish a timestamp. A larger timestamp is
+read separately, in pieces.
+"""
 
 SLICE_CHANGES: Final = 500
-"""Changes decoded or handed over between two pauses: some 3 ms."""
+"""Changes decoded or delivered between two yields to the event loop: about 3 ms."""
 
 RESOLVED_EVERY_S: Final = 1.0
-"""Between two Resolved where nothing changes."""
+"""The interval between Resolved events while nothing changes."""
 
 RETRY_S: Final = 0.2
 
@@ -86,18 +87,18 @@ T = TypeVar("T")
 _Limit = Annotated[int, msgspec.Meta(ge=1, lt=1 << 31)]
 
 _Stored = tuple[Timestamp, GroupId, bytes, bytes]
-"""Timestamp, group, id of the entity, description: tuples of it sort as they are published."""
+"""Timestamp, group, entity id and description. These tuples sort in publication order."""
 
 
 class Portion(msgspec.Struct, array_like=True, frozen=True):
-    """Changes of one partition in their order: all there are up to ``reached``."""
+    """The ordered changes of one partition, complete up to ``reached``."""
 
     changes: list[_Stored]
     reached: Timestamp
 
 
 class _PieceRequest(msgspec.Struct, array_like=True, frozen=True):
-    """The changes of ``group`` at ``timestamp``, those of entities behind ``after``."""
+    """A request for the changes of ``group`` at ``timestamp``, for entity ids above ``after``."""
 
     group: GroupId
     index: int
@@ -107,7 +108,7 @@ class _PieceRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _PortionsRequest(msgspec.Struct, array_like=True, frozen=True):
-    """``groups`` names the index that has to be applied in each."""
+    """A request for portions. ``groups`` maps each group to the index that must be applied."""
 
     groups: dict[GroupId, int]
     after: Timestamp
@@ -125,8 +126,10 @@ _decode_piece = msgspec.msgpack.Decoder(list[_Stored]).decode
 def read_portion(
     engine: Engine, group: GroupId, after: Timestamp, upto: Timestamp, limit: int
 ) -> Portion:
-    """The changes with ``after < timestamp <= upto``; of those that are more than ``limit`` the
-    first, to the end of a timestamp, or to its beginning where it has too many."""
+    """Read about ``limit`` changes with ``after < timestamp <= upto``, in whole timestamps.
+
+    The last timestamp is finished or, if it has too many changes, left out.
+    """
     changes: list[_Stored] = []
     for key, value in engine.scan(DATA, _behind(group, after), _behind(group, upto)):
         timestamp = int.from_bytes(key[3:11], "big")
@@ -148,12 +151,12 @@ def read_piece(
 
 
 def _behind(group: GroupId, timestamp: Timestamp) -> bytes:
-    """Above all changes at ``timestamp``, which may be the last one there is."""
+    """The key after all changes at ``timestamp``. Works for the largest timestamp too."""
     return keys.after(keys.change(group, timestamp, b""))
 
 
 class Feed:
-    """See the module."""
+    """The changefeed of one server: publishes live changes and runs subscribers' catch-up."""
 
     def __init__(
         self,
@@ -179,7 +182,7 @@ class Feed:
         quarter = config.limits.event_queue_bytes_max // 4
         self._versions = Versions(self._sources, router.rpc, engine, quarter)
         self._told_at = 0.0
-        """When a Resolved was published last."""
+        """The time at which the last Resolved was published."""
         self._tasks: set[asyncio.Task[None]] = set()
         router.rpc.handle("feed", self._serve)
         router.rpc.handle("feed.piece", self._serve_piece)
@@ -187,7 +190,7 @@ class Feed:
     # Publishing.
 
     async def run(self) -> None:
-        """Publish changes as long as anybody wants them, until cancelled."""
+        """Publish changes whenever there are subscribers, until cancelled."""
         for subscription in self._bus.behind:
             self._start_catching_up(subscription)
         while True:
@@ -205,7 +208,7 @@ class Feed:
                 await asyncio.sleep(RETRY_S)
 
     async def _publish(self) -> None:
-        """All up to what is closed."""
+        """Publish all changes up to the lowest closed timestamp."""
         bus, clock = self._bus, asyncio.get_running_loop().time
         if bus.resolved is None:
             self._begin()
@@ -228,12 +231,12 @@ class Feed:
                 await asyncio.sleep(PACE_S)
 
     def _fall_behind(self, upto: Timestamp) -> None:
-        """There is too much before ``upto`` to be published: everybody takes it for himself."""
+        """Make all subscribers catch up to ``upto``, because the batch is too large to publish."""
         for subscription in self._bus.fall_behind(upto):
             self._start_catching_up(subscription)
 
     def _begin(self) -> None:
-        """Begin at what is closed: whatever is written from now on is above it."""
+        """Start at the lowest closed timestamp. All future writes are above it."""
         now = self._closed_everywhere()
         if now and now >= self._sources.begins:
             self._bus.resolved = now
@@ -245,12 +248,14 @@ class Feed:
     # Catching up.
 
     def resume(self, subscription: Subscription) -> None:
-        """Give ``subscription`` what lies behind its beginning. Raises InvalidRequest where that is
-        in the future, and HistoryLost."""
+        """Start the catch-up of a subscription that begins in the past.
+
+        Raises HistoryLost, or InvalidRequest if it begins in the future.
+        """
         since = subscription.behind
         if since is None:
             return
-        with suppress(ClockCeiling):  # what came while this node was away is waited for
+        with suppress(ClockCeiling):  # wait for timestamps from while this server was down
             self._clock.require_come(since, margin_ms=self._offset_ms_max, where="since")
         self._require_kept(since, "this reader")
         self._start_catching_up(subscription)
@@ -278,14 +283,14 @@ class Feed:
         if published is None:  # the feed has not begun yet
             await asyncio.sleep(GATHER_S)
         elif subscription.behind >= published:
-            subscription.join()  # in the turn of the loop that compared
+            subscription.join()  # in the same turn as the comparison
         else:
             await self._hand_over(subscription, subscription.behind, published)
 
     async def _hand_over(
         self, subscription: Subscription, behind: Timestamp, upto: Timestamp
     ) -> None:
-        """Give ``subscription`` the next of the changes after ``behind``."""
+        """Deliver the next batch of changes after ``behind``."""
         await subscription.room()
         changes, reached = await self.gather(behind, upto)
         if reached == behind:
@@ -293,11 +298,11 @@ class Feed:
             return
         for begin in range(0, len(changes), SLICE_CHANGES):
             await self._give(subscription, changes[begin : begin + SLICE_CHANGES])
-        if subscription.open:  # else it was given some of them only
+        if subscription.open:  # otherwise it got only some of them
             subscription.catch_up([], reached)
 
     async def _hand_over_timestamp(self, subscription: Subscription, timestamp: Timestamp) -> None:
-        """All changes of one timestamp, partition by partition."""
+        """Deliver all changes of one timestamp, partition by partition."""
         for group in self._groups:
             after = b""
             while subscription.open:
@@ -307,11 +312,11 @@ class Feed:
                 if len(piece) < SLICE_CHANGES:
                     break
                 after = piece[-1][2]
-        if subscription.open:  # else it was given some of them only
+        if subscription.open:  # otherwise it got only some of them
             subscription.catch_up([], timestamp)
 
     async def _give(self, subscription: Subscription, changes: list[Change]) -> None:
-        """Give ``subscription`` those that it wants, as it has room for them."""
+        """Deliver the changes that ``subscription`` wants, as its queue has room."""
         wanted = list(filter(subscription.wants, changes))
         while wanted and subscription.open:
             await subscription.room()
@@ -330,12 +335,12 @@ class Feed:
     # Reading.
 
     async def gather(self, after: Timestamp, upto: Timestamp) -> tuple[list[Change], Timestamp]:
-        """Changes of all partitions in order, complete up to the returned timestamp, which is above
-        ``after`` and at most ``upto``. ``upto`` must be closed everywhere.
+        """Read ordered changes of all partitions, complete up to the returned timestamp.
 
-        Returns ``after`` where the next timestamp, the one that follows it, has too many changes
-        for one reading. Raises HistoryCollected where something after ``after`` is not kept any
-        more, and NoLeader while a partition cannot be read.
+        That timestamp is at most ``upto``, which must be closed everywhere. It equals ``after``
+        only if the next timestamp has too many changes for one read. Raises HistoryCollected if
+        changes after ``after`` are no longer retained, and NoLeader while a partition is
+        unreadable.
         """
         assert after < upto
         here: dict[GroupId, int] = {}
@@ -360,7 +365,7 @@ class Feed:
     async def _read_here(
         self, groups: Mapping[GroupId, int], after: Timestamp, upto: Timestamp, limit: int
     ) -> list[Portion]:
-        """``groups`` says what each has applied: in a pause a replica may be replaced."""
+        """Read local replicas, rechecking the indexes in ``groups``: a replica may be replaced."""
         portions = []
         time_slice = TimeSlice(SLICE_CHANGES)
         for group, index in groups.items():
@@ -395,7 +400,7 @@ class Feed:
             await self._read_here(request.groups, request.after, request.upto, request.limit)
         )
 
-    # One timestamp that has very many.
+    # Reading one large timestamp in pieces.
 
     async def _read_piece(
         self, group: GroupId, timestamp: Timestamp, after: bytes
@@ -424,8 +429,7 @@ class Feed:
 
 
 async def _patiently(subscription: Subscription, read: Callable[[], Awaitable[T]]) -> T:
-    """For one that must not begin anew, since it was given some: what cannot be read is waited for,
-    as long as somebody does."""
+    """Retry ``read`` while the subscription is open, since a partial delivery cannot restart."""
     while True:
         try:
             return await read()

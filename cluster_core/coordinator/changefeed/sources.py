@@ -1,7 +1,7 @@
-"""Where the feed of a node reads a partition: here, or at another node that has it.
+"""Changefeed sources: reads a partition from the local replica or from another server.
 
-Whatever keeps a reading from being complete is raised as NoLeader: it can always be tried again,
-and until then nothing is told.
+Any transient obstacle to a complete read is raised as NoLeader. The read can then be retried, and
+nothing is published meanwhile.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ REMOTE_TIMEOUT_S: Final = 5.0
 
 
 class Sources:
-    """See the module."""
+    """Chooses the replica from which the changefeed reads each partition."""
 
     def __init__(self, router: Router, closed: ClosedTimestamps) -> None:
         self._router = router
         self._closed = closed
 
     def is_here(self, group: GroupId, upto: Timestamp) -> bool:
-        """Whether the replica here has all changes up to ``upto``."""
+        """True if a local replica has all changes up to ``upto``."""
         return group in self._router.host.replicas and self._closed.of(group).timestamp >= upto
 
     def reader_of(self, group: GroupId) -> NodeId:
-        """Another node that has the partition, its leader if there is one."""
+        """Another server with a replica of the partition, preferably its leader."""
         peers = self._router.rpc.peers
         leader = self._router.leader(group)
         if leader in peers:
@@ -45,18 +45,18 @@ class Sources:
         raise NoLeader(f"no node with partition {group - 1} is in reach")
 
     def closed_index(self, group: GroupId) -> int:
-        """What a replica elsewhere must have applied to have all that is closed."""
+        """The index that a remote replica must have applied to cover the closed timestamp."""
         return self._closed.newest(group).last_index
 
     def replica(self, group: GroupId) -> Replica:
-        """The replica here."""
+        """The local replica. Raises NoLeader if there is none."""
         replica = self._router.host.replicas.get(group)
         if replica is None:
             raise NoLeader(f"{self._router.node_id} has no replica of partition {group - 1}")
         return replica
 
     def require_history(self, replica: Replica, after: Timestamp) -> None:
-        """After reading: a collection may have been faster."""
+        """Check, after a read, that MVCC garbage collection has not overtaken it."""
         if replica.mode.kept(after, "this reader") < replica.kept_since:
             raise HistoryCollected(
                 f"changes are kept since {format_timestamp(replica.kept_since)}",
@@ -65,11 +65,11 @@ class Sources:
 
     @property
     def begins(self) -> Timestamp:
-        """When the cluster opened after a restore, as far as any replica here knows."""
+        """The time at which the cluster opened after a restore, as far as local replicas know."""
         return max((one.mode.begins for one in self._router.host.replicas.values()), default=0)
 
     async def wait_for(self, group: GroupId, index: int) -> None:
-        """Until the replica here has applied ``index``."""
+        """Wait until the local replica has applied ``index``."""
         try:
             async with asyncio.timeout(REMOTE_TIMEOUT_S):
                 await self.replica(group).reached(index)
@@ -77,7 +77,9 @@ class Sources:
             raise NoLeader("this replica did not catch up in time; ask again") from None
 
     async def ask(self, node: NodeId, method: str, body: bytes) -> bytes:
-        """What the feed of ``node`` reads. Raises HistoryCollected, HistoryLost."""
+        """Read from the changefeed of ``node``. Raises HistoryCollected, HistoryLost or
+        NoLeader.
+        """
         try:
             return await self._router.rpc.request(
                 node, method, body, deadline=within(REMOTE_TIMEOUT_S)

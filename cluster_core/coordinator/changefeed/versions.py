@@ -1,8 +1,7 @@
-"""The versions that changes made, for subscribers who want the entities along with them.
+"""Changefeed records: reads the entity version that each change wrote.
 
-Each is read by its name and its timestamp, so it is the one that the change tells of, whatever has
-become of the entity since. It is read where its partition is: here, or many with one request from
-each node that has them.
+A version is read by id and timestamp, so it matches the change even if the entity has changed
+since. It comes from the local replica, or from other servers with one batched request each.
 """
 
 from __future__ import annotations
@@ -26,14 +25,14 @@ from cluster_core.storage import keys
 __all__ = ["Versions"]
 
 READ_AT_ONCE: Final = 500
-"""Versions read between two pauses: some 2 ms."""
+"""Versions read between two yields to the event loop: about 2 ms."""
 
 _Name = tuple[GroupId, Timestamp, EntityId]
-"""Of a version."""
+"""The identity of a version."""
 
 
 class _VersionsRequest(msgspec.Struct, array_like=True, frozen=True):
-    """``groups`` names the index that has to be applied in each."""
+    """A request for records. ``groups`` maps each group to the index that must be applied."""
 
     groups: dict[GroupId, int]
     names: list[_Name]
@@ -45,7 +44,7 @@ _decode_records = msgspec.msgpack.Decoder(list[bytes]).decode
 
 
 class Versions:
-    """See the module. ``bytes_max``: a reading ends with the record that passes it."""
+    """Attaches records to changes. A read stops after the record that exceeds ``bytes_max``."""
 
     def __init__(self, sources: Sources, rpc: PeerRpc, engine: Engine, bytes_max: int) -> None:
         self._sources = sources
@@ -55,8 +54,10 @@ class Versions:
         rpc.handle("feed.versions", self._serve)
 
     async def add_to(self, changes: Sequence[Change]) -> list[Change]:
-        """The first of ``changes``, with their records: at least one, and all unless they are too
-        large together. Raises NoLeader where one cannot be read now, and HistoryCollected."""
+        """A non-empty prefix of ``changes`` with their records; all of them if they fit.
+
+        Raises HistoryCollected, or NoLeader if a record cannot be read now.
+        """
         names = {_name_of(change): None for change in changes if change.version is not None}
         here: list[_Name] = []
         elsewhere: dict[NodeId, list[_Name]] = {}
@@ -73,7 +74,7 @@ class Versions:
     def _joined(
         self, changes: Sequence[Change], records: Mapping[_Name, bytes]
     ) -> Iterator[Change]:
-        """Up to the first whose record was not read, or whose predecessors are large enough."""
+        """Yield changes with their records, until a record is missing or the limit is exceeded."""
         size = 0
         for change in changes:
             if change.version is None:
@@ -98,7 +99,7 @@ class Versions:
         return _encode(await self._read(request.names))
 
     async def _read(self, names: Sequence[_Name]) -> list[bytes]:
-        """The records of the first ``names``, as many as one reading may have."""
+        """The records of a prefix of ``names``, up to the size limit."""
         records: list[bytes] = []
         size = 0
         remaining = iter(names)

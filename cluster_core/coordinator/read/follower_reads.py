@@ -1,10 +1,10 @@
-"""Reads that need no leader: at a timestamp that is closed where they are served.
+"""Follower reads: reads at a closed timestamp, which need no leader.
 
-A strong read asks the leaders for the present. A read that may be a little older, or is of the
-past, is served at once by any node to whose replicas that time is closed
-(``replication/closed_timestamps.py``): all versions at or below it are applied there, and no intent prepared
-at or below it is undecided. So such a read is one snapshot, waits for nothing, and its answer says
-how old it is at most. Where nothing suitable is closed, the leaders are asked.
+A read that tolerates staleness, or asks for the past, is served by any replica that has applied the
+closed timestamp (``replication/closed_timestamps.py``). All versions at or below it are applied
+there, and no intent prepared at or below it is undecided. Such a read sees one snapshot, never
+waits, and reports a bound on its staleness. If no suitable timestamp is closed, the read goes to
+the leaders.
 """
 
 from __future__ import annotations
@@ -25,11 +25,12 @@ __all__ = ["FollowerReads", "Freshness"]
 
 
 class Freshness(msgspec.Struct, frozen=True):
-    """How new a read of the present has to be.
+    """The freshness that a read requires.
 
-    ``session`` is the latest time of the client's own writes and reads; ``max_staleness_ms`` bounds
-    how old the answer may be. Both bind whatever is weaker than ``strong``. ``in_pages``: there
-    will be more of it, and all has to be of one snapshot; what a node has at hand is none.
+    ``session`` is the latest timestamp of the client's own writes and reads, and
+    ``max_staleness_ms`` bounds the age of the result. Both apply to every level below ``strong``.
+    ``in_pages`` means that further pages must see the same snapshot, which a server's latest local
+    state does not provide.
     """
 
     consistency: Consistency = "strong"
@@ -38,7 +39,7 @@ class Freshness(msgspec.Struct, frozen=True):
     in_pages: bool = False
 
     def oldest(self, staleness_bound: StalenessBound) -> Timestamp | None:
-        """The lowest timestamp to serve at; 0: whatever there is, None: only the present."""
+        """The lowest acceptable timestamp: 0 for any local state, None for a strong read."""
         if self.consistency == "strong":
             return None
         if self.consistency == "read_your_writes" and self.session is None:
@@ -53,7 +54,7 @@ class Freshness(msgspec.Struct, frozen=True):
 
 
 class FollowerReads:
-    """See the module."""
+    """Finds closed timestamps at which this server can read without asking a leader."""
 
     def __init__(
         self,
@@ -66,12 +67,15 @@ class FollowerReads:
         self._partition_count = partition_count
 
     def at(self, timestamp: Timestamp, partitions: Sequence[int]) -> ReadPoint | None:
-        """A moment of the past, if it is closed in all of ``partitions``."""
+        """The read point at ``timestamp``, if that is closed in all ``partitions``."""
         return self._point(timestamp, partitions) if timestamp <= self._among(partitions) else None
 
     def newest(self, oldest: Timestamp, partitions: Sequence[int]) -> ReadPoint | None:
-        """The newest snapshot that is closed in all of ``partitions``, if it is no older than
-        ``oldest``, nor than what is kept: one partition may be without a leader for that long."""
+        """The newest read point that is closed in all ``partitions``, unless it is too old.
+
+        It must not precede ``oldest`` or the GC threshold, which it can if a partition has long
+        been without a leader.
+        """
         timestamp = self._among(partitions)
         oldest = max(oldest, 1, self._kept_since())
         return self._point(timestamp, partitions) if timestamp >= oldest else None
@@ -80,24 +84,25 @@ class FollowerReads:
         return self._closed.among([group_of(partition) for partition in partitions])
 
     def _kept_since(self) -> Timestamp:
-        """Of all partitions that have a replica here."""
+        """The oldest timestamp that all local replicas can read."""
         return max((replica.kept_since for replica in self._host.replicas.values()), default=0)
 
     def _point(self, timestamp: Timestamp, partitions: Sequence[int]) -> ReadPoint:
-        """With the indexes of all, as a strong one: a replica that covers it now may be replaced by
-        one that does not yet, before the query comes to it."""
+        """Build a read point with the index of every partition, as for a strong read.
+
+        A replica that covers it now may be replaced by a lagging one before the query reaches it.
+        """
         applied = {
             partition: self._closed.of(group_of(partition)).last_index for partition in partitions
         }
         return ReadPoint(timestamp, applied)
 
     def time_for(self, digest: Digest, oldest: Timestamp) -> Timestamp | None:
-        """The newest time at which the partition that ``digest`` names can be read here, if it is
-        no older than ``oldest``.
+        """The newest locally readable timestamp in the partition of ``digest``, from ``oldest`` on.
 
-        Timestamps ascend along a log. So a replica that has applied a command at T lacks, of what
-        is written at or below T, only what undecided intents will write; without any, it may serve
-        T even if that is not closed yet.
+        Timestamps ascend along a log. So a replica that has applied a command at T lacks only the
+        writes of undecided intents at or below T. Without intents, it may serve T before T is
+        closed.
         """
         group = group_of(partition_of(digest, self._partition_count))
         replica = self._host.replicas.get(group)
@@ -109,7 +114,7 @@ class FollowerReads:
         return timestamp if timestamp >= oldest and timestamp >= replica.mode.begins else None
 
     def entity(self, digest: Digest, timestamp: Timestamp) -> tuple[Entity, Timestamp] | None:
-        """The entity ``digest`` at a time of :meth:`time_for`, asked in this turn of the loop."""
+        """Read an entity at a timestamp that :meth:`time_for` returned in this event-loop turn."""
         group = group_of(partition_of(digest, self._partition_count))
         found = self._host.record_cache.record(group, digest, timestamp)
         if found is None or not is_named(digest, found[1]):
@@ -117,5 +122,5 @@ class FollowerReads:
         return decode_record(id_of(digest), *found), timestamp
 
     def complete_here(self) -> Timestamp:
-        """Up to when what this node has now lacks nothing; 0 where nobody knows."""
+        """The timestamp up to which the local state is complete; 0 if unknown."""
         return self._among(range(self._partition_count))

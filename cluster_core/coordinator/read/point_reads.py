@@ -1,8 +1,8 @@
-"""The most frequent read, without a task: the present of a vertex where nothing is in the way.
+"""Point-read fast path: a linearizable read of one vertex with callbacks instead of a task.
 
-It is the first try of :meth:`Reads.entity`, and no more: the partition's moment, the log applied up
-to it, the newest record. Whatever would take a second thought (an intent, a version that is newer
-than the moment, no such vertex, any error) is left to that, which begins anew.
+It covers only the common case of :meth:`Reads.entity`: get the ReadIndex, wait until it is applied,
+and read the newest record. An intent, a version above the read timestamp, a missing vertex or any
+error makes the caller start again on the general path.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ __all__ = ["PointReads", "ReadCallback", "Stored"]
 
 
 class Stored(NamedTuple):
-    """A version of a vertex, not decoded: who has shown an equal one need not."""
+    """An undecoded vertex version. A caller that has rendered an equal one can skip decoding."""
 
     digest: Digest
     written: Timestamp
@@ -35,11 +35,13 @@ class Stored(NamedTuple):
 
 
 ReadCallback = Callable[[Stored | None, Timestamp], None]
-"""Hears what was read and at which time, once and in a later turn; None: ask the usual way."""
+"""Called once, in a later turn, with the result and read timestamp. None means: use the general
+path.
+"""
 
 
 class PointReads:
-    """See the module."""
+    """Serves the point-read fast path from the local replicas."""
 
     def __init__(
         self, host: ReplicationHost, moments: ReadIndexBatcher, expiry: Expiry, partition_count: int
@@ -50,7 +52,7 @@ class PointReads:
         self._partition_count = partition_count
 
     def read(self, digest: Digest, deadline: float, tell: ReadCallback) -> bool:
-        """False where it is not worth a try, and nobody will be told. Raises Unavailable."""
+        """Start a read, or return False without calling ``tell``. Raises Unavailable."""
         replica = self._host.replicas.get(group_of(partition_of(digest, self._partition_count)))
         if replica is None or replica.intents:
             return False
@@ -87,6 +89,6 @@ class PointReads:
         try:
             written, record = self._host.record_cache.record(replica.group, digest) or (0, b"")
             is_vertex = is_named(digest, record) and record_kind(record) == VERTEX
-        except Exception:  # somebody has to be told; the usual way says what it is
+        except Exception:  # the callback must run; the general path reports the error
             return None
         return Stored(digest, written, record) if is_vertex and written <= at else None

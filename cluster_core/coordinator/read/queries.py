@@ -1,7 +1,7 @@
-"""The way of a query at the node that was asked: which snapshot it reads, and what its answer says.
+"""Query coordination: chooses a query's snapshot, retries, and reports consistency and staleness.
 
-The query engine answers from one read point (``query/execute.py``). Here that point is chosen, by
-what the client wants; and a new one, where the first turned out to be none.
+The query engine runs against one read point (``query/execute.py``). This module picks that point
+from the client's consistency level, and picks a new one if the first proves invalid.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ __all__ = ["Queries"]
 
 
 class Queries:
-    """See the module."""
+    """Runs the JSON queries that this server receives, with admission control."""
 
     def __init__(
         self,
@@ -82,7 +82,7 @@ class Queries:
         session: Timestamp | None = None,
         max_staleness_ms: int | None = None,
     ) -> QueryResult:
-        """Answer from the snapshot that is asked for (``closed_reads.Freshness``)."""
+        """Run a query on a snapshot with the requested :class:`Freshness`."""
         query, sought = (
             await self._sought(asked, deadline)
             if isinstance(asked, KeyedQuery)
@@ -108,13 +108,13 @@ class Queries:
             self._inflight -= 1
 
     def promptly(self, digest: Digest, deadline: float, tell: ReadCallback) -> bool:
-        """See ``point_reads.py``."""
+        """Try the point-read fast path (``point_reads.py``)."""
         return self._mode().name == "open" and self._reads.prompt.read(digest, deadline, tell)
 
     async def _sought(
         self, asked: KeyedQuery, deadline: float
     ) -> tuple[Query, Mapping[Digest, KeyLookup]]:
-        """The query, and the keys that digests in it stand for."""
+        """The query, and the unique keys that its placeholder digests stand for."""
         sought, finder = {}, KeyResolver(self._indexes)
         for digest, named in asked.keys.items():
             key, index = await finder.find(named, deadline)
@@ -141,17 +141,17 @@ class Queries:
             try:
                 result = await execute(query, self._reads, point, self._limits, deadline, sought)
             except ReadAgain as again:
-                # A transaction that was decided meanwhile committed above our snapshot, and its
-                # client may have been answered before we began.
+                # A transaction committed above this snapshot, and its client may have been
+                # acknowledged before this read began.
                 self._clock.merge(again.timestamp)
             except NoLeader:
-                # A replica moved, or its node is out of reach: others can be asked.
+                # A replica moved or its server is unreachable, so try the others.
                 if not self._router.may_try_again(deadline):
                     raise
                 await asyncio.sleep(RETRY_DELAY_S)
             except HistoryCollected:
-                # The present is never gone: this read took longer than history is kept, or what is
-                # closed is older than that. Where the client named the moment, it is told.
+                # The read outlasted the retention period, or the closed timestamp is older than
+                # that. Retry at the present, unless the client chose the timestamp.
                 if pinned is not None or asyncio.get_running_loop().time() >= deadline:
                     raise
                 freshness = msgspec.structs.replace(freshness, consistency="strong")
@@ -167,7 +167,7 @@ class Queries:
     async def explain(
         self, asked: Query | KeyedQuery, as_of: Timestamp | None, deadline: float
     ) -> Explanation:
-        """The plan of a query, of a snapshot ``as_of``, or of the present."""
+        """The plan of a query at ``as_of``, or at the present."""
         query = (await self._sought(asked, deadline))[0] if isinstance(asked, KeyedQuery) else asked
         check_query(query, self._limits)
         pinned = cursor_timestamp(query) if as_of is None else as_of
@@ -178,7 +178,7 @@ class Queries:
     async def lasting(
         self, freshness: Freshness, as_of: Timestamp | None, deadline: float
     ) -> tuple[Snapshot, ServedConsistency]:
-        """For who reads in many steps: a snapshot also at ``eventual``, where there is any."""
+        """A snapshot for a multi-step read. Even ``eventual`` gets a real one if available."""
         if freshness.session is not None and freshness.consistency != "strong":
             self._require_kept(freshness.session, "this session")
         if as_of is not None:
@@ -190,7 +190,7 @@ class Queries:
     async def _snapshot(
         self, freshness: Freshness, pinned: Timestamp | None, deadline: float
     ) -> tuple[Snapshot, ServedConsistency]:
-        """Where to read, and what that gives: from what is closed here, else from the leaders."""
+        """A snapshot and its consistency: a follower read if possible, otherwise a strong one."""
         partitions = range(self._reads.partition_count)
         while self._mode().name == "following":
             if (followed := self._followed(freshness, pinned)) is not None:
@@ -214,7 +214,7 @@ class Queries:
         return await self._reads.snapshot(deadline), "strong"
 
     def _followed(self, freshness: Freshness, pinned: Timestamp | None) -> ReadPoint | None:
-        """In a cluster that follows only what is closed is whole. None while that is too old."""
+        """The read point on a standby, where only closed times are complete; None if too old."""
         partitions = range(self._reads.partition_count)
         if pinned is not None:
             return self._follower_reads.at(pinned, partitions)
@@ -224,25 +224,27 @@ class Queries:
         return self._follower_reads.newest(oldest, partitions)
 
     def _now(self) -> Timestamp:
-        """The age of another cluster's time is only as right as the clocks of both."""
+        """The current time. Staleness on a standby is only as accurate as both clusters' clocks."""
         return self._clock.beyond(margin=0, lead=0)
 
     def _in_pages(self, freshness: Freshness) -> Freshness:
-        """A node without peers has the present at hand, and need not go back for a snapshot."""
+        """Require a real snapshot. A server without peers gets a strong one at no cost."""
         if not self._has_peers():
             return msgspec.structs.replace(freshness, consistency="strong")
         return msgspec.structs.replace(freshness, in_pages=True)
 
     def _has_snapshot(self) -> bool:
-        """Whether there is one at hand, or somebody to ask for it."""
+        """True if a closed snapshot exists or all leaders are known."""
         partitions = range(self._reads.partition_count)
         return self._follower_reads.newest(0, partitions) is not None or all(
             self._router.leader(group_of(partition)) for partition in partitions
         )
 
     def _complete(self, point: ReadPoint) -> Timestamp:
-        """Up to when a read at ``point`` that begins now lacks nothing; 0 where nobody knows, as of
-        a replica elsewhere that does not lead."""
+        """The timestamp up to which a read at ``point`` is complete if it starts now.
+
+        Returns 0 if that is unknown, as for a remote replica that is not the leader.
+        """
         if not point.skip_intents:
             return point.timestamp
         for partition in range(self._reads.partition_count):
@@ -282,15 +284,17 @@ class Queries:
     async def _get_at_home(
         self, digest: Digest, freshness: Freshness, deadline: float
     ) -> QueryResult | None:
-        """One vertex from its own partition, the most frequent read: 1 partition confirmed instead
-        of all. None when it is not there: it may be an edge, or a version, of any partition."""
+        """Read one vertex, confirming only its own partition. This is the most frequent read.
+
+        Returns None if it is not there: the digest may name an edge or a version in any partition.
+        """
         begin_s = self._reads.steady_s()
         given: ServedConsistency = freshness.consistency
         oldest = freshness.oldest(self._staleness_bound)
         timestamp = None if oldest is None else self._follower_reads.time_for(digest, oldest)
         if timestamp is None:
             if oldest is not None and not self._reads.has_home_of(digest):
-                return None  # any replica will do, not only the leader's
+                return None  # any replica will do, not only the leader
             given = "strong"
             found = await self._reads.entity(digest, deadline)
         else:
@@ -316,8 +320,10 @@ class Queries:
         )
 
     async def locate_edges(self, edges: list[Digest], deadline: float) -> dict[Digest, Digest]:
-        """The source of each of ``edges`` that exists, or did: a retry of its deletion must find
-        the answer that was remembered where it lived."""
+        """The source vertex of each of ``edges``, including deleted ones.
+
+        A retried deletion must find its idempotency record in the edge's former partition.
+        """
         result = await self._run(Get(cids=tuple(edges)), Freshness(), None, deadline)
         sources = {row.digest: row.source for row in result.rows if isinstance(row, Edge)}
         for edge in edges:

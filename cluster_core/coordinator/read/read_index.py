@@ -1,19 +1,18 @@
-"""Moments: when a strong read of one partition may read, asked for in rounds that all reads share.
+"""Batched ReadIndex: linearizable reads of single partitions, in rounds that all readers share.
 
-A node that reads asks the nodes that have voters of the groups that it wants to read, all in one
-round. A leader answers with the *moment* of each: the log index that it has applied, and the time
-of that. The moment counts once the leader is confirmed (``confirmed_leaders.py``), which takes as
-many answers as an election would: all that was acknowledged before the round began is in it. Any
-replica that has applied the index serves the read, at the time of the moment: so nothing is told
-that the leader would hold for a snapshot (``replication/ack_barrier.py``).
+In one round, the reading server queries the servers with voters of the wanted groups. Each leader
+responds with its applied index and the timestamp at that index. This read index is valid once a
+quorum has confirmed the leader (``confirmed_leaders.py``), and then covers every write acknowledged
+before the round began. Any replica that has applied the index serves the read at that timestamp, so
+it reveals nothing that the leader's acknowledgement barrier would hold
+(``replication/ack_barrier.py``).
 
-Where the reader and the leader are a quorum by themselves, nobody else is asked. Who leads and who
-has voters may be old news, though: where those who were asked do not suffice, the round goes on
-with all others. What counts is what the leader's own configuration says.
+If the reader and the leader form a quorum, only the leader is queried. Knowledge of leaders and
+voters may be stale, so a round that falls short continues with all other servers. The leader's own
+configuration defines the quorum.
 
-Readers who come while a round is under way share the next one, for leaders have to be confirmed
-after a read began. So the more reads there are, the less each of them costs: one frame to each of
-these nodes and one back, for all partitions and however many readers.
+A leader must be confirmed after a read begins, so readers that arrive during a round share the next
+one. A round costs one frame to and from each server, for any number of partitions and readers.
 """
 
 from __future__ import annotations
@@ -38,36 +37,38 @@ from cluster_core.replication.rpc import PeerRpc, read_answer
 __all__ = ["ReadIndex", "ReadIndexBatcher"]
 
 PATIENCE_S: Final = 1.0
-"""For an answer. Who waits for a leader that stands still cannot have been told sooner."""
+"""The timeout for a response. A reader that waits for a stalled leader cannot learn it sooner."""
 
 OVERTAKE_S: Final = 0.005
-"""A round that takes longer does not hold the next one up: somebody may stand still whom most
-readers do not need."""
+"""A round that takes longer no longer delays the next: it may wait for a stalled server that most
+readers do not need.
+"""
 
 ASK_OTHERS_S: Final = 0.05
-"""After so long a round goes on with the other nodes, though some of the first may yet answer."""
+"""After this long, a round also queries the other servers."""
 
 FLOOR_PATIENCE_S: Final = 0.005
-"""How long a leader's answer waits for what a snapshot was promised. Seldom at all: for what is in
-flight to be committed."""
+"""The longest that a leader delays its response to reach its read floor. It rarely waits, and then
+only for in-flight entries to commit.
+"""
 
 
 class ReadIndex(msgspec.Struct, array_like=True, frozen=True):
-    """A read of one partition: at ``timestamp``, where ``index`` is applied."""
+    """A partition may be read at ``timestamp`` on any replica that has applied ``index``."""
 
     index: int
     timestamp: Timestamp
 
 
 class _Question(msgspec.Struct, array_like=True, frozen=True):
-    """``known``: the version of the peer's table that the reader has already."""
+    """A ReadIndex request. ``known`` is the reader's version of the peer's replica table."""
 
     known: int
     groups: list[GroupId]
 
 
 class _Answer(msgspec.Struct, array_like=True, frozen=True):
-    """``moments``: of those groups that are led here and may be read now."""
+    """A ReadIndex response. ``moments`` covers the groups that the server leads and can serve."""
 
     version: int
     moments: dict[GroupId, ReadIndex]
@@ -82,8 +83,11 @@ _Readers = dict[GroupId, list[asyncio.Future[ReadIndex]]]
 
 
 class _Round:
-    """``readers`` are those who have no moment yet, ``asked`` the nodes that have not answered,
-    ``others`` those that are asked where these do not suffice."""
+    """One ReadIndex round.
+
+    ``readers`` have no read index yet, ``asked`` are the servers that have not responded, and
+    ``others`` are queried if those do not suffice.
+    """
 
     __slots__ = ("answers", "asked", "began", "others", "readers", "timers")
 
@@ -97,7 +101,7 @@ class _Round:
 
 
 class ReadIndexBatcher:
-    """Both sides of the rounds at one node. See the module."""
+    """Runs ReadIndex rounds for local readers, and responds to those of peers."""
 
     def __init__(self, router: Router, leaders: ConfirmedLeaders) -> None:
         self._router = router
@@ -105,16 +109,16 @@ class ReadIndexBatcher:
         self._rpc: PeerRpc = router.rpc
         self._leaders = leaders
         self._waiting: _Readers = {}
-        """For the next round."""
+        """The readers of the next round."""
         self._latest: _Round | None = None
-        """The round under way that holds the next one up."""
+        """The running round that delays the next one."""
         self._unsettled: dict[_Round, None] = {}
-        """All rounds that have readers yet."""
+        """All rounds that still have readers."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._rpc.handle_at_once("moments", self._serve)
 
     def of(self, group: GroupId) -> asyncio.Future[ReadIndex]:
-        """The present of ``group``. Fails with NoLeader, or Unavailable when this node stops."""
+        """A future for the read index of ``group``. Fails with NoLeader or Unavailable."""
         if self._host.is_closed:
             raise Unavailable(f"{self._router.node_id} is stopping")
         loop = asyncio.get_running_loop()
@@ -135,7 +139,7 @@ class ReadIndexBatcher:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    # The reader.
+    # The reading server.
 
     def _begin(self) -> None:
         readers, self._waiting = self._waiting, {}
@@ -150,8 +154,11 @@ class ReadIndexBatcher:
         self._answer(sorted(readers), partial(self._take, round_, self._router.node_id))
 
     def _first_asked(self, groups: Collection[GroupId]) -> frozenset[NodeId]:
-        """A leader elsewhere has to be waited for anyway. One that is here needs any of its
-        voters, and takes the fastest."""
+        """The servers to query first.
+
+        A remote leader must respond anyway, and may suffice. A local leader needs any of its
+        voters, so all are queried and the fastest counts.
+        """
         leaders = set()
         for group in groups:
             replica = self._host.replicas.get(group)
@@ -169,7 +176,7 @@ class ReadIndexBatcher:
             answer.add_done_callback(partial(self._answered, round_, peer))
 
     def _ask_others(self, round_: _Round) -> None:
-        """Those who were asked first do not suffice, or take long."""
+        """Query the remaining servers, because the first are too few or too slow."""
         if round_.readers:
             others, round_.others = round_.others, frozenset()
             self._ask(round_, others)
@@ -178,7 +185,7 @@ class ReadIndexBatcher:
         self._take(round_, peer, read_answer(answer, _decode_answer))
 
     def _take(self, round_: _Round, node: NodeId, answer: _Answer | None) -> None:
-        """``node`` has answered, or has failed to."""
+        """Record the response of ``node``, or its failure if ``answer`` is None."""
         round_.asked.discard(node)
         if answer is not None:
             self._leaders.learn(node, answer.version, answer.table)
@@ -186,7 +193,7 @@ class ReadIndexBatcher:
         self._settle(round_)
 
     def _settle(self, round_: _Round) -> None:
-        """Give readers their moments, as far as the answers allow."""
+        """Resolve the readers whose leaders the responses confirm."""
         if not round_.readers:
             return
         versions = {node: answer.version for node, answer in round_.answers.items()}
@@ -214,14 +221,14 @@ class ReadIndexBatcher:
             self._next(round_)
 
     def _next(self, round_: _Round) -> None:
-        """``round_`` does not hold up the next one any more."""
+        """Let the next round start without waiting for ``round_``."""
         if self._latest is not round_:
             return
         self._latest = None
         if self._waiting:
             asyncio.get_running_loop().call_soon(self._begin)
 
-    # Whoever is asked.
+    # The queried server.
 
     def _serve(self, peer: NodeId, request_id: int, body: bytes) -> None:
         question = _decode_question(body)
@@ -234,13 +241,13 @@ class ReadIndexBatcher:
             for group in answer.moments:
                 replica = self._host.replicas.get(group)
                 if replica is not None and replica.raft.commit_untold:
-                    # The reader's own replica may wait to hear of it.
+                    # The reader's replica may be waiting for this commit index.
                     self._host.tell_commit(replica)
 
         self._answer(question.groups, reply)
 
     def _answer(self, groups: list[GroupId], give: Callable[[_Answer], None]) -> None:
-        """``give`` the answer, at once where nothing has to be waited for."""
+        """Pass the response to ``give``, at once unless a read floor or a hold delays it."""
         led = self._led(groups)
         if all(replica.has_reached_read_floor for replica in led):
             answer = self._answer_of(led)
@@ -273,7 +280,7 @@ class ReadIndexBatcher:
         ]
 
     def _answer_of(self, led: list[Replica]) -> _Answer:
-        """In one turn."""
+        """Build the response in one event-loop turn."""
         moments = {
             replica.group: ReadIndex(replica.applied, replica.applied_timestamp) for replica in led
         }
@@ -281,7 +288,7 @@ class ReadIndexBatcher:
 
 
 def _decides_with_leader(replica: Replica) -> bool:
-    """Whether it follows, and is a quorum together with its leader."""
+    """True if the replica is a follower that forms a quorum with its leader."""
     voters = replica.raft.voters
     return len(voters) <= 3 and replica.id in voters and not replica.is_leader
 

@@ -1,7 +1,7 @@
-"""Read points: which snapshot a read sees, and what a replica needs before it may serve it.
+"""Read points: the timestamp of a read, and the indexes that replicas must apply to serve it.
 
-A *strong* read of one partition has its moment from the partition's leader (``read_index.py``). One of
-several partitions is a snapshot of all (``snapshot_rounds.py``). No clock is trusted for any of it.
+A *strong* read of one partition uses ReadIndex (``read_index.py``). A strong read of several takes
+a snapshot of all partitions (``snapshot_rounds.py``). Neither depends on synchronized clocks.
 """
 
 from __future__ import annotations
@@ -55,21 +55,21 @@ log = logging.getLogger("kotoba.reads")
 
 
 ELSEWHERE_S: Final = 0.3
-"""Two rounds to another continent, and a little more."""
+"""The timeout of a forwarded point read: a little over two intercontinental round trips."""
 
 _PASSING: Final = (NoLeader, OutcomeUnknown, ClockCeiling)
-"""What is in the way of a read point now, and may not be in a moment."""
+"""Transient errors, after which obtaining a read point is retried."""
 
 
 class _Asked(msgspec.Struct, array_like=True, frozen=True):
-    """A node without a replica wants the present of an entity."""
+    """A point read, forwarded by a server that has no replica of the partition."""
 
     digest: Digest
     timeout_ms: Milliseconds
 
 
 class _Found(msgspec.Struct, array_like=True, frozen=True):
-    """Its newest version, in a snapshot at ``read_at``."""
+    """The entity's newest version in the snapshot at ``read_at``."""
 
     read_at: Timestamp
     written_at: Timestamp
@@ -82,7 +82,7 @@ _decode_found = msgspec.msgpack.Decoder(_Found | None).decode
 
 
 class Reads:
-    """This node as the query engine sees it (``query.host.QueryHost``), and its read points."""
+    """Provides read points, and implements the scan layer's ``QueryHost`` for this server."""
 
     def __init__(
         self,
@@ -122,7 +122,7 @@ class Reads:
     # Read points.
 
     async def strong(self, partition: int, deadline: float) -> ReadPoint:
-        """The present of one partition: all that was acknowledged before this call is in it."""
+        """A read point for one partition that covers every write acknowledged before this call."""
         group = group_of(partition)
         while True:
             try:
@@ -135,11 +135,11 @@ class Reads:
                 await self._pause_after(error, deadline)
 
     async def snapshot(self, deadline: float) -> Snapshot:
-        """The present of all partitions at one moment."""
+        """A strong snapshot of all partitions."""
         return await self.rounds.now(deadline)
 
     async def stands(self, snapshot: Snapshot, deadline: float) -> bool:
-        """Whether what was read in ``snapshot`` may be told; if not, a new one is needed."""
+        """True if results read from ``snapshot`` may be returned; otherwise take a new one."""
         if snapshot.verified is None:
             return True
         stands = await self._expiry.watch(asyncio.shield(snapshot.verified), deadline)
@@ -148,8 +148,10 @@ class Reads:
         return stands
 
     async def at(self, timestamp: Timestamp, deadline: float) -> ReadPoint:
-        """A given moment of all partitions, past or present. Raises InvalidRequest for one that is
-        too far ahead."""
+        """A read point for all partitions at ``timestamp``.
+
+        Raises InvalidRequest if that is too far in the future.
+        """
         while True:
             try:
                 await self._wait_for_clock(timestamp, deadline)
@@ -158,24 +160,24 @@ class Reads:
                 await self._pause_after(error, deadline)
 
     async def _pause_after(self, error: KotobaError, deadline: float) -> None:
-        """Before the next try. Raises ``error`` where there is no time for one."""
+        """Wait before a retry, or raise ``error`` if there is no time for one."""
         if not self._router.may_try_again(deadline):
             raise error
         await asyncio.sleep(RETRY_DELAY_S)
 
     def eventual(self) -> ReadPoint:
-        """What this node has; intents are passed over."""
+        """A read point for the latest local state, which ignores intents."""
         return ReadPoint(self._clock.latest, skip_intents=True)
 
     def has_home_of(self, digest: Digest) -> bool:
-        """Whether a replica of the partition that ``digest`` names is here."""
+        """True if this server has a replica of the partition of ``digest``."""
         return group_of(partition_of(digest, self.partition_count)) in self._router.host.replicas
 
     async def entity(self, digest: Digest, deadline: float) -> tuple[Entity, Timestamp] | None:
-        """The present of the entity ``digest`` in the partition that its digest names, and the
-        snapshot's time; by a node with a replica of that partition, if none is here.
+        """A strong read of an entity in the partition of its digest, with the read timestamp.
 
-        None when it is not there, or could not be asked for: ask the query engine then.
+        It is forwarded if there is no local replica. Returns None if the entity is not there or
+        forwarding failed; the caller then uses the query engine.
         """
         partition = partition_of(digest, self.partition_count)
         if group_of(partition) in self._router.host.replicas:
@@ -189,9 +191,11 @@ class Reads:
     async def _entity_elsewhere(
         self, partition: int, digest: Digest, deadline: float
     ) -> _Found | None:
-        """That node confirms the leader with those of its group: a snapshot from here would take
-        an answer of every node that has voters of anything. But it may reach fewer than this one
-        does, and wait for nothing."""
+        """Forward the read to a server with a replica, under a short timeout.
+
+        That server needs only its group's quorum, while a snapshot would query every server with
+        voters. But it may reach fewer peers than this one does, and wait in vain.
+        """
         deadline = min(deadline, within(ELSEWHERE_S))
         node, body = self._node_with(partition), _encode(_Asked(digest, left_ms(deadline)))
         try:
@@ -221,7 +225,7 @@ class Reads:
             replica.require_intact()
             replica.require_readable()
             if replica.mode.name == "following":
-                return None  # its newest versions may be of half a window
+                return None  # its newest versions may belong to an incomplete window
             found = self.record_cache.record(replica.group, digest)
             if found is not None and replica.intents.detaching:
                 ends = map(id_of, edge_ends(found[1]))
@@ -231,9 +235,9 @@ class Reads:
                         await self._settle_before(deadline, partition, timestamp, *held)
                     continue
             if found is not None and found[0] > timestamp:
-                # It is newer than the moment. But a transaction may have been acknowledged before
-                # this read began of which only the intent was applied then. So this is what we
-                # tell, once the leader would.
+                # The version is above the read timestamp, but may have been acknowledged before
+                # this read began, while only its intent was applied. Return it once a new read
+                # index covers it.
                 if (await self.strong(partition, deadline)).timestamp < found[0]:
                     continue
                 timestamp = found[0]
@@ -251,19 +255,19 @@ class Reads:
             raise OutcomeUnknown("a transaction on this entity is not decided yet") from None
 
     async def _wait_for_clock(self, timestamp: Timestamp, deadline: float) -> None:
-        """A client's timestamp never moves our clock: one that is ahead waits, within bounds."""
+        """Wait, within bounds, until the clock reaches a client's timestamp. Never advance it."""
         loop = asyncio.get_running_loop()
         while (now := self._clock.now()) < timestamp:
             margin_ms = self._config.replication.clock_offset_ms_max
             self._clock.require_come(timestamp, margin_ms=margin_ms, where="as_of")
             ahead_ms = wall_of(timestamp) - wall_of(now)
-            # Longer than this where our clock is ahead of wall time: so we look again.
+            # It takes longer if the hybrid clock is ahead of wall time, hence the loop.
             ready_at = loop.time() + (ahead_ms + 1) / 1000
             await asyncio.sleep(min(ready_at, deadline) - loop.time())
             if loop.time() >= deadline:
                 raise OutcomeUnknown("as_of is ahead of this node's clock; try again")
 
-    # What the query engine asks (query.host.QueryHost).
+    # The QueryHost interface (scan/host.py).
 
     @property
     def node_id(self) -> NodeId:
@@ -279,14 +283,14 @@ class Reads:
         return self._node_with(partition)
 
     def _node_with(self, partition: int) -> NodeId:
-        """Another node that has a replica, the leader if it is known."""
+        """Another server with a replica, preferably the leader."""
         group, peers = group_of(partition), self._router.rpc.peers
         nodes = self._router.tables[group].nodes
         in_reach = (node for node in nodes if node in peers)
         return self._router.leader(group) or next(in_reach, nodes[0])
 
     async def run_remote(self, node: NodeId, task: bytes) -> bytes:
-        deadline = in_ms(self._config.limits.timeout_ms_max)  # the task has a bound of its own
+        deadline = in_ms(self._config.limits.timeout_ms_max)  # the task has its own deadline
         return await self._router.rpc.request(node, "query", task, deadline=deadline)
 
     async def _serve_query(self, peer: NodeId, body: bytes) -> bytes:

@@ -1,50 +1,52 @@
-"""Snapshots of all partitions at one moment of the present, in one round of frames.
+"""Snapshot reads: a strictly serializable read timestamp for all partitions.
 
-The reader chooses a timestamp T ahead of all clocks. Round 1 asks every node that has
-voters, and itself, to raise its clock to T, to *hold* all answers that depend on anything above T
-(``replication/ack_barrier.py``), and to say what it leads (``confirmed_leaders.py``), with the last
-indexes of these logs. A node whose clock is above T already refuses, and the reader takes a higher
-T. Round 2 ends the holds; each node answers whether its hold was on until then and nothing that it
-had said has changed. The query runs meanwhile, and its answer waits for round 2: if one node says
-no, the whole begins anew. No clock and no timer is trusted for any of it.
+The reader picks a timestamp T ahead of all clocks. Round 1 asks every server with voters, and the
+reader itself, to raise its clock to T, to *hold* all responses that depend on a timestamp above T
+(``replication/ack_barrier.py``), and to report the groups that it leads (``confirmed_leaders.py``)
+with their last log indexes. A server whose clock is already above T refuses, and the reader picks a
+higher T. Round 2 releases the holds. Each server confirms that its hold lasted and that its replica
+table has not changed. The query runs meanwhile, but its response waits for round 2; if any server
+says no, the read starts again. Safety depends on no clock or timer.
 
-Who has voters, the partition table says, and that may be old: after a round in which those who were
-asked did not suffice, all nodes are asked for a while.
+The partition table, which may be stale, says which servers have voters. After a round that falls
+short, all servers are queried for a while.
 
-**Complete.** The leader L of each group is confirmed, by a quorum whose clocks are at T for good.
-A leader of a later term needs a vote of that quorum, with which it takes T over; it writes above T.
-L itself does from its answer on, and what it had proposed before ends at the index that it named.
-So a replica that has applied that index has everything at or below T. And all that was acknowledged
-before the question is below T: the leader that did so had its clock above it, and is L or one
-before it.
+**Completeness.** Each group's leader L is confirmed by a quorum whose clocks are durably at T. A
+later leader needs a vote from that quorum, which carries T, so it writes above T. So does L after
+its response, and its earlier proposals end at the index that it reported. A replica that has
+applied that index therefore has everything at or below T. Every write acknowledged before the
+request is below T, because the acknowledging leader's clock had passed it, and that leader is L or
+a predecessor.
 
-**In real time.** Let p be the moment of the last answer of round 1 that counts.
+**Real-time order.** Let p be the time of the last round 1 response that counts.
 
-1. *Whatever depends on a timestamp above T is answered after p.* Leaders give all strong answers;
-   a read point that one gives says at which time to read. When it answered the reader, its clock
-   was at most T, so all above T came later and is held until round 2. No other node can have led
-   one of the groups before p, for after p a quorum was still in the same terms.
-2. *Whatever is called after p sees all up to T, and writes above T.* Every leader's clock is past
-   T, and each read point that it gives covers what was in its log when it answered
-   (``Evaluation.read_floor``). Transactions too: one that commits at or below T has all its
-   prepares and its staged record in these logs.
+1. *Any response that depends on a timestamp above T is sent after p.* All strong responses come
+   from leaders, and a leader's read point fixes the read timestamp. When a leader responded to the
+   reader, its clock was at most T, so everything above T came later and is held until round 2. No
+   other server can have led one of the groups before p, because a quorum was still in the same
+   terms after p.
+2. *Any operation invoked after p sees everything up to T, and writes above T.* Every leader's clock
+   is past T, and each of its read points covers its log as of its response
+   (``Evaluation.read_floor``). That includes transactions: one that commits at or below T has all
+   its prepares and its staged record in those logs.
 
-Suppose a cycle of dependencies and real time through this snapshot R. It leaves R to something
-above T. From what is above T, or was called after p, a dependency leads to the like again
-(timestamps grow along dependencies), and so does real time, by 1 and 2: it never comes back to R.
-A snapshot above T needs no hold to return after p, for it raised every leader after R did. And
-without snapshots there are no cycles: an operation of one partition, and a transaction, which locks
-all that it reads, happen at a moment in real time, which is when they are committed.
+Suppose that a cycle of dependency and real-time edges passes through this snapshot R. It leaves R
+for an operation above T. From an operation above T or invoked after p, a dependency edge leads to
+another such operation, since timestamps grow along dependencies. By 1 and 2, so does a real-time
+edge. The path therefore never returns to R. A snapshot above T needs no hold to return after p,
+because it raised every leader's clock after R did. Cycles without snapshots do not exist: a
+single-partition operation, or a transaction, which locks all that it reads, takes effect at one
+point in real time, when it commits.
 
-**While nobody writes**, round 1 is enough, and nothing is held (the *double collect* of Afek et
-al., Atomic Snapshots of Shared Memory, 1993). Let it find the same leaders in the same terms with
-the same last indexes as the round before it, and no clock above T. Then take for p the moment at
-which it began. 1 holds, for after p the leaders still led, with clocks up to T. 2 holds, for none
-of them proposed anything from p until it raised its clock, and the round before has set the same
-read floors. A round without holds that finds anything else is void, and one with holds follows.
+**Without concurrent writes**, round 1 suffices and nothing is held (the *double collect* of Afek et
+al., Atomic Snapshots of Shared Memory, 1993). Suppose that it finds the same leaders, terms and
+last indexes as the previous round, and no clock above T. Take its start as p. Then 1 holds, because
+after p the leaders still led, with clocks up to T. And 2 holds, because no leader proposed anything
+between p and raising its clock, and the previous round set the same read floors. A round without
+holds that finds anything else is void, and one with holds follows.
 
-Reads as of a past time see the order of timestamps, which is not that of real time for writers that
-have no entity in common; they take the same round without holds.
+Reads as of a past time use the same round without holds. They see timestamp order, which may differ
+from real-time order for writes that share no entity.
 """
 
 from __future__ import annotations
@@ -72,32 +74,36 @@ from cluster_core.scan.host import ReadPoint
 __all__ = ["Snapshot", "SnapshotRounds"]
 
 HOLD_S: Final = 0.05
-"""How long nodes hold answers at first, at most; where that is too short it is doubled."""
+"""The initial limit on the duration of a hold. It is doubled when it proves too short."""
 
 PATIENCE_S: Final = 1.0
-"""For an answer, and for a round of the past."""
+"""The timeout for a response, and for a round at a past timestamp."""
 
 QUIET_ROUNDS: Final = 4
-"""After so many in a row that found nothing written, one without holds is tried: however writes
-come, few are void."""
+"""A round without holds is tried after this many consecutive rounds saw no writes. Few rounds are
+then void under any write pattern.
+"""
 
 ASK_ALL_S: Final = 1.0
-"""How long all nodes are asked, once those who have voters by the table here did not suffice."""
+"""The time for which all servers are queried after the known voters did not suffice."""
 
 MARGIN: Final = 1 << COUNTER_BITS - 4
-"""T is so much above what this node has seen: the timestamps that others give until they are
-asked, at some thousands in a millisecond. A small part of one, so that many reads never drive the
-cluster's clock away from wall time. Doubled by each refusal, but only up to ``LEAD_MAX`` ahead of
-wall time: every question raises the clocks that the next one has to pass."""
+"""The distance of T above the local clock. It covers the timestamps that peers assign before the
+request arrives, at thousands per millisecond. It is a fraction of a millisecond, so that frequent
+reads do not push the cluster's clock away from wall time. Each refusal doubles it, but only up to
+``LEAD_MAX`` ahead of wall time, since every request raises the clocks that the next must pass.
+"""
 
 LEAD_STEP: Final = 1 << COUNTER_BITS - 2
 LEAD_MAX: Final = 500 << COUNTER_BITS
-"""How far ahead of this node's wall time T may lie to be ahead of somebody's who is fast."""
+"""The most that T may lead the local wall time in order to pass a fast peer's clock."""
 
 
 class _Question(msgspec.Struct, array_like=True, frozen=True):
-    """``hold_ms`` 0: hold and refuse nothing. ``known``: the version of the peer's table
-    that the reader has already."""
+    """A round 1 request. With ``hold_ms`` 0, nothing is held or refused.
+
+    ``known`` is the reader's version of the peer's replica table.
+    """
 
     number: int
     timestamp: Timestamp
@@ -106,8 +112,10 @@ class _Question(msgspec.Struct, array_like=True, frozen=True):
 
 
 class _Answer(msgspec.Struct, array_like=True, frozen=True):
-    """``clock`` is above the question's timestamp when it was refused. ``indexes`` are the last of
-    the logs led here, in the order of the table."""
+    """A round 1 response. A ``clock`` above the requested timestamp is a refusal.
+
+    ``indexes`` are the last log indexes of the led partitions, in replica table order.
+    """
 
     clock: Timestamp
     version: int = 0
@@ -130,19 +138,21 @@ YES: Final = b"\x01"
 NO: Final = b"\x00"
 
 _Verdict = Mapping[GroupId, Leader]
-"""Of all groups."""
+"""The confirmed leaders of all partitions."""
 
 
 class Snapshot(NamedTuple):
-    """``point`` may be read at once; what was read may be told only if ``verified`` gets True.
-    None: there is nothing to verify."""
+    """A read point that may be read at once.
+
+    Results may be returned only if ``verified`` is None or resolves to True.
+    """
 
     point: ReadPoint
     verified: asyncio.Future[bool] | None = None
 
 
 class _Round:
-    """Round 1, until it is ``done``."""
+    """The state of round 1."""
 
     __slots__ = ("answers", "asked", "done", "late", "number", "timestamp")
 
@@ -150,10 +160,10 @@ class _Round:
         self.number = number
         self.timestamp = timestamp
         self.asked: set[NodeId] = set()
-        """Who has not answered yet."""
+        """The servers that have not responded yet."""
         self.answers: dict[NodeId, _Answer] = {}
         self.late = False
-        """It was given up, for its holds end about now."""
+        """True if the round timed out, because its holds are expiring."""
         self.done: asyncio.Future[_Verdict] = asyncio.get_running_loop().create_future()
 
 
@@ -171,7 +181,7 @@ class _Reader(NamedTuple):
 
 
 class SnapshotRounds:
-    """Both sides of the rounds at one node. See the module."""
+    """Runs snapshot rounds for local readers, and responds to those of peers."""
 
     def __init__(
         self, router: Router, leaders: ConfirmedLeaders, clock: HybridClock, partition_count: int
@@ -186,14 +196,14 @@ class SnapshotRounds:
         self._readers: list[_Reader] = []
         self._reading: asyncio.Task[None] | None = None
         self._refusals = 0
-        """In a row."""
+        """The number of consecutive refusals."""
         self._lead = 0
         self._hold_s = HOLD_S
         self._ask_all_until = 0.0
         self._logs: dict[NodeId, tuple[int, list[int]]] = {}
-        """Version and last indexes of each node that led in the last round of the present."""
+        """The table version and last indexes of each leading server in the last strong round."""
         self._quiet = 0
-        """Rounds in a row that found them as they were."""
+        """The number of consecutive rounds that found ``_logs`` unchanged."""
         self._rpc.handle_at_once("snapshot", self._serve_question)
         self._rpc.handle_at_once("release", self._serve_release)
 
@@ -205,12 +215,12 @@ class SnapshotRounds:
             self._reading.cancel()
             await asyncio.gather(self._reading, return_exceptions=True)
 
-    # The reader.
+    # The reading server.
 
     async def now(self, deadline: float) -> Snapshot:
-        """A snapshot of the present, shared with all who wait for one when its round begins.
+        """A strong snapshot, shared by all readers that are waiting when its round begins.
 
-        One round at a time: those who come meanwhile share the next.
+        One round runs at a time. Readers that arrive during it share the next.
         """
         loop = asyncio.get_running_loop()
         future: asyncio.Future[Snapshot] = loop.create_future()
@@ -224,7 +234,7 @@ class SnapshotRounds:
             raise OutcomeUnknown("leadership was not confirmed in time") from None
 
     async def at(self, timestamp: Timestamp, deadline: float) -> ReadPoint:
-        """A moment that the caller chose."""
+        """A read point at a timestamp that the caller chose."""
         try:
             async with asyncio.timeout_at(deadline):
                 return self._point(*await self._ask(timestamp, 0.0))
@@ -232,11 +242,11 @@ class SnapshotRounds:
             raise OutcomeUnknown("leadership was not confirmed in time") from None
 
     def too_slow(self) -> None:
-        """Holds ended too early."""
+        """Double the hold duration, because holds expired too early."""
         self._hold_s = min(2 * self._hold_s, HOLD_S_MAX)
 
     async def _read(self) -> None:
-        """Rounds, while there are readers."""
+        """Run rounds while there are readers."""
         try:
             while self._readers:
                 await self._serve_readers(len(self._readers))
@@ -245,7 +255,7 @@ class SnapshotRounds:
             self._fail(Unavailable(f"{self._router.node_id} is stopping"), math.inf)
 
     async def _serve_readers(self, count: int) -> None:
-        """One round for the first ``count`` readers. Where it fails, they go on waiting."""
+        """Run one round for the first ``count`` readers. They keep waiting if it can be retried."""
         try:
             snapshot = await self._snapshot()
         except _Refused as refused:
@@ -263,7 +273,7 @@ class SnapshotRounds:
                     reader.snapshot.set_result(snapshot)
 
     def _fail(self, error: KotobaError, until: float) -> None:
-        """Readers that cannot wait longer than ``until`` get ``error``."""
+        """Fail the readers whose deadline is at or before ``until``."""
         waiting = [one for one in self._readers if not one.snapshot.done()]
         self._readers = [one for one in waiting if one.deadline > until]
         for reader in waiting:
@@ -282,11 +292,11 @@ class SnapshotRounds:
         return Snapshot(self._point(round_, verdict), self._release(round_))
 
     async def _without_holds(self) -> ReadPoint | None:
-        """None where the round is void."""
+        """Try a double collect. Returns None if the round is void."""
         self._quiet = 0
         timestamp = self._clock.beyond(self._margin(), self._lead)
         round_, verdict = await self._ask(timestamp, 0.0, self._hold_s)
-        if self._clock.latest > timestamp:  # nobody refuses, but each answer has brought its clock
+        if self._clock.latest > timestamp:  # no server refuses, but each response carries a clock
             raise _Refused(self._clock.latest)
         if not self._finds_the_same(round_):
             return None
@@ -295,7 +305,7 @@ class SnapshotRounds:
         return self._point(round_, verdict)
 
     def _finds_the_same(self, round_: _Round) -> bool:
-        """As the round before it; the next one is compared with this."""
+        """True if the logs are unchanged since the previous round. Records them for the next."""
         before = self._logs
         self._logs = {
             node: (answer.version, answer.indexes)
@@ -312,7 +322,7 @@ class SnapshotRounds:
         self._refusals += 1
         ahead = self._clock.ahead(clock)
         self._lead = min(ahead + (LEAD_STEP << min(self._refusals, 10)), LEAD_MAX)
-        with suppress(Refused):  # then the round is repeated without it
+        with suppress(Refused):  # the round is then repeated without this clock
             self._clock.merge(clock)
 
     # Round 1.
@@ -320,13 +330,13 @@ class SnapshotRounds:
     async def _ask(
         self, timestamp: Timestamp, hold_s: float, patience_s: float = PATIENCE_S
     ) -> tuple[_Round, _Verdict]:
-        """Raises NoLeader or _Refused; then nothing is held any more."""
+        """Run round 1. On NoLeader or _Refused, its holds are released."""
         if self._host.is_closed:
             raise Unavailable(f"{self._router.node_id} is stopping")
         self._numbers += 1
         round_ = _Round(self._numbers, timestamp)
-        # The frames are made before our own clock is raised: one that carries T to a node ahead of
-        # the question would let it write above T before it holds anything.
+        # Build the frames before raising the local clock. A frame that carried T to a server ahead
+        # of the request would let it write above T before it holds anything.
         for peer in sorted(self._to_ask()):
             known = self._leaders.known_version(peer)
             question = _Question(round_.number, timestamp, int(hold_s * 1000), known)
@@ -364,7 +374,7 @@ class SnapshotRounds:
         self._take(round_, peer, found)
 
     def _take(self, round_: _Round, node: NodeId, answer: _Answer | None) -> None:
-        """``node`` has answered, or has failed to."""
+        """Record the response of ``node``, or its failure if ``answer`` is None."""
         if answer is not None:
             if answer.clock > round_.timestamp:
                 round_.done.set_exception(_Refused(answer.clock))
@@ -377,14 +387,16 @@ class SnapshotRounds:
             round_.done.set_exception(NoLeader("not every partition has a leader"))
 
     def _verdict(self, answers: Mapping[NodeId, _Answer]) -> _Verdict | None:
-        """Who leads each group, if those who answered suffice to say so."""
+        """The leader of every partition, or None unless the responses confirm them all."""
         versions = {node: answer.version for node, answer in answers.items()}
         confirmed = self._leaders.confirmed(versions)
         return confirmed if len(confirmed) == len(self._groups) else None
 
     def _point(self, round_: _Round, verdict: _Verdict) -> ReadPoint:
-        """With the indexes of all: also a replica that has applied its own by now may be replaced
-        by one that has not, before the query comes to it."""
+        """Build a read point with the index of every partition.
+
+        A replica that has applied it now may be replaced by a lagging one before the query runs.
+        """
         replicas = self._host.replicas
         answers = {node: answer.indexes for node, answer in round_.answers.items()}
         applied: dict[int, int] = {}
@@ -398,7 +410,7 @@ class SnapshotRounds:
     # Round 2.
 
     def _release(self, round_: _Round) -> asyncio.Future[bool]:
-        """Gets whether all held until now, and all is as they said."""
+        """Run round 2. The future is True if all holds lasted and no replica table changed."""
         verified: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         waiting = set(round_.answers) - {self._router.node_id}
 
@@ -426,12 +438,12 @@ class SnapshotRounds:
         return verified
 
     def _end(self, round_: _Round) -> None:
-        """Of a round that failed."""
+        """Release the holds of a failed round."""
         self._host.holds.end((self._router.node_id, round_.number))
         for peer in sorted({*round_.answers, *round_.asked} - {self._router.node_id}):
             self._rpc.tell(peer, "release", _encode(_Release(round_.number, 0)))
 
-    # Whoever is asked.
+    # The queried server.
 
     def _serve_question(self, peer: NodeId, request_id: int, body: bytes) -> None:
         question = _decode_question(body)
@@ -452,7 +464,7 @@ class SnapshotRounds:
         self._rpc.reply(peer, request_id, YES if stood else NO)
 
     def _answer_here(self, reader: Reader, timestamp: Timestamp, hold_s: float) -> _Answer | None:
-        """In one turn. None when a restart of this node would forget the promise."""
+        """Serve round 1 in one turn. Returns None if a restart could forget the raised clock."""
         holds = self._host.holds
         if not hold_s:
             self._clock.merge(timestamp)
@@ -470,7 +482,7 @@ class SnapshotRounds:
             evaluation.read_floor = index
             evaluation.awaited = replica.applied < index
             if replica.raft.commit_untold:
-                # Readers elsewhere wait to hear of it.
+                # Remote readers are waiting for this commit index.
                 self._host.tell_commit(replica)
         return _Answer(timestamp, version, indexes)
 

@@ -1,18 +1,18 @@
-"""How old a snapshot is at most.
+"""Bounded staleness: an upper bound on the age of a snapshot.
 
-Timestamps cannot tell. They follow wall clocks, stand still while those are behind, and whoever is
-cut off does not know how far they have come elsewhere. But each beat of a node
-(``replication/heartbeats.py``) asks its peers for their clocks, and their next ones answer, for they
-name the last beat that came. So a node notes the highest of the answers with the time at which it
-had asked:
+Timestamps cannot provide the bound. They follow wall clocks, stall while those are behind, and a
+partitioned server cannot know how far they have advanced elsewhere. Instead, each coalesced
+heartbeat (``replication/heartbeats.py``) acts as a request for the peers' clocks, and their next
+beats respond by acknowledging it. The server records the highest response with the time of its
+request, which gives this invariant:
 
-    Whatever was acknowledged before ``asked`` has a timestamp at or below ``clock``.
+    Every write acknowledged before ``asked`` has a timestamp at or below ``clock``.
 
-For it was on the disks of a quorum of its group before, and the clocks of these nodes above it.
-Enough have answered when those that have not are fewer than any quorum: then one of that quorum
-has. So a snapshot at ``clock`` or later lacks nothing that was acknowledged before ``asked``, and
-how long ago that was this node tells by itself. An answer that comes late makes no snapshot
-younger, and a node that has heard nobody since it started knows no age at all.
+Such a write was already durable on a quorum, whose clocks had passed it. Once fewer servers are
+silent than any quorum has, a member of that quorum has responded. So a snapshot at ``clock`` or
+later lacks nothing acknowledged before ``asked``, and the server measures that age locally. A late
+response never makes a snapshot look younger, and a server that has heard no peer since startup
+knows no bound.
 """
 
 from __future__ import annotations
@@ -29,36 +29,43 @@ from cluster_core.replication.clock_skew import Reading, VerifiedWallClock
 __all__ = ["StalenessBound"]
 
 QUESTIONS_MAX: Final = 64
-"""The last beats, of six seconds. Whoever answers an earlier one has answered nothing since."""
+"""The number of recent beats that are tracked, about six seconds' worth. Responses to older ones
+are ignored.
+"""
 
 KNOWN_MAX: Final = 1_024
-"""What is known of the last minute or two in full, and of times before in ever larger steps."""
+"""The number of bounds kept: all of the last minute or two, and ever sparser older ones."""
 
 
 class _Known(NamedTuple):
-    """See the module."""
+    """Every write acknowledged before ``asked`` has a timestamp at or below ``clock``."""
 
     clock: Timestamp
     asked: Reading
 
 
 class _Question(NamedTuple):
-    """``own``: this node's clock when it asked, and that moment. ``missing``: how many answers
-    leave, with this node, less than a quorum that is silent."""
+    """One beat. ``own`` is the local clock and time when it was sent.
+
+    ``missing`` is the number of peer responses after which less than a quorum is silent.
+    """
 
     own: _Known
     missing: int
 
 
 class _Answer(NamedTuple):
-    """A peer had heard the question ``number`` when its clock was there."""
+    """A peer had received the beat ``number`` when its clock read ``clock``."""
 
     number: int
     clock: Timestamp
 
 
 class StalenessBound:
-    """See the module. The cluster has ``size()`` nodes, and every quorum at least ``quorum()``."""
+    """Converts between timestamps and bounds on their staleness.
+
+    The cluster has ``size()`` servers, and every quorum has at least ``quorum()``.
+    """
 
     def __init__(
         self,
@@ -73,16 +80,16 @@ class StalenessBound:
         self._size = size
         self._quorum = quorum
         self._questions: dict[int, _Question] = {}
-        """By their numbers."""
+        """Recent beats, by number."""
         self._answers: dict[NodeId, _Answer] = {}
-        """The last one of each peer."""
+        """The last response of each peer."""
         self._known: list[_Known] = []
-        """Ascending in both."""
+        """Ascending in both fields."""
 
-    # Asking.
+    # Queries.
 
     def of(self, timestamp: Timestamp) -> int | None:
-        """How many milliseconds a snapshot at ``timestamp`` is old at most; None: nobody knows."""
+        """The maximum age in milliseconds of a snapshot at ``timestamp``; None if unknown."""
         place = bisect_right(self._known, timestamp, key=_clock_of)
         return math.ceil(self._ms_since(self._known[place - 1].asked)) if place else None
 
@@ -92,15 +99,17 @@ class StalenessBound:
         return self._known[place].clock if place < len(self._known) else None
 
     def _ms_since(self, asked: Reading) -> float:
-        """By the clock that says more: the steady one may stand still while the machine sleeps, and
-        the other one may be set back."""
+        """The larger of the monotonic and the wall clock's elapsed time.
+
+        The first may stop while the machine is suspended, and the second may be set back.
+        """
         now = self._wall.read()
         return max(now.wall_ms - asked.wall_ms, (now.steady_s - asked.steady_s) * 1000)
 
-    # Learning.
+    # Updates.
 
     def ask(self, number: int) -> None:
-        """All peers are about to be asked; numbers ascend."""
+        """Record that the beat ``number`` is about to be sent. Numbers ascend."""
         missing = max(0, self._size() - self._quorum())
         own = _Known(self._clock.latest, self._wall.read())
         self._questions[number] = _Question(own, missing)
@@ -110,7 +119,7 @@ class StalenessBound:
             self._note(own)
 
     def hear(self, peer: NodeId, number: int, clock: Timestamp) -> None:
-        """``peer`` had heard the question ``number`` when its clock was at ``clock``."""
+        """Record that ``peer`` had received the beat ``number`` when its clock read ``clock``."""
         self._answers[peer] = _Answer(number, clock)
         latest = sorted(self._answers.values(), reverse=True)
         for count, answer in enumerate(latest, start=1):
@@ -127,7 +136,7 @@ class StalenessBound:
         if known and new.asked.steady_s <= known[-1].asked.steady_s:
             return
         while known and known[-1].clock >= new.clock:
-            known.pop()  # the new one says more
+            known.pop()  # the new bound is stronger
         if len(known) == KNOWN_MAX:
             del known[1 : KNOWN_MAX // 2 : 2]
         known.append(new)

@@ -1,7 +1,7 @@
-"""Snapshots of partitions: how a replica gets what its leader's log no longer has (Raft §7).
+"""Raft snapshot transfer (InstallSnapshot, §7): catches up a replica after log compaction.
 
-``sender.py`` is the leader's side, ``receiver.py`` the other one, ``staging.py`` what lies on the
-receiver's disk meanwhile and how it becomes the replica, ``messages.py`` what they tell each other.
+``sender.py`` is the leader's side and ``receiver.py`` the follower's. ``staging.py`` stores the
+chunks and installs them, and ``messages.py`` defines the protocol.
 """
 
 from cluster_core.replication.snapshots.messages import SNAPSHOT

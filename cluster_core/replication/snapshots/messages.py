@@ -1,15 +1,15 @@
-"""What sender and receiver of a snapshot tell each other, each a request of its own.
+"""Snapshot transfer protocol. Each message is a separate request.
 
 ::
 
     sender                                        receiver
-      │ Begin    which snapshot, its configuration   │ admits it, or has it come again
-      │ Chunk 0  pairs, and their checksum           │ on its disk before it is answered
+      │ Begin    which snapshot, its configuration   │ admits it, or asks for a retry
+      │ Chunk 0  pairs, and their checksum           │ durable before the response
       │ Chunk 1  …                                   │
-      │ Finish   how many chunks, digest over all    │ verifies, replaces; asked until it is done
+      │ Finish   how many chunks, digest over all    │ verifies, installs; polled until done
 
-Every answer says how far the receiver is, so a request may be repeated at any time: after a lost
-answer, and after the receiver has started again.
+Every response reports the receiver's position, so any request may be repeated after a lost response
+or a restart of the receiver.
 """
 
 from __future__ import annotations
@@ -39,15 +39,18 @@ __all__ = [
 ]
 
 SNAPSHOT: Final = "snapshot"
-"""The method of these calls."""
+"""The RPC method name."""
 
 Pairs = list[bytes]
-"""Keys and values in turn."""
+"""Alternating keys and values."""
 
 
 class Header(msgspec.Struct, array_like=True, frozen=True):
-    """``transfer`` names one frozen view of one leader; another attempt has another one. ``clock``
-    is a reading of the sender's clock, at or above every timestamp in the snapshot."""
+    """The header of every request.
+
+    ``transfer`` identifies one attempt, with its frozen view. ``clock`` is a reading of the
+    sender's clock, at or above every timestamp in the snapshot.
+    """
 
     cluster_id: str
     sender: NodeId
@@ -62,7 +65,7 @@ class Begin(msgspec.Struct, array_like=True, frozen=True, tag=1):
 
 
 class Chunk(msgspec.Struct, array_like=True, frozen=True, tag=2):
-    """``pairs`` as :func:`encode_pairs` gives them; ``checksum`` is their sha2-256."""
+    """One chunk. ``pairs`` is from :func:`encode_pairs`, and ``checksum`` is its SHA-256."""
 
     header: Header
     number: int
@@ -71,7 +74,7 @@ class Chunk(msgspec.Struct, array_like=True, frozen=True, tag=2):
 
 
 class Finish(msgspec.Struct, array_like=True, frozen=True, tag=3):
-    """``digest``: the sha2-256 of the checksums of all ``chunks``, in order."""
+    """The end of a transfer. ``digest`` is the SHA-256 of all chunk checksums, in order."""
 
     header: Header
     chunks: int
@@ -82,8 +85,10 @@ Request = Begin | Chunk | Finish
 
 
 class Position(msgspec.Struct, array_like=True, frozen=True):
-    """The chunk that is wanted next, all before it being durable; or that nothing is wanted any
-    more, since the replica has all that the snapshot holds, durably."""
+    """The receiver's response. All chunks before ``next`` are durable.
+
+    ``installed`` means that the replica durably has everything in the snapshot.
+    """
 
     next: int
     installed: bool = False
@@ -97,5 +102,5 @@ decode_pairs = msgspec.msgpack.Decoder(Pairs).decode
 
 
 def is_intact(pairs: bytes, checksum: bytes) -> bool:
-    """Whether encoded pairs are those that the sender made a checksum of."""
+    """True if the encoded pairs match the sender's checksum."""
     return sha256(pairs).digest() == checksum

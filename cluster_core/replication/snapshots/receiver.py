@@ -1,12 +1,13 @@
-"""The receiver of snapshots: whom it admits, what it stages, when a replica is replaced.
+"""Snapshot receiver: admits transfers, stages their chunks and installs the snapshot.
 
-A few transfers at a time, and no faster than the node's configuration says; other senders come
-again. A chunk is on the disk before it is answered. When all are there and verified, the replica is
-withdrawn from service, replaced (``staging.py``), and given back with the same Raft state machine:
-it has kept answering heartbeats and votes meanwhile, by the log that it had before. That is safe,
-for until the new state is durable nobody was told that it is here, and all that was acknowledged
-before is in the old log; and what is durable then is at least as up-to-date (§5.4.1), so a node
-that crashes in between and votes by the snapshot's last entry refuses nobody wrongly.
+The number of concurrent transfers and their rate are limited; other senders retry. A chunk is
+durable before it is acknowledged. When all chunks are verified, the replica is withdrawn, replaced
+(``staging.py``) and returned to service with the same Raft instance.
+
+Meanwhile that instance responds to heartbeats and vote requests from its old log. This is safe: the
+new state is not acknowledged until it is durable, and the old log contains everything acknowledged
+before. The new state is at least as up-to-date (§5.4.1), so a server that crashes in between and
+then votes by the snapshot's last entry refuses no candidate wrongly.
 """
 
 from __future__ import annotations
@@ -53,15 +54,16 @@ __all__ = ["Receiver"]
 log = logging.getLogger("kotoba.snapshots")
 
 IDLE_S: Final = 60.0
-"""A transfer that brings nothing for so long is given up, and what it brought removed. Twice as
-long as a sender tries to go on."""
+"""A transfer that is idle for this long is dropped with its chunks. It is twice the time for which
+a sender retries.
+"""
 
 STALLED_S: Final = 5.0
-"""A transfer that brings nothing for so long stands in the way of no other one."""
+"""A transfer that is idle for this long no longer counts towards the concurrency limit."""
 
 
 class _Transfer:
-    """One transfer that this node takes in, or has all of and is replacing its replica by."""
+    """One snapshot that this server is receiving or installing."""
 
     __slots__ = ("seen", "staging", "task")
 
@@ -69,7 +71,7 @@ class _Transfer:
         self.staging = staging
         self.seen = now
         self.task: asyncio.Task[None] | None = None
-        """Verifies and replaces, once all is there."""
+        """Verifies and installs the snapshot once all chunks have arrived."""
 
     @property
     def id(self) -> bytes:
@@ -77,8 +79,11 @@ class _Transfer:
 
 
 class Receiver:
-    """The receiving side of one node. ``open_replica(group)`` brings a replica to life from what
-    the engine holds, after a replacement that an earlier process had begun."""
+    """The snapshot receiver of one server.
+
+    ``open_replica(group)`` starts a replica from the engine, after a resumed installation or the
+    rebuild of a diverged replica.
+    """
 
     def __init__(
         self,
@@ -97,15 +102,18 @@ class Receiver:
         self._open_replica = open_replica
         self._transfers: dict[GroupId, _Transfer] = {}
         self._free_at = 0.0
-        """When the next chunk may be answered, by the rate."""
+        """The earliest time at which the rate limit allows the next acknowledgement."""
         self.installed = 0
-        """Replicas replaced by a snapshot since the start."""
+        """The number of snapshots installed since startup."""
 
     # Starting and stopping.
 
     def load(self, group: GroupId) -> bool:
-        """Look for what an earlier process left of ``group``. True when its replica is being
-        replaced: it must not be brought to life, and comes by ``open_replica``."""
+        """Resume any transfer for ``group`` that a restart interrupted.
+
+        Returns True if it was being installed. The caller must then not start the replica;
+        ``open_replica`` will.
+        """
         staging = Staging.load(self._engine, group, self._host.write, self._host.synced)
         if staging is None:
             return False
@@ -123,27 +131,29 @@ class Receiver:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def tidy(self) -> None:
-        """Remove what was staged of transfers that bring nothing any more."""
+        """Drop idle transfers and their staged chunks."""
         now = asyncio.get_running_loop().time()
         for transfer in list(self._transfers.values()):
             if transfer.task is None and now - transfer.seen > IDLE_S:
                 self._drop(transfer)
 
     def replaces(self, group: GroupId) -> bool:
-        """Whether the replica of ``group`` is being replaced, or about to be: it must stay."""
+        """True if a snapshot is being verified or installed. The replica must not be removed."""
         transfer = self._transfers.get(group)
         return transfer is not None and transfer.task is not None
 
     def forget(self, group: GroupId) -> None:
-        """The replica of ``group`` is removed, and with it what was staged for it."""
+        """Forget the transfer of a removed replica, whose staged chunks are deleted with it."""
         assert not self.replaces(group)
         self._transfers.pop(group, None)
 
     # Requests.
 
     async def serve(self, body: bytes, *, certified: NodeName | None = None) -> bytes:
-        """Answer a request of a sender, whose certificate, if it has one, names ``certified``.
-        Raises a KotobaError to refuse it."""
+        """Handle a sender's request, or raise a KotobaError to refuse it.
+
+        ``certified`` is the name in the sender's certificate, if it has one.
+        """
         try:
             request = decode_request(body)
         except UNREADABLE:
@@ -234,7 +244,7 @@ class Receiver:
         return Position(chunk.number + 1)
 
     async def _pace(self, size: int) -> None:
-        """Chunks are answered no faster than the rate: a sender waits for the answer."""
+        """Throttle the sender by delaying the acknowledgement of a chunk."""
         now = asyncio.get_running_loop().time()
         self._free_at = max(now, self._free_at) + size / self._config.snapshot_bytes_per_s
         await asyncio.sleep(self._free_at - now)
@@ -248,7 +258,7 @@ class Receiver:
         staging = transfer.staging
         if staging.next != request.chunks:
             raise Conflict("a part of the snapshot is missing")
-        self._require_room(request.chunks)  # once more, for the state that is made of them
+        self._require_room(request.chunks)  # installation writes a second copy
         self._run(transfer, self._replace(replica, transfer, request))
         return Position(staging.next)
 
@@ -274,15 +284,14 @@ class Receiver:
             self._note_installed(staging)
 
     async def _rebuild(self, replica: Replica, staging: Staging) -> None:
-        """Of a distrusted replica all is made anew from the disk, as by a restart: its log, which
-        nobody doubts, and the state of the snapshot, behind which it goes on by that log."""
+        """Rebuild a diverged replica as a restart would, from the snapshot and its intact log."""
         keeps_log = replica.raft.has_last_of(staging.manifest.offer)
         await staging.replace(replica.log, keeps_log=keeps_log)
         self._host.discard(replica)
         self._open_replica(replica.group)
 
     async def _resume(self, transfer: _Transfer) -> None:
-        """Go on with a replacement that a crash has interrupted."""
+        """Resume an installation that a crash interrupted."""
         staging = transfer.staging
         log_store = LogStore(self._engine, staging.group)
         await staging.replace(log_store, keeps_log=staging.manifest.keeps_log)
@@ -300,12 +309,12 @@ class Receiver:
 
     def _drop(self, transfer: _Transfer) -> None:
         del self._transfers[transfer.staging.group]
-        with suppress(KotobaError):  # what fails here is the host's to report
+        with suppress(KotobaError):  # the host reports storage failures
             transfer.staging.drop()
 
 
 async def _guarded(work: Coroutine[None, None, None]) -> None:
-    """A replacement ends with what ends this node's storage, and is resumed by the next process."""
+    """Run an installation and log its failure. A restart resumes it."""
     try:
         await work
     except KotobaError as error:

@@ -1,14 +1,13 @@
-"""The sender of snapshots: the leader's side.
+"""Snapshot sender: streams a partition from the leader to a follower.
 
-A snapshot is a partition's key range as it is applied at one index, frozen by a scan of the engine
-while writes go on. Of the frozen view one chunk at a time is in memory, and it stays there until
-the receiver has it on its disk: so a transfer goes on behind a lost answer, a broken connection or
-a restart of the receiver. It ends, and the view with it, when the receiver does not admit it, when
-the leadership ends, or when the receiver is out of reach for too long. Raft asks for another one
-then.
+A snapshot is the partition's key range at one applied index, frozen by an engine scan while writes
+continue. One chunk at a time is in memory, until the receiver has made it durable. A transfer thus
+survives a lost response, a broken connection or a restart of the receiver. It ends, releasing the
+view, when the receiver refuses it or is unreachable for too long, or when leadership is lost. Raft
+then requests another.
 
-As long as it is under way the log is kept from its index on (``raft/progress.py``), and behind it
-until the receiver has caught up, however fast writes come in.
+The log after the snapshot's index is retained during the transfer and while the receiver catches up
+(``raft/progress.py``), however fast writes arrive.
 """
 
 from __future__ import annotations
@@ -50,21 +49,22 @@ log = logging.getLogger("kotoba.snapshots")
 
 CALL_TIMEOUT_S: Final = 5.0
 RETRY_S: Final = 0.2
-"""Between two tries of one request."""
+"""The delay between two attempts at one request."""
 
 BUSY_S: Final = 0.5
-"""A receiver that takes in others, or has no room, is asked again after so long, anew."""
+"""The delay before a new transfer to a receiver that is busy or out of disk space."""
 
 PATIENCE_S: Final = 30.0
-"""A receiver that answers nothing for so long is given up: a frozen view holds on to space on the
-disk, and so does the log behind it."""
+"""A transfer to a silent receiver is abandoned after this long, because the frozen view and the
+retained log occupy disk space.
+"""
 
 POLL_S: Final = 0.1
-"""Between two looks at whether the receiver has replaced its replica."""
+"""The interval at which the receiver is polled during installation."""
 
 
 class Sender:
-    """The sending side of one node. ``address_of(node)`` is where a node listens."""
+    """The snapshot sender of one server. ``address_of(node)`` returns a peer's address."""
 
     def __init__(
         self,
@@ -86,13 +86,13 @@ class Sender:
         self._cluster_id = cluster_id
         self._address_of = address_of
         self._attempts: dict[tuple[GroupId, ReplicaId], asyncio.Task[None]] = {}
-        """The newest for each receiver, while it is under way."""
+        """The newest running attempt for each receiver."""
         self._views: dict[tuple[GroupId, ReplicaId], _Outgoing] = {}
-        """What they bring."""
+        """The frozen view of each attempt."""
         self.frozen = 0
-        """Views that were frozen since the start, each for one attempt."""
+        """The number of views frozen since startup, one per attempt."""
         self.sent = 0
-        """Snapshots that arrived and were taken in."""
+        """The number of snapshots that receivers have installed."""
         host.on_snapshot_needed = self.needed
 
     async def close(self) -> None:
@@ -102,10 +102,10 @@ class Sender:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def needed(self, replica: Replica, need: SnapshotNeeded) -> None:
-        """Bring a snapshot to the replica that needs one; Raft is told how it ended, always.
+        """Start sending a snapshot. The outcome is always reported to Raft.
 
-        An earlier attempt may still wait for an answer, when this node has lost the leadership and
-        won it again. It ends unheard: Raft would take its failure for that of the new one.
+        An attempt from an earlier leadership may still be waiting. It is cancelled without a
+        report, because Raft would take its failure for that of the new attempt.
         """
         node = replica.members.get(need.target)
         if node is None:
@@ -117,13 +117,12 @@ class Sender:
         self._attempts[attempt] = spawn(self._bring(replica, need.target, node))
 
     def arrived_bytes(self, group: GroupId, target: ReplicaId) -> int:
-        """What ``target`` has on its disk of the snapshot that is on its way."""
+        """The bytes of the current transfer that are durable on ``target``."""
         view = self._views.get((group, target))
         return 0 if view is None else view.arrived_bytes
 
     def rebuild(self, replica: Replica, target: ReplicaId) -> None:
-        """Bring a snapshot to a replica that asks for one although it lacks nothing of the log;
-        not a second one while one is under way."""
+        """Send a snapshot that a diverged replica requested, unless one is already in progress."""
         if (replica.group, target) not in self._attempts:
             self.needed(replica, SnapshotNeeded(target, 0))
 
@@ -148,14 +147,14 @@ class Sender:
                 self._host.mark(replica)
 
     async def _transfer(self, replica: Replica, target: ReplicaId, node: NodeId) -> int:
-        """The index of the snapshot that arrived. Raises KotobaError or NotLeading."""
+        """Send one snapshot and return its index. Raises KotobaError or NotLeading."""
         outgoing = self._freeze(replica, target, node)
         self._views[replica.group, target] = outgoing
         await outgoing.run()
         return outgoing.header.offer.index
 
     def _freeze(self, replica: Replica, target: ReplicaId, node: NodeId) -> _Outgoing:
-        """The view, the offer and the configuration belong together: all of one turn."""
+        """Take the view, the offer and the configuration in one turn, so that they match."""
         offer = replica.raft.snapshot_offer(target)
         prefix = keys.group_prefix(replica.group)
         frozen = [self._engine.scan(one, prefix, keys.after(prefix)) for one in (DATA, GATHERED)]
@@ -175,7 +174,7 @@ class Sender:
 
 
 class _Outgoing:
-    """One frozen view on its way."""
+    """The transfer of one frozen view."""
 
     def __init__(
         self,
@@ -195,7 +194,7 @@ class _Outgoing:
         self._address = address
 
     async def run(self) -> None:
-        """Returns when the receiver has replaced its replica, or turned out to have all this."""
+        """Send until the receiver has installed the snapshot, or turns out not to need it."""
         header = self.header
         if (await self._ask(Begin(header, self._configuration), patient=False)).installed:
             return
@@ -214,8 +213,10 @@ class _Outgoing:
             await asyncio.sleep(POLL_S)
 
     async def _ask(self, request: Request, *, patient: bool = True) -> Position:
-        """Until there is an answer; with ``patient`` also while the receiver is out of reach or
-        without room. Raises the last error, or NotLeading when the leadership is over."""
+        """Send one request. With ``patient``, retry while the receiver is unreachable or full.
+
+        Raises the last error, or NotLeading when leadership is lost.
+        """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + PATIENCE_S
         body = encode(request)
@@ -238,7 +239,7 @@ class _Outgoing:
 
 
 def _chunks(frozen: list[Scan], bytes_max: int) -> Iterator[bytes]:
-    """The pairs of a frozen view, encoded, in portions of ``bytes_max`` or a pair more."""
+    """Encode a frozen view in chunks that exceed ``bytes_max`` by at most one pair."""
     pairs: list[bytes] = []
     size = 0
     for scan in frozen:

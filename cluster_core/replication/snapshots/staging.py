@@ -1,14 +1,13 @@
-"""What has arrived of a snapshot, on the receiver's disk, and how it becomes the replica.
+"""Snapshot staging: stores received chunks on disk, and installs them crash-safely.
 
-It lies in the engine beside the replica, under keys of its own, so neither side ever has more than
-a chunk of it in memory, and a transfer goes on where a crash of the receiver left it.
+Chunks are stored in the engine under their own keys. Neither side holds more than one in memory,
+and a transfer resumes after a crash of the receiver.
 
-**Replacing** the replica takes many writes, for the same reason. They begin with a durable mark, in
-one write with the deletion of the old state: from then on the replica is neither the old one nor
-the new one, and :meth:`Staging.replace`, which may be begun again at any time, is all that may
-happen to it. The last write takes the mark away together with the staged chunks. Writes reach the
-disk in their order; so whatever a crash leaves is the whole old replica without the mark, the whole
-new one without it, or the mark with all that is needed to make the new one.
+For the same reason, **installation** takes many writes. The first sets a marker and deletes the old
+state atomically. From then on the replica is unusable, and only the restartable
+:meth:`Staging.replace` may touch it. The last write removes the marker and the staged chunks.
+Writes become durable in order, so a crash leaves the whole old replica, the whole new one, or the
+marker with everything needed to finish.
 """
 
 from __future__ import annotations
@@ -37,8 +36,11 @@ Synced = Callable[[], Awaitable[None]]
 
 
 class Manifest(msgspec.Struct, array_like=True, frozen=True):
-    """Which snapshot is being staged. ``replacing`` is the mark; with ``keeps_log`` the log has the
-    snapshot's last entry and stays."""
+    """The stored description of a staged snapshot.
+
+    ``replacing`` is the installation marker. With ``keeps_log``, the log contains the snapshot's
+    last entry and is kept.
+    """
 
     transfer: bytes
     offer: SnapshotOffer
@@ -52,24 +54,24 @@ _decode = msgspec.msgpack.Decoder(Manifest).decode
 
 
 class Staging:
-    """One transfer to one replica of this node.
+    """The staged chunks of one transfer to one local replica.
 
-    ``write`` puts a batch behind all that was written before; ``synced`` returns when everything
-    written is durable. Both raise what ended this node's storage.
+    ``write`` writes a batch after all earlier ones, and ``synced`` waits until all writes are
+    durable. Both raise the error that stopped this server's storage.
     """
 
     def __init__(self, engine: Engine, write: Write, synced: Synced, manifest: Manifest) -> None:
         self.manifest = manifest
         self.group: GroupId = manifest.offer.group
         self.next = 0
-        """The chunk that is wanted next; all before it are there."""
+        """The number of the next expected chunk. All earlier ones are staged."""
         self._engine = engine
         self._write = write
         self._synced = synced
 
     @classmethod
     def load(cls, engine: Engine, group: GroupId, write: Write, synced: Synced) -> Staging | None:
-        """What an earlier process has staged for ``group``."""
+        """The transfer that was staged for ``group`` before a restart, if any."""
         value = engine.get(RAFT, keys.staged_transfer(group))
         if value is None:
             return None
@@ -81,28 +83,28 @@ class Staging:
         return staging
 
     def begin(self) -> None:
-        """Make room for this transfer: what was staged of another one goes."""
+        """Store the manifest, and delete the chunks of any other transfer."""
         batch = self._engine.batch()
         self._clear(batch)
         batch.put(RAFT, keys.staged_transfer(self.group), _encode(self.manifest))
         self._write(batch)
 
     def add(self, checksum: bytes, pairs: bytes) -> None:
-        """Stage the next chunk; its checksum was looked at."""
+        """Stage the next chunk. The caller has verified its checksum."""
         batch = self._engine.batch()
         batch.put(RAFT, keys.staged_chunk(self.group, self.next), checksum + pairs)
         self._write(batch)
         self.next += 1
 
     def drop(self) -> None:
-        """Nothing will come of this transfer."""
+        """Delete the manifest and the staged chunks."""
         assert not self.manifest.replacing, "the old replica is gone"
         batch = self._engine.batch()
         self._clear(batch)
         self._write(batch)
 
     async def verify(self, chunks: int, digest: bytes) -> bool:
-        """Whether the disk has what was sent, all of it."""
+        """True if the disk holds all chunks exactly as they were sent."""
         of_all = sha256()
         for number in range(self.next):
             checksum, pairs = self._chunk(number)
@@ -113,9 +115,9 @@ class Staging:
         return self.next == chunks and of_all.digest() == digest
 
     async def replace(self, log: LogStore, *, keeps_log: bool = False) -> None:
-        """Make the replica that of the snapshot; durable when it returns. See the module.
+        """Install the snapshot. It is durable on return, and may be restarted after a crash.
 
-        ``log`` is the replica's; nobody else uses replica or log meanwhile.
+        ``log`` is the replica's. Nothing else may use the replica or its log meanwhile.
         """
         prefix = keys.group_prefix(self.group)
         self._begin_replacing(prefix, keeps_log)
@@ -127,14 +129,14 @@ class Staging:
         batch = self._engine.batch()
         if not keeps_log:
             log.replace(batch, self.manifest.offer.index, self.manifest.offer.last_term)
-        batch.delete(RAFT, keys.collected(self.group))  # these two were said of the old state
+        batch.delete(RAFT, keys.collected(self.group))  # these two describe the old state
         batch.delete(RAFT, keys.distrusted(self.group))
         self._clear(batch)
         self._write(batch)
         await self._synced()
 
     def _begin_replacing(self, prefix: bytes, keeps_log: bool) -> None:
-        """The mark, and with it the end of the old state."""
+        """Set the marker and delete the old state, atomically."""
         self.manifest = msgspec.structs.replace(self.manifest, replacing=True, keeps_log=keeps_log)
         batch = self._engine.batch()
         batch.put(RAFT, keys.staged_transfer(self.group), _encode(self.manifest))
