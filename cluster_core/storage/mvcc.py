@@ -19,7 +19,7 @@ costs one seek.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from struct import Struct
 from typing import Final
 
@@ -67,15 +67,8 @@ def last_value(engine: Engine, user_key: bytes, timestamp: Timestamp = TIMESTAMP
 def versions(engine: Engine, user_key: bytes) -> Iterator[tuple[Timestamp, bytes]]:
     """Every version of ``user_key``, tombstones too, newest first."""
     scan = engine.scan(DATA, user_key, user_key + ALL_VERSIONS)
-    return _with_timestamps(scan, len(user_key))
-
-
-def _with_timestamps(
-    scan: Iterable[tuple[bytes, bytes]], offset: int
-) -> Iterator[tuple[Timestamp, bytes]]:
-    """No generator expression: compiled, that is a list, and would read a whole history."""
-    for key, value in scan:
-        yield TIMESTAMP_MAX - _unpack_from(key, offset)[0], value
+    offset = len(user_key)
+    return ((TIMESTAMP_MAX - _unpack_from(key, offset)[0], value) for key, value in scan)
 
 
 def scan_at(

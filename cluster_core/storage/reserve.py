@@ -9,11 +9,17 @@ itself full before it releases any of the reserve, and until it holds all of it 
 
 from __future__ import annotations
 
+import os
+from contextlib import suppress
 from typing import Final
 
-__all__ = ["Reserve"]
+__all__ = ["Reserve", "ReserveFile", "capacity_bytes", "free_bytes"]
 
 SLICES: Final = 4
+_RESERVE: Final = "RESERVE"
+"""The name of the reserve file in the data folder."""
+_RESERVE_SHARE: Final = 16
+"""The reserve takes at most the disk size divided by this."""
 
 
 class Reserve:
@@ -48,3 +54,68 @@ class Reserve:
         """The bytes to hold so that half of ``size`` is free for opening the store, if possible."""
         missing = max(0, self.size - 2 * free + 1) // 2
         return max(0, self.held - missing)
+
+
+class ReserveFile:
+    """A file whose length is the space that a :class:`Reserve` holds.
+
+    The reserve has ``wanted`` bytes, or less on a small disk.
+    """
+
+    def __init__(self, folder: str, wanted: int) -> None:
+        self._folder = folder
+        self._path = os.path.join(folder, _RESERVE)
+        size = min(wanted, capacity_bytes(folder) // _RESERVE_SHARE)
+        self.reserve = Reserve(size, min(size, self._length()))
+        self._hold(self.reserve.before_opening(free_bytes(folder)))
+
+    def look(self) -> bool:
+        """Resize the file for the current free space, and return ``Engine.has_room``."""
+        self._hold(self.reserve.look(free_bytes(self._folder)))
+        return self.reserve.has_room
+
+    def room_bytes(self) -> int:
+        return free_bytes(self._folder) + self.reserve.held
+
+    def _length(self) -> int:
+        try:
+            return os.stat(self._path).st_size
+        except OSError:
+            return 0
+
+    def _hold(self, length: int) -> None:
+        if length == self._length():
+            self.reserve.held = length
+            return
+        try:
+            if length > self.reserve.held:
+                _occupy(self._path, length)
+            elif length:
+                os.truncate(self._path, length)
+            else:
+                os.unlink(self._path)
+            self.reserve.held = length
+        except OSError:  # there was less room than it seemed
+            with suppress(OSError):
+                os.unlink(self._path)
+            self.reserve.held = 0
+
+
+def _occupy(path: str, size: int) -> None:
+    """Create a file with ``size`` bytes of allocated blocks, not a sparse one."""
+    with open(path, "wb") as file:
+        if hasattr(os, "posix_fallocate"):
+            os.posix_fallocate(file.fileno(), 0, size)
+        else:  # not every platform has it
+            file.writelines(bytes(1 << 20) for _ in range(0, size, 1 << 20))
+            file.truncate(size)
+
+
+def capacity_bytes(path: str) -> int:
+    disk = os.statvfs(path)
+    return disk.f_blocks * disk.f_frsize
+
+
+def free_bytes(path: str) -> int:
+    disk = os.statvfs(path)
+    return disk.f_bavail * disk.f_frsize

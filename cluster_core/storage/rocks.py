@@ -35,7 +35,7 @@ from cluster_core.storage.compaction import LOOK_EVERY_S, IdleCompaction
 from cluster_core.storage.folder_lock import FolderLock
 from cluster_core.storage.inventory import Inventory
 from cluster_core.storage.leading import leading
-from cluster_core.storage.reserve import Reserve
+from cluster_core.storage.reserve import ReserveFile, capacity_bytes, free_bytes
 from cluster_core.storage.rocks_errors import damage_of, is_out_of_space
 from cluster_core.storage.rocks_open import mark_damaged, open_verified
 from cluster_core.storage.rocks_options import (
@@ -63,10 +63,6 @@ number of deleted edges.
 """
 _FETCH_MAX: Final = 64
 _FETCH_BYTES_MAX: Final = 1 << 20
-_RESERVE: Final = "RESERVE"
-"""The name of the reserve file in the data folder."""
-_RESERVE_SHARE: Final = 16
-"""The reserve takes at most the disk size divided by this."""
 _WRITE_BUFFER_SHARE: Final = 64
 """A memtable takes at most the disk size divided by this, so that the reserve has room for the SST
 files of two memtables.
@@ -163,12 +159,12 @@ class RocksEngine:
         self._measured_at = -_MEASURE_INTERVAL_S
         self._measured = (0, 0)
         if write_buffer_bytes is None:
-            part = _disk_bytes(self._path) // _WRITE_BUFFER_SHARE
+            part = capacity_bytes(self._path) // _WRITE_BUFFER_SHARE
             write_buffer_bytes = min(max(part, 1 << 20), WRITE_BUFFER_BYTES_MAX)
         self._lock = FolderLock(self._path)
         try:
             begin_folder(self._path)
-            self._reserve = _ReserveFile(self._path, reserve_bytes)
+            self._reserve = ReserveFile(self._path, reserve_bytes)
             inventory, self._watermark = Inventory(self._path), Watermark(self._path)
             self._db = open_verified(
                 self._path, inventory, self._watermark.synced, block_cache_bytes, write_buffer_bytes
@@ -325,13 +321,13 @@ class RocksEngine:
             compaction.make_way(self._room_to_merge())
         if now - self._looked_at >= LOOK_EVERY_S:
             self._looked_at = now
-            if _free_bytes(self._path) >= _SOME_BYTES:  # even if a restore has filled the disk
+            if free_bytes(self._path) >= _SOME_BYTES:  # even if a restore has filled the disk
                 compaction.drop_spent()
             if self.state == "ok":
                 compaction.look(now, _log_bytes(self._path), self._room_to_merge())
 
     def _room_to_merge(self) -> int:
-        return _free_bytes(self._path) - self.reserve_bytes
+        return free_bytes(self._path) - self.reserve_bytes
 
     def flush(self) -> None:
         """Flush the memtables to SST files. Slow; only for tests and benchmarks."""
@@ -466,63 +462,8 @@ class RocksEngine:
         now = monotonic()
         if now - self._measured_at >= _MEASURE_INTERVAL_S:
             self._measured_at = now
-            self._measured = (_folder_bytes(self._path), _free_bytes(self._path))
+            self._measured = (_folder_bytes(self._path), free_bytes(self._path))
         return self._measured
-
-
-class _ReserveFile:
-    """A file whose length is the space that a :class:`Reserve` holds.
-
-    The reserve has ``wanted`` bytes, or less on a small disk.
-    """
-
-    def __init__(self, folder: str, wanted: int) -> None:
-        self._folder = folder
-        self._path = os.path.join(folder, _RESERVE)
-        size = min(wanted, _disk_bytes(folder) // _RESERVE_SHARE)
-        self.reserve = Reserve(size, min(size, self._length()))
-        self._hold(self.reserve.before_opening(_free_bytes(folder)))
-
-    def look(self) -> bool:
-        """Resize the file for the current free space, and return ``Engine.has_room``."""
-        self._hold(self.reserve.look(_free_bytes(self._folder)))
-        return self.reserve.has_room
-
-    def room_bytes(self) -> int:
-        return _free_bytes(self._folder) + self.reserve.held
-
-    def _length(self) -> int:
-        try:
-            return os.stat(self._path).st_size
-        except OSError:
-            return 0
-
-    def _hold(self, length: int) -> None:
-        if length == self._length():
-            self.reserve.held = length
-            return
-        try:
-            if length > self.reserve.held:
-                _occupy(self._path, length)
-            elif length:
-                os.truncate(self._path, length)
-            else:
-                os.unlink(self._path)
-            self.reserve.held = length
-        except OSError:  # there was less room than it seemed
-            with suppress(OSError):
-                os.unlink(self._path)
-            self.reserve.held = 0
-
-
-def _occupy(path: str, size: int) -> None:
-    """Create a file with ``size`` bytes of allocated blocks, not a sparse one."""
-    with open(path, "wb") as file:
-        if hasattr(os, "posix_fallocate"):
-            os.posix_fallocate(file.fileno(), 0, size)
-        else:  # not every platform has it
-            file.writelines(bytes(1 << 20) for _ in range(0, size, 1 << 20))
-            file.truncate(size)
 
 
 class _Scan:
@@ -704,13 +645,3 @@ def _log_bytes(path: str) -> int:
                 with suppress(FileNotFoundError):
                     total += entry.stat().st_size
     return total
-
-
-def _disk_bytes(path: str) -> int:
-    disk = os.statvfs(path)
-    return disk.f_blocks * disk.f_frsize
-
-
-def _free_bytes(path: str) -> int:
-    disk = os.statvfs(path)
-    return disk.f_bavail * disk.f_frsize

@@ -203,6 +203,6 @@ def test_a_log_that_there_is_no_room_for_stays(
     engine: RocksEngine, store: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write(engine, DATA, 8 * MIB)
-    monkeypatch.setattr(rocks, "_free_bytes", lambda _: 4 * MIB)
+    monkeypatch.setattr(rocks, "free_bytes", lambda _: 4 * MIB)
     rest(engine)
     assert not table_bytes(store)

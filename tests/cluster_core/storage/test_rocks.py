@@ -241,7 +241,8 @@ async def test_a_failed_sync_is_final_whatever_its_reason(engine: RocksEngine, t
 
 
 def free_bytes_are(monkeypatch: pytest.MonkeyPatch, free: int) -> None:
-    monkeypatch.setattr("cluster_core.storage.rocks._free_bytes", lambda _: free)
+    for module in ("reserve", "rocks"):
+        monkeypatch.setattr(f"cluster_core.storage.{module}.free_bytes", lambda _: free)
 
 
 def test_the_reserve_is_a_file_that_shrinks_when_it_is_needed_and_grows_again(
