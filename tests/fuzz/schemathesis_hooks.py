@@ -42,10 +42,10 @@ BEYOND_SCHEMAS: Final = (
     "is not known; it is the name of a property",  # a count by another name with an @
     "needs either label=<label> or all=true",
     "applies only to read-only statements",
-    "goes with every_s",
-    "goes without full and every_s",
+    "requires every_s",
+    "cannot be combined with full or every_s",
     "must not be above upto",
-    "go with its upto",  # a cursor of pages
+    "sent with the same upto",  # a cursor of pages
     # What there is.
     "a pin only moves forward",
     "is the last admin key that does not expire",
@@ -64,7 +64,7 @@ BEYOND_SCHEMAS: Final = (
     # Texts that no pattern describes.
     "is not a CID",
     "and not begin with backup-",  # the name of a pin
-    "must be the whole path of a folder",
+    "must be the absolute path of a folder",
     "must have a path of letters",
     "invalid temporal value: ",
     "an int outside of 64 bits",  # in a parameter, which may be any JSON; so are the next two
@@ -77,7 +77,7 @@ BEYOND_SCHEMAS: Final = (
 )
 """Parts of the reasons for which requests are refused that no schema can call invalid."""
 
-OF_FOLLOWING: Final = ("this cluster is open: ", "this is not what a cluster asks that follows")
+OF_FOLLOWING: Final = ("this cluster is open: ", "this is not a valid request from a standby")
 """It follows nobody; and of a follower's question the schema says only that it is bytes."""
 
 

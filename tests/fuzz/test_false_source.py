@@ -60,7 +60,7 @@ def test_what_no_cluster_says_is_not_taken() -> None:
         follower, line = pair.second.nodes[0], pair.to_first
         for lie in LIES:
             line.forge = _telling(lie)
-            with pytest.raises(InvalidRequest, match="not that of a cluster"):
+            with pytest.raises(InvalidRequest, match="not valid for this version"):
                 await follower.ask(lambda cluster: cluster.follow(line.addresses[0]))
         line.forge = None
         await _follow(pair)

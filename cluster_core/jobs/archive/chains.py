@@ -35,7 +35,7 @@ def of_cluster(backups: Iterable[Manifest], cluster: str | None) -> list[Manifes
     newest = {one.span.cluster: one.span.upto for one in sorted(found, key=_order)}
     if len(newest) > 1:
         told = ", ".join(f"{name} (until {rfc3339(upto)})" for name, upto in newest.items())
-        why = f"must say whose backups are meant: {told}"
+        why = f"must name one of the clusters in this target: {told}"
         raise InvalidRequest(f"cluster {why}", errors=[{"where": "cluster", "why": why}])
     return found
 
@@ -131,9 +131,9 @@ def _has(span: Span, moment: Timestamp) -> bool:
 
 
 def _why_not(moment: Timestamp, having: list[Manifest], whole: list[Span]) -> str:
-    why = f"no backup has {rfc3339(moment)}"
+    why = f"no backup covers {rfc3339(moment)}"
     if having:
-        why = f"the increment that has {rfc3339(moment)} lacks a backup that it builds on"
+        why = f"the increment that covers {rfc3339(moment)} lacks a backup that it builds on"
     earlier = [span.upto for span in whole if span.upto < moment]
     later = [span.upto for span in whole if span.upto > moment]
     if earlier:

@@ -154,7 +154,7 @@ def decode_manifest(content: bytes) -> Manifest:
         raise BackupDamaged(f"backup.json has format {format_}, and this program reads {FORMAT}")
     backup = _read(content, _ManifestFile)
     if backup.sha256 != _seal(backup):
-        raise BackupDamaged("backup.json is damaged: it has another hash")
+        raise BackupDamaged("backup.json is damaged: its hash does not match")
     try:
         after = None if backup.after is None else parse_timestamp(backup.after, where="after")
         span = Span(backup.cluster, after, parse_timestamp(backup.upto, where="upto"))

@@ -71,7 +71,7 @@ class Catalogue(NamedTuple):
         Raises BackupDamaged if a manifest is unreadable, because its dependencies are unknown.
         """
         for folder, why in self.damaged.items():
-            raise BackupDamaged(f"nothing expires while {folder} is there: {why}")
+            raise BackupDamaged(f"nothing can expire while {folder} is damaged: {why}")
         given_up = [one for one in self.unfinished if time_of(one) < now - UNFINISHED_KEPT]
         return [one.span.folder for one in expired(self.backups, before)] + given_up
 
@@ -146,7 +146,7 @@ class BackupRepository:
             return None
         manifest = decode_manifest(content)
         if manifest.span.folder != folder:
-            raise BackupDamaged(f"{MANIFEST} is that of {manifest.span.folder}")
+            raise BackupDamaged(f"{MANIFEST} belongs to {manifest.span.folder}")
         return manifest
 
     async def page(self, span: Span, name: Digest) -> Segment:
@@ -157,7 +157,7 @@ class BackupRepository:
         page = decode_page(packed, name)
         times = [row.written for row in page.rows] + [key.written for key in page.keys]
         if times and not (span.after or 0) < min(times) <= max(times) <= span.upto:
-            raise BackupDamaged(f"page {cid_text(name)} has times that are not of its backup")
+            raise BackupDamaged(f"page {cid_text(name)} has timestamps outside its backup")
         return page
 
     # Writing.
@@ -171,11 +171,13 @@ class BackupRepository:
         name, job = f"{span.folder}/{JOB}", encode_job(span)
         if await self.target.get(name, MANIFEST_BYTES_MAX) != job:
             raise TargetFailed(
-                f"{JOB} of this backup is not in {self.target.url}: all nodes must see the same "
+                f"{JOB} of this backup is not in {self.target.url}: all servers must see the same "
                 "folder or bucket there"
             )
         if await self.target.create(name, job):
-            raise TargetFailed(f"{self.target.url} overwrites files that are only to be created")
+            raise TargetFailed(
+                f"{self.target.url} overwrites existing files: it must support create-if-absent"
+            )
 
     async def put_page(self, span: Span, name: Digest, packed: bytes) -> None:
         await self.target.put(f"{span.folder}/{_file(name)}", packed)

@@ -158,7 +158,7 @@ def content_of(row: Row) -> Content:
     except Exception:  # malicious input can make a decoder raise anything
         content = None
     if content is None or not all(map(is_label, content.properties)):  # names follow label rules
-        raise BackupDamaged(f"the block of {cid_text(row.entity)} is none of a node or an edge")
+        raise BackupDamaged(f"the block of {cid_text(row.entity)} is not a valid node or edge")
     return content
 
 
@@ -174,7 +174,7 @@ def bounded_content_of(row: Row, limits: LimitConfig) -> Content:
         if len(row.block) > limits.label_bytes_max:  # smaller blocks cannot exceed a limit
             check_operation(CreateNode(content.labels, content.properties), limits)
     except (TooLarge, InvalidRequest) as error:
-        why = f"no write could have made {cid_text(row.entity)}: {error.detail[:200]}"
+        why = f"{cid_text(row.entity)} exceeds the limits of a write: {error.detail[:200]}"
         raise BackupDamaged(why) from None
     return content
 
@@ -184,7 +184,7 @@ def require_dag_cbor(row: Row) -> None:
     try:
         decode_dag_cbor(row.block)
     except ValueError as error:
-        why = f"the block of {cid_text(row.entity)} is no DAG-CBOR: {str(error)[:200]}"
+        why = f"the block of {cid_text(row.entity)} is not valid DAG-CBOR: {str(error)[:200]}"
         raise BackupDamaged(why) from None
 
 
@@ -220,7 +220,7 @@ def require_tame(encoded: bytes) -> None:
 
 
 def _refuse(*_: object) -> NoReturn:
-    raise ValueError("no tag of ours")
+    raise ValueError("unsupported CBOR tag")
 
 
 _REFUSED_TAGS: Final = dict.fromkeys(

@@ -310,7 +310,9 @@ def decode_firsts(packed: bytes, at: Timestamp) -> FirstVersionBatch:
         ):
             return FirstVersionBatch(names[1:], blocks[1:], [at] * (len(names) - 1))
     decode_page(packed)  # raises a more specific error if it is damaged
-    raise BackupDamaged("a page of a first load has first versions, all of its as_of")
+    raise BackupDamaged(
+        "a page of a bulk load may contain only first versions written at its as_of"
+    )
 
 
 def _unpacked(packed: bytes) -> bytes:
@@ -327,7 +329,7 @@ def _decoded(unpacked: bytes, name: Digest | None) -> Segment:
     blocks = archived_blocks(unpacked)
     digest, encoded = next(blocks, (b"", b""))
     if sha256(encoded).digest() != digest or name not in (None, digest):
-        raise ValueError("its root has another hash")
+        raise ValueError("its root does not match its hash")
     if not unpacked.startswith(archive([], roots=[digest])):
         raise ValueError("its header names another root")
     if len(encoded) > ROOT_BYTES_MAX:
@@ -370,7 +372,7 @@ def _any_page(encoded: bytes, blocks: Iterator[tuple[Digest, bytes]]) -> Segment
     root = msgspec.convert(decode_dag_cbor(encoded), _Root, builtin_types=(bytes,))
     rows = [_row(listed, blocks) for listed in root.rows]
     if any(decode_remembered(key.entry).transaction for key in root.keys):
-        raise ValueError("it has an answer that is not decided")
+        raise ValueError("it has an undecided idempotency record")
     return Segment(rows, root.keys)
 
 
@@ -380,10 +382,10 @@ def _row(listed: _Listed, blocks: Iterator[tuple[Digest, bytes]]) -> Row:
     if version_cid is None:
         ends = edge and Ends(edge[0], _digest(edge[1]), _digest(edge[2]))
         if replaced is None or created >= written or (ends and not is_label(ends.label)):
-            raise ValueError(f"the deletion of {cid_text(entity)} cannot be")
+            raise ValueError(f"the deletion of {cid_text(entity)} is invalid")
         return Row(entity, None, written, created, b"", ends, replaced)
     if edge is not None:
-        raise ValueError(f"version {cid_text(_digest(version_cid))} cannot be")
+        raise ValueError(f"version {cid_text(_digest(version_cid))} is invalid")
     return _living(entity, _digest(version_cid), written, created, replaced, blocks)
 
 
@@ -397,13 +399,13 @@ def _living(
 ) -> Row:
     digest, block = next(blocks, (b"", b""))
     if digest != version or sha256(block).digest() != version:
-        raise ValueError(f"the block of {cid_text(version)} has another hash")
+        raise ValueError(f"the block of {cid_text(version)} does not match its hash")
     if created > written or (version == entity and created != written):
-        raise ValueError(f"version {cid_text(version)} cannot be")
+        raise ValueError(f"version {cid_text(version)} is invalid")
     return Row(entity, version, written, created, block, None, replaced)
 
 
 def _digest(cid: bytes) -> Digest:
     if not cid.startswith(PREFIX):
-        raise ValueError("it has a link that is none of ours")
+        raise ValueError("it has a link with an unsupported CID prefix")
     return cid[len(PREFIX) :]

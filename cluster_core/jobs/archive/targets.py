@@ -26,7 +26,7 @@ def canonical(url: str) -> str:
     """Return the canonical form of a target URL. Raises InvalidRequest if it is malformed."""
     match = _URL.fullmatch(url) if len(url) <= TARGET_BYTES_MAX else None
     if match is None:
-        raise _invalid("must be the whole path of a folder, or begin with s3://, gs:// or az://")
+        raise _invalid("must be the absolute path of a folder, or begin with s3://, gs:// or az://")
     segments = [segment for segment in (match[2] or "").split("/") if segment]
     if not all(map(_SEGMENT.fullmatch, segments)):
         raise _invalid("must have a path of letters, digits and . _ - @ + = , but no . or ..")
@@ -58,9 +58,9 @@ class Targets:
         url = canonical(url)
         if not any(f"{url}/".startswith(f"{root.rstrip('/')}/") for root in self.allowed):
             raise _invalid(
-                f"must lie below {' or '.join(self.allowed)} (--backup-targets of the nodes)"
+                f"must lie below {' or '.join(self.allowed)} (--backup-targets of the servers)"
                 if self.allowed
-                else "is not allowed: start the nodes with --backup-targets, which says what is"
+                else "is not allowed: start the servers with --backup-targets to allow it"
             )
         return url
 

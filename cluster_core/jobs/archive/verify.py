@@ -102,7 +102,7 @@ async def _take(
             on_rows(len(page.rows))
     for partition, (found, told) in enumerate(zip(sums, manifest.sums, strict=True)):
         if added(found) != told:
-            raise BackupDamaged(f"the rows of partition {partition} do not add up to its sum")
+            raise BackupDamaged(f"the rows of partition {partition} do not match its checksum")
     if rows != manifest.rows:
         raise BackupDamaged(f"there are {rows} rows instead of {manifest.rows}")
 

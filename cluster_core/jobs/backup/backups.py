@@ -151,17 +151,17 @@ class Backups:
         if not 0 <= partition < self._count:
             raise NotFound(f"there is no partition {partition}")
         if len(cursor) > POSITION_BYTES_MAX or (cursor and upto is None):
-            why = "must be that of the page before, and go with its upto"
+            why = "must be the cursor of the previous page, sent with the same upto"
             raise invalid([{"where": "cursor", "why": why}])
         closed = self._closed.among(range(1, self._count + 1))
         span = Span(self._means.cluster_id, after, closed if upto is None else upto)
         if not closed or max(span.upto, after or 0) > closed:
-            raise Unavailable(f"all is settled up to {format_timestamp(closed)}, and no further")
+            raise Unavailable(f"data is final only up to {format_timestamp(closed)}")
         if (after or 0) > span.upto:
             raise invalid([{"where": "after", "why": "must not be above upto"}])
         step = SegmentRequest("send", span, "", ARCHIVE_SHARE, partition, cursor, by_time=by_time)
         reading, own = self._means.reading, self._means.router.node_id
-        trouble: KotobaError = Unavailable(f"no node with partition {partition} is in reach")
+        trouble: KotobaError = Unavailable(f"no server with partition {partition} is reachable")
         for node in sorted(reading.readers(partition), key=lambda node: node != own):
             try:
                 piece = await reading.ask(node, step, deadline)
@@ -198,9 +198,9 @@ class Backups:
             try:
                 look()
             except KotobaError as error:
-                log.debug("backups, next time: %s", error.detail)
+                log.debug("backup maintenance will be retried: %s", error.detail)
             except Exception:
-                report_failure(log, "looking after backups failed")
+                report_failure(log, "backup maintenance failed")
 
     def _look_at_jobs(self) -> None:
         replica = self._meta.replica
@@ -221,7 +221,7 @@ class Backups:
         try:
             await BackupRunner(self._means, led, job_id).run()
         except KotobaError as error:
-            log.debug("the job %s, next time: %s", job_id, error.detail)
+            log.debug("the job %s will be retried: %s", job_id, error.detail)
         except Exception:
             report_failure(log, "the job %s failed", job_id)
 

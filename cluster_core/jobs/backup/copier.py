@@ -126,7 +126,7 @@ class BackupCopier:
             key=lambda node: (self._shunned.get(node, 0) > now, node == leader, self._asked[node]),
         )
         if len(nodes) < min(2, len(self._router.tables[group].nodes)):
-            raise Unavailable(f"too few of the nodes with partition {step.partition} are in reach")
+            raise Unavailable(f"too few servers with partition {step.partition} are reachable")
         errors: list[KotobaError] = []
         for reader, checker in zip(nodes, [*nodes[1:], nodes[0]], strict=True):
             try:

@@ -133,7 +133,7 @@ class JobTable:
         """
         replica, evaluation = self._meta.leading()
         if evaluation is not led:
-            raise NoLeader("another has led the cluster meanwhile")
+            raise NoLeader("the leader of the meta group has changed")
         before = self.newest(evaluation).get(job_id)
         if before is None:
             raise NotFound(f"the job {job_id} was stopped")
@@ -242,7 +242,7 @@ def _granted(wish: BackupRequest, jobs: dict[str, BackupJob], now: Timestamp) ->
     job = next((one for one in jobs.values() if one.target == wish.target), None)
     if job is None and len(jobs) >= JOBS_MAX:
         raise TooLarge(
-            f"the cluster remembers backups to {JOBS_MAX} targets: let it forget one with kotoba "
+            f"the cluster already has backup jobs for {JOBS_MAX} targets: remove one with kotoba "
             "backups --stop",
             limit=JOBS_MAX,
         )

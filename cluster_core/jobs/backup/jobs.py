@@ -54,8 +54,12 @@ class BackupRequest(msgspec.Struct, array_like=True, frozen=True):
         checks = (
             ("every_s", within, not _is_interval(self.every_s)),
             ("full_every_s", within, not _is_interval(self.full_every_s)),
-            ("full_every_s", "goes with every_s", bool(self.full_every_s) and not is_scheduled),
-            ("after", "goes without full and every_s", is_after and (self.full or is_scheduled)),
+            ("full_every_s", "requires every_s", bool(self.full_every_s) and not is_scheduled),
+            (
+                "after",
+                "cannot be combined with full or every_s",
+                is_after and (self.full or is_scheduled),
+            ),
             (
                 "share",
                 f"must be {SHARE_MIN} to 1",

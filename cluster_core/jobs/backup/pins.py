@@ -274,7 +274,7 @@ class Pins:
         except* KotobaError as errors:
             raise errors.exceptions[0] from None
         except* TimeoutError:
-            raise OutcomeUnknown("not every partition has answered in time") from None
+            raise OutcomeUnknown("not every partition responded in time") from None
         return max(int.from_bytes(answer.result(), "big") for answer in answers)
 
     async def _serve_hold(self, peer: NodeId, body: bytes) -> bytes:
@@ -316,9 +316,7 @@ class Pins:
 def collected(kept_since: Timestamp) -> HistoryCollected:
     """Build the error for a request that needs history before ``kept_since``."""
     since = format_timestamp(kept_since)
-    return HistoryCollected(
-        f"history is kept since {rfc3339(kept_since)}, and no longer", kept_since=since
-    )
+    return HistoryCollected(f"history is kept only since {rfc3339(kept_since)}", kept_since=since)
 
 
 def _table_in(value: bytes | None) -> PinTable:
@@ -334,5 +332,5 @@ def _granted(wish: _PinRequest, table: PinTable, now: Timestamp) -> Pin:
         why = f"must not be below {format_timestamp(before.timestamp)}: a pin only moves forward"
         raise invalid([{"where": "timestamp", "why": why}])
     if before is None and sum(not name.startswith(OF_BACKUPS) for name in table.pins) >= PINS_MAX:
-        raise TooLarge(f"there may be {PINS_MAX} pins; remove some", limit=PINS_MAX)
+        raise TooLarge(f"there may be at most {PINS_MAX} pins; remove some", limit=PINS_MAX)
     return Pin(timestamp, now + (wish.lease_ms << COUNTER_BITS))

@@ -94,7 +94,9 @@ class BackupRunner:
             else:
                 manifest = await self._write(job, backup, backup.span, repository)
                 await self._change(lambda job, now: job.finished(manifest, now, node))
-                log.info("%s/%s is whole: %d rows", job.target, backup.span.folder, manifest.rows)
+                log.info(
+                    "%s/%s is complete: %d rows", job.target, backup.span.folder, manifest.rows
+                )
         except (RetryError, OutcomeUnknown) as error:
             await self._note(error.detail)
             await asyncio.sleep(AGAIN_S)

@@ -77,8 +77,8 @@ class BackupScanner:
         """
         if not self._is_timed():
             raise HistoryCollected(
-                "the source has not kept what the follower lacks, for its pin has ended: empty "
-                "that, and let it follow anew"
+                "the primary no longer has the history that the standby needs, because its pin "
+                "has ended: empty the standby and let it follow again"
             )
         yield from self.rows(position)
         yield from self._timed_requests(self._span.after or 0, position)
@@ -203,4 +203,4 @@ def _checked(
             return row
     except Exception:  # corrupt bytes can make a decoder raise anything
         pass
-    raise BackupDamaged(f"the record of {entity.hex()} has another hash")
+    raise BackupDamaged(f"the record of {entity.hex()} does not match its hash")

@@ -238,8 +238,8 @@ class SegmentReader:
                 return replica
             if loop.time() >= deadline and replica.mode.name == "following":
                 raise Unavailable(
-                    "this cluster follows another, and has not come as far as the backup's time: "
-                    "it goes on when that is so, or after kotoba standby promote"
+                    "this standby has not reached the backup's time: the backup continues when it "
+                    "has, or after kotoba standby promote"
                 )
             if loop.time() >= deadline:
                 raise Unavailable(
@@ -272,7 +272,9 @@ async def _fill(
 
 def _require_intact(replica: Replica) -> None:
     if replica.failed is not None:
-        raise Unavailable(f"the copy of partition {replica.group - 1} went while it was read")
+        raise Unavailable(
+            f"the copy of partition {replica.group - 1} was removed while it was being read"
+        )
 
 
 def _require_kept(replica: Replica, span: Span) -> None:

@@ -117,7 +117,7 @@ async def inspect(engine: Engine, now: Timestamp) -> StoreInspection:
     """
     name, identity = Identity.find(engine) or ("", None)
     if identity is None or identity.initial_cluster is None or identity.known is None:
-        raise InvalidRequest("this node has never belonged to a cluster", errors=[])
+        raise InvalidRequest("this server has never belonged to a cluster", errors=[])
     tables = partition_table(identity.initial_cluster)
     for group in tables:
         await _complete(engine, group)

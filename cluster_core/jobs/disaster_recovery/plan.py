@@ -111,8 +111,8 @@ def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
     decisions = groups[META_GROUP].loss(source)
     if {decisions, *(fate.loss for fate in fates)} == {"nothing"}:
         raise _refused(
-            f"nothing is lost: {', '.join(survivors)} can go on without the others; start as ever, "
-            "and let go of who is dead with `kotoba members remove NAME --force`"
+            f"nothing is lost: {', '.join(survivors)} can go on without the others; start them "
+            "normally, and remove each dead server with `kotoba members remove NAME --force`"
         )
     # Lost servers ran until now at the latest. One fast clock must not advance the new cluster.
     until = max(min(one.inspected_at for one in remains), *(one.latest for one in remains))
@@ -145,7 +145,9 @@ def plan(remains: Sequence[StoreInspection]) -> RecoveryPlan:
 def _require_survivors(remains: Sequence[StoreInspection]) -> None:
     """Raise InvalidRequest unless these are different members of one cluster."""
     if any(one.format != FORMAT for one in remains):
-        raise _refused("another version of this program has inspected these nodes: do it anew")
+        raise _refused(
+            "these servers were inspected by another version of this program: inspect them again"
+        )
     clusters = {one.initial_cluster.cluster_id: one.name for one in remains}
     if len(clusters) != 1:
         raise _refused(

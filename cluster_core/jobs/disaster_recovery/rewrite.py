@@ -35,16 +35,18 @@ async def rewrite(engine: Engine, recovery_plan: RecoveryPlan) -> bool:
     Raises InvalidRequest and changes nothing if the plan does not cover the store as it is now.
     """
     if recovery_plan.format != FORMAT:
-        raise _refused("this plan is of another version of this program: make it anew")
+        raise _refused("this plan was made by another version of this program: make a new plan")
     if not recovery_plan.is_whole:
-        raise _refused("this plan is damaged, or was changed since it was made: make it anew")
+        raise _refused("this plan is damaged, or was changed since it was made: make a new plan")
     name, identity = Identity.find(engine) or ("", None)
     if identity is None or identity.store_id not in recovery_plan.as_found:
-        raise _refused("this plan is for other nodes than this one")
+        raise _refused("this plan does not include this server")
     if identity.initial_cluster == recovery_plan.initial_cluster:
         return False
     if (await inspect(engine, 0)).digest != recovery_plan.as_found[identity.store_id]:
-        raise _refused(f"{name} has run since it was inspected: inspect it and plan anew")
+        raise _refused(
+            f"{name} has run since it was inspected: inspect it again and make a new plan"
+        )
     batch = engine.batch()
     _put_node(batch, recovery_plan)
     with_gaps = read_salvaged(engine) or ()

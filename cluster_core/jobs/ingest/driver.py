@@ -248,7 +248,7 @@ class IngestDriver:
         except BackupDamaged as error:
             if not job.passes_over:
                 raise
-            log.warning("the restore passes over a page: %s", error)
+            log.warning("the restore skips a damaged page: %s", error)
             return Tally(passed_over=1)
 
     async def _check(self, job: Job) -> None:

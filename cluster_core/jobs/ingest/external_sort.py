@@ -92,7 +92,7 @@ def _decoded(encoded: bytes) -> PairBatch:
     except msgspec.ValidationError:
         raise StorageFailed(
             "an earlier version of the program began this restore: end it with kotoba restore "
-            "--give-up, and begin anew"
+            "--give-up, and start again"
         ) from None
 
 

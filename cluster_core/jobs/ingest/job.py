@@ -75,11 +75,9 @@ class Tally(msgspec.Struct, array_like=True, frozen=True):
     def differences(self, total: bytes) -> str:
         """Describe how this differs from an intact graph with checksum ``total``; empty if not."""
         found = {
-            f"damaged pages were passed over ({self.passed_over:,})": self.passed_over,
-            "the sum of the nodes and edges is not the one that they should have": (
-                self.total != total
-            ),
-            "edges are listed at their ends other than their records say": self.balance,
+            f"damaged pages were skipped ({self.passed_over:,})": self.passed_over,
+            "the checksum of the nodes and edges does not match": (self.total != total),
+            "the adjacency entries do not match the edge records": self.balance,
             f"edges end at nodes that are not there ({self.dangling:,} ends)": self.dangling,
         }
         return "; ".join(what for what, differs in found.items() if differs)

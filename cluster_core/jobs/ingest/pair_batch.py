@@ -61,7 +61,7 @@ class PairBatch:
         """Raises ValueError or a msgspec error."""
         width, keys, values = _decode(encoded)
         if not values or len(keys) != width * len(values):
-            raise ValueError("these are no pairs")
+            raise ValueError("malformed key-value batch")
         return cls(np.frombuffer(keys, f"S{width}"), _objects(values))
 
     def encode(self) -> bytes:

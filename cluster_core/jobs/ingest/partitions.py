@@ -294,8 +294,8 @@ def _require_empty(replica: Replica, evaluation: Evaluation) -> None:
         next(replica.scan(table), None) for table in (keys.ENTITY, keys.UNIQUE)
     ):
         raise AlreadyExists(
-            "this cluster has nodes, or the history of some that were deleted: only a cluster "
-            "without data is restored or loaded, so found a new one"
+            "this cluster has nodes, or the history of some that were deleted: only an empty "
+            "cluster can be restored or bulk-loaded, so create a new one"
         )
 
 
@@ -315,7 +315,7 @@ def pieces_of(pairs: list[PairBatch], turn: int, *, lingers: bool) -> list[KeyRu
 def _require_own(group: GroupId, found: set[bytes], tables: bytes) -> None:
     """Raise InvalidRequest for keys outside the allowed tables of this group."""
     if not found <= {keys.table_prefix(group, bytes((table,))) for table in tables}:
-        raise InvalidRequest("these are no keys of this partition")
+        raise InvalidRequest("these keys do not belong to this partition")
 
 
 def _is_later(entry: bytes, other: bytes) -> bool:

@@ -153,13 +153,13 @@ class Restores:
         had, has = chain.backups[-1].partition_count, self.partitions.count
         if has % had:
             raise InvalidRequest(
-                f"the backup is of {had} partitions and this cluster has {has}: found one with "
-                f"--partition-count {had}, or a multiple of it"
+                f"the backup has {had} partitions and this cluster has {has}: create a cluster "
+                f"with --partition-count {had}, or a multiple of it"
             )
         if self._clock.ahead(chain.as_of) > first_of_ms(AHEAD_MS_MAX):
             raise InvalidRequest(
-                f"the backup is of {rfc3339(chain.as_of)}, which is in the future: set the clocks "
-                "of this cluster right"
+                f"the backup is from {rfc3339(chain.as_of)}, which is in the future: correct the "
+                "clocks of this cluster"
             )
 
     async def load(self, initial: str, deadline: float) -> RestoreStatus:
@@ -312,11 +312,11 @@ def _finished(job: Job, asked: _RestoreCommand, partition_count: int) -> Job:
 
 def _require_loading(job: Job, initial: str) -> None:
     if not initial or job.initial != initial:
-        raise NotFound("no such first load is under way")
+        raise NotFound("no such bulk load is under way")
     if job.state in ("preparing", "indexing"):
-        raise Unavailable("the cluster prepares for the first load")
+        raise Unavailable("the cluster is preparing for the bulk load")
     if job.state != "loading":
-        raise InvalidRequest(f"this first load takes nothing more: it is {job.state}")
+        raise InvalidRequest(f"this bulk load accepts no more data: it is {job.state}")
 
 
 def _api_key(key: ArchivedKey) -> ApiKey:

@@ -105,7 +105,7 @@ def _remembered(key: RequestKey, partition_count: int) -> list[Pair]:
     renewed after the restored time.
     """
     if key.partition >= partition_count:
-        raise BackupDamaged("a page has an Idempotency-Key of no partition")
+        raise BackupDamaged("a page has an Idempotency-Key for an unknown partition")
     group, batch = group_of(key.partition), key.name[:NONCE_BYTES]
     pairs = [(remembered_key(group, key.name), key.entry)]
     if batch != key.name:

@@ -104,7 +104,7 @@ class SstBuilder:
             if not self._engine.is_crowded():
                 return
             await asyncio.sleep(CROWDED_S)
-        raise Unavailable("the store of a node has to merge its files before it takes more")
+        raise Unavailable("a server must finish compaction before it can ingest more files")
 
     def _place(self, asked: _Write) -> _Place:
         replica, evaluation = self._partitions.restoring(asked.group, asked.turn)
@@ -133,4 +133,4 @@ class SstBuilder:
 def _require_same(leading: Evaluation, began: Evaluation) -> None:
     """A leader that was already deposed when it started reading may have missed segments."""
     if leading is not began:
-        raise NoLeader("the leader changed while a table file was written; ask again")
+        raise NoLeader("the leader changed while an SST file was written; retry")

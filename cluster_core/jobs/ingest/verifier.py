@@ -130,7 +130,7 @@ class IngestVerifier:
         replica, evaluation = self._partitions.restoring(step.group, step.turn)
         table, confirmed = step.begin[:1], confirm(replica)
         if table not in _TABLES:
-            raise ValueError("no table that is checked")
+            raise ValueError("this table is not verified")
         passed = self._passed.take(step.group)
         if passed is None or passed.seen_in != (evaluation, step.turn):
             passed = _Vertices(evaluation, step.turn)

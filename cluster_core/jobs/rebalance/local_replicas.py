@@ -144,7 +144,7 @@ class LocalReplicas:
                 self._placements.refresh()
                 self._follow_all()
             except KotobaError as error:
-                log.debug("the replicas of this node, next time: %s", error.detail)
+                log.debug("updating local replicas will be retried: %s", error.detail)
 
     def _follow_all(self) -> None:
         if self._host.storage_error is not None or not self._placements.is_known:

@@ -167,7 +167,7 @@ class Rebalancer:
             except NoLeader:
                 self._moves = not all(one.settled for one in self._placements.tables.values())
             except (KotobaError, TimeoutError) as error:
-                log.debug("rebalancing, next time: %r", error)
+                log.debug("rebalancing will be retried: %r", error)
 
     async def _look(self) -> None:
         replica, evaluation = self._meta.leading()
@@ -215,7 +215,7 @@ class Rebalancer:
             )
             if not left:
                 return
-            log.info("%d replicas begin to move; how far they are: kotoba rebalance", left)
+            log.info("%d replicas begin to move; for progress, run kotoba rebalance", left)
         self._moves = not is_done
 
     def _meta_voters(self, members: MemberList) -> tuple[ReplicaId, ...]:

@@ -65,7 +65,7 @@ class ReplicaMover:
             try:
                 await self._move_all()
             except (KotobaError, TimeoutError) as error:
-                log.debug("moving replicas, next time: %r", error)
+                log.debug("moving replicas will be retried: %r", error)
 
     def _table(self, replica: Replica) -> GroupTable:
         return self._placements.tables[replica.group]

@@ -101,6 +101,8 @@ class Changes:
 def _require_kept(replica: Replica, span: Span) -> None:
     """Check before each time slice that the replica was not replaced or garbage-collected."""
     if replica.failed is not None:
-        raise Unavailable(f"the copy of partition {replica.group - 1} went while it was read")
+        raise Unavailable(
+            f"the copy of partition {replica.group - 1} was removed while it was being read"
+        )
     if replica.kept_since > (span.after or 0):
         raise collected(replica.kept_since)

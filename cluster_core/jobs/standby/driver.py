@@ -125,7 +125,7 @@ class StandbyDriver:
                     await self._complain(state, error)
                 await asyncio.sleep(RETRY_S)
             except Exception:
-                report_failure(log, "following failed, and is tried again")
+                report_failure(log, "standby replication failed and will be retried")
                 await asyncio.sleep(PASSING_S)
 
     async def _complain(self, state: FollowState, error: KotobaError) -> None:
@@ -180,7 +180,7 @@ class StandbyDriver:
                 standby_state, lambda *seen: _taken_over(theirs.applied, *seen)
             )
         else:
-            why = theirs.refusal or "it was taken back at the source"
+            why = theirs.refusal or "it was taken back at the primary"
             await self._standby_states.note(
                 standby_state, replace(standby_state, state="following", refusal=why, problem="")
             )
@@ -218,6 +218,6 @@ def _taken_over(
 ) -> StandbyState:
     """Open for writes above ``goes_on``, the time from which the old primary will replicate."""
     if draft.timestamp <= goes_on:
-        raise Unavailable("the clocks of the source are ahead of those here, which is waited for")
+        raise Unavailable("waiting for the local clocks to catch up with those of the primary")
     draft.enter(evaluation.mode.next("open"))
     return replace(standby_state, state="opening", problem="")

@@ -72,7 +72,7 @@ class InitialCopy:
             answer = await self._link.ask(standby_state, "begin")
             if wall_of(self._clock.ahead(answer.now)) > AHEAD_MS_MAX:
                 raise Unavailable(
-                    "the clocks of the source are ahead of those here: set them right"
+                    "the clocks of the primary are ahead of those here: synchronize them"
                 )
             chosen = replace(job, as_of=max(answer.now, self._clock.now()))
             await self._note(standby_state, Copy((b"",) * self._count), job, chosen)
@@ -95,7 +95,7 @@ class InitialCopy:
                 standby_state, "copy", upto=job.as_of, place=place, renews=renews
             )
             if len(answer.pages) != 1:
-                raise BackupDamaged("the source has not sent the page that was asked for")
+                raise BackupDamaged("the primary did not send the requested page")
             page = decode_page(answer.pages[0])
             await self._pages.load(page, job.turn, job.as_of, keeps_keys=True, lingers=False)
             cursors[partition] = answer.place and answer.place[1]
@@ -111,7 +111,7 @@ class InitialCopy:
             standby_state: StandbyState, evaluation: Evaluation, draft: Draft
         ) -> StandbyState:
             if evaluation.plain(JOB_KEY) != encode_job(seen):
-                raise Conflict("the first copy has changed meanwhile")
+                raise Conflict("the initial copy has changed meanwhile")
             draft.put(JOB_KEY, encode_job(job))
             return replace(standby_state, copy=copy, problem="")
 

@@ -156,7 +156,7 @@ class StandbyPartitions:
             return _encode(_Done(replica.applied))
         prefix = keys.group_prefix(asked.group)
         if any(key[:2] != prefix or key[2] not in _SENT for key, _ in asked.load.pairs):
-            raise InvalidRequest("these are no keys of this partition")
+            raise InvalidRequest("these keys do not belong to this partition")
         head = _admitted(evaluation, asked.window)
         own, owners = _parted(self._derived(evaluation, asked.load.versions))
         replica.require_room()
@@ -184,7 +184,7 @@ class StandbyPartitions:
     def _following(self, group: GroupId, window: Window) -> tuple[Replica, Evaluation]:
         replica, evaluation = self._router.leading(group)
         if (evaluation.mode.name, evaluation.mode.turn) != ("following", window.turn):
-            raise Conflict("this following is over")
+            raise Conflict("this cluster is no longer a standby")
         return replica, evaluation
 
     def _draft(self, replica: Replica) -> Draft:

@@ -110,18 +110,18 @@ class Primary:
 
     def _require_meant(self, asked: StandbyRequest) -> None:
         if asked.follower == self._cluster_id:
-            raise NotFound("this is the very cluster that asks, which cannot follow itself")
+            raise NotFound("this address leads to the same cluster, which cannot follow itself")
         if asked.source not in ("", self._cluster_id) or not (
             asked.source or asked.what == "begin"
         ):
             raise NotFound(
-                f"this is the cluster {self._cluster_id}, not {asked.source}; one that was "
-                "restored or recovered is another, and only an empty cluster can follow it"
+                f"this is the cluster {self._cluster_id}, not {asked.source}; a restored or "
+                "recovered cluster has a new id, and only an empty cluster can follow it"
             )
         if asked.partition_count != self._count:
             raise InvalidRequest(
-                f"the source has {self._count} partitions and the follower "
-                f"{asked.partition_count}: found that with --partition-count {self._count}"
+                f"the primary has {self._count} partitions and the standby "
+                f"{asked.partition_count}: create the standby with --partition-count {self._count}"
             )
 
     def _require_followable(self, asked: StandbyRequest) -> None:
@@ -130,14 +130,16 @@ class Primary:
         if mode == "restoring":
             raise Unavailable("this cluster is being restored or copied, and cannot be followed")
         if mode == "following":
-            whom = "the one that asks" if is_tied else f"the cluster {standby_state.other}"
+            whom = "the requesting cluster" if is_tied else f"the cluster {standby_state.other}"
             raise InvalidRequest(f"this cluster follows {whom}, and cannot be followed itself")
         if mode == "fenced" and standby_state.is_final:
             raise InvalidRequest(
                 f"this cluster was fenced: follow the cluster {standby_state.other}"
             )
         if is_tied and standby_state.state in ("promoting", "promoted"):
-            raise InvalidRequest("this cluster was promoted, and has yet to fence who asks")
+            raise InvalidRequest(
+                "this cluster was promoted, and has yet to fence the requesting cluster"
+            )
 
     # Segments.
 
@@ -227,12 +229,12 @@ def _fenced(
     if standby_state.other == asked.follower and asked.switch <= standby_state.switch:
         return standby_state
     if evaluation.mode.name != "open":
-        raise InvalidRequest(f"the source is {evaluation.mode.name}, and cannot hand over")
+        raise InvalidRequest(f"the primary is {evaluation.mode.name}, and cannot hand over")
     if standby_state.state != "open":
         raise Unavailable(f"the source is still {standby_state.state}")
     new = StandbyState(other=asked.follower, switch=asked.switch)
     if any(one.state is IndexState.BUILDING for one in evaluation.definitions.values()):
-        return replace(new, refusal="an index was not ready at the source; switch when it is")
+        return replace(new, refusal="an index was not ready at the primary; switch when it is")
     draft.enter(evaluation.mode.next("fenced"))
     return replace(new, state="fencing")
 
@@ -261,7 +263,8 @@ def _given_way(
         ):
             # The standby missed the handover, and may have written below our resume point.
             why = (
-                "the other cluster was promoted during the switch: empty this one, and follow anew"
+                "the other cluster was promoted during the switch: empty this one and let it "
+                "follow again"
             )
             return replace(standby_state, state="stopped", problem=why)
         case _:

@@ -125,7 +125,7 @@ _decode_any_answer: Final = msgspec.msgpack.Decoder(PrimaryResponse).decode
 def _decode_answer(body: bytes) -> PrimaryResponse:
     answer = _decode_any_answer(body)
     if not answer.is_sound():
-        raise msgspec.ValidationError("no cluster says that")
+        raise msgspec.ValidationError("invalid response")
     return answer
 
 
@@ -134,7 +134,7 @@ def decode_asked(body: bytes) -> StandbyRequest:
     try:
         return _decode_asked(body)
     except UNREADABLE:
-        raise InvalidRequest("this is not what a cluster asks that follows") from None
+        raise InvalidRequest("this is not a valid request from a standby") from None
 
 
 class PrimaryLink:
@@ -159,8 +159,8 @@ class PrimaryLink:
         """Send ``begin`` to the cluster at ``address``. Raises InvalidRequest on any failure."""
         if address not in self._other.addresses:
             raise InvalidRequest(
-                f"{address} is not among the --primary-addresses of this node: start all nodes with "
-                "the addresses of the other cluster there"
+                f"{address} is not among the --primary-addresses of this server: start all servers "
+                "with the addresses of the other cluster there"
             )
         try:
             return await self._ask_at(address, self._asked("begin", ""))
@@ -186,7 +186,7 @@ class PrimaryLink:
                 self._answered = address
                 return answer
         none = Unavailable(
-            "nodes need --primary-addresses, with the addresses of the other cluster"
+            "servers need --primary-addresses, with the addresses of the other cluster"
         )
         raise min(errors, key=lambda error: isinstance(error, NotFound), default=none)
 
@@ -205,7 +205,7 @@ class PrimaryLink:
         except KotobaError as error:
             why = error.detail[:500]
         except TimeoutError:
-            why = f"no answer within {ASK_TIMEOUT_S:g} s"
+            why = f"no response within {ASK_TIMEOUT_S:g} s"
         except UNREADABLE:
-            why = "its answer is not that of a cluster of this version"
+            why = "its response is not valid for this version"
         raise Unavailable(f"{address}: {why}")

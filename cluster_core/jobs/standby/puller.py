@@ -104,7 +104,7 @@ class WindowPuller:
             ahead_ms = wall_of(upto) - wall_of(now)
             if ahead_ms > AHEAD_MS_MAX:
                 raise Unavailable(
-                    "the clocks of the source are ahead of those here: set them right"
+                    "the clocks of the primary are ahead of those here: synchronize them"
                 )
             await asyncio.sleep((ahead_ms + 1) / 1000)
 

@@ -128,7 +128,7 @@ class RestartFence:
         ages = (item for one in (self._heard(), *peers) for item in one.ages_s.items())
         unheard = followers - {pin for pin, age_s in ages if age_s <= waited_s}
         if unheard and waited_s >= PATIENCE_S:
-            log.warning("%s is not heard, and no longer waited for", ", ".join(sorted(unheard)))
+            log.warning("no longer waiting for the silent standby %s", ", ".join(sorted(unheard)))
         return not unheard or waited_s >= PATIENCE_S
 
     async def _ask_peers(self) -> list[_Heard]:

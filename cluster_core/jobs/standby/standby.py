@@ -135,7 +135,9 @@ class Standby:
         await self._require_empty()
         answer = await self._link.greet(address)
         if wall_of(self._clock.ahead(answer.now)) > AHEAD_MS_MAX:
-            raise InvalidRequest("the clocks of the source are ahead of those here: set them right")
+            raise InvalidRequest(
+                "the clocks of the primary are ahead of those here: synchronize them"
+            )
         begin = encode(_Begin(answer.cluster, address, answer.api_keys))
         return self._status(
             _decode_standby_state(await self._meta.ask("follow.begin", begin, deadline()))
@@ -145,9 +147,9 @@ class Standby:
         try:
             await self._restores.partitions.require_empty()
         except AlreadyExists:
-            how = "found a new one"
+            how = "create a new one"
             if any(pin.name.startswith(OF_FOLLOWERS) for pin in self._pins.known()):
-                how = "another follows this one, and kotoba standby switch there changes places"
+                how = "this cluster has a standby; kotoba standby switch there swaps their roles"
             raise AlreadyExists(
                 f"this cluster has nodes, or their history, and only an empty one can follow: {how}"
             ) from None
@@ -236,8 +238,8 @@ def _text(timestamp: Timestamp) -> str | None:
 def _require_free(standby_state: StandbyState) -> None:
     if standby_state.state != "open":
         raise AlreadyExists(
-            f"this cluster is {standby_state.state} (kotoba standby status); before it follows another, "
-            "kotoba standby stop --empty takes away what it has"
+            f"this cluster is {standby_state.state} (kotoba standby status); before it follows "
+            "another, delete its data with kotoba standby stop --empty"
         )
 
 
@@ -246,9 +248,11 @@ def _require_copy(standby_state: StandbyState, *states: FollowState) -> None:
     if standby_state.state == "copying" or (
         standby_state.state in states and not standby_state.is_whole
     ):
-        raise InvalidRequest("the first copy is not complete: this cluster has no graph to open")
+        raise InvalidRequest("the initial copy is not complete: this cluster has no graph to open")
     if standby_state.state not in states:
-        raise InvalidRequest(f"this cluster is {standby_state.state}: ask the one that follows")
+        raise InvalidRequest(
+            f"this cluster is {standby_state.state}: send this request to the standby"
+        )
 
 
 def _switched(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) -> StandbyState:
@@ -298,13 +302,13 @@ def _stopped(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) 
             return standby_state
         case "switching":
             raise InvalidRequest(
-                "a switch is under way: kotoba standby stop at the source takes it back, and "
-                "kotoba standby promote here does without the source"
+                "a switch is under way: kotoba standby stop at the primary cancels it, and kotoba "
+                "standby promote here continues without the primary"
             )
         case "fencing" | "fenced":
             raise InvalidRequest(
-                f"the cluster {standby_state.other} was promoted in the place of this one, which never opens "
-                "again with what it has: kotoba standby stop --empty takes that away"
+                f"the cluster {standby_state.other} was promoted in the place of this one, which "
+                "never opens again with its data: kotoba standby stop --empty deletes that"
             )
         case _:
             raise InvalidRequest(f"this cluster is {standby_state.state}; ask again in a moment")
@@ -321,8 +325,8 @@ def _emptied(standby_state: StandbyState, evaluation: Evaluation, draft: Draft) 
         standby_state.state == "fenced" and standby_state.is_final
     ):
         raise InvalidRequest(
-            f"this cluster is {standby_state.state}: only one that follows is emptied, or one that a "
-            "promotion has fenced"
+            f"this cluster is {standby_state.state}: only a standby, or a cluster fenced by a "
+            "promotion, can be emptied"
         )
     draft.enter(evaluation.mode.restored((0, draft.timestamp)))
     return StandbyState("emptying", standby_state.other)

@@ -81,7 +81,7 @@ class Loads:
     def add_request(self, request: RequestKey) -> None:
         self._require_within(request.written)
         if request.partition >= self._count:
-            raise BackupDamaged("a page has an Idempotency-Key of no partition")
+            raise BackupDamaged("a page has an Idempotency-Key for an unknown partition")
         group = group_of(request.partition)
         self.add_pair((remembered_key(group, request.name), request.entry))
         self.add_pair((keys.asked(group, request.written, request.name), b""))
@@ -99,7 +99,7 @@ class Loads:
 
     def _require_within(self, written: Timestamp) -> None:
         if not self._window.after < written <= self._window.upto:
-            raise BackupDamaged("the source has sent what is not of the time that was asked for")
+            raise BackupDamaged("the primary sent data outside the requested time range")
 
 
 def derived_of(
@@ -116,8 +116,8 @@ def derived_of(
     group, name, written = evaluation.group, id_of(version.entity), version.written
     if version.replaced != (before and hash_of(row_of(name, *before))):
         raise BackupDamaged(
-            f"{cid_text(version.entity)} is not here as it was at the source: empty this cluster, "
-            "and let it follow anew"
+            f"{cid_text(version.entity)} differs from its version at the primary: empty this "
+            "cluster and let it follow again"
         )
     old = before[1] if before else b""
     layout = evaluation.indexes, evaluation.unique_indexes, partition_count

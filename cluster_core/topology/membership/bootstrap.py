@@ -120,7 +120,7 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
             places.voters > len(places.nodes) or max(places.nodes) >= len(self.members)
             for places in self.groups
         ):
-            raise ValueError("these groups are not of these members")
+            raise ValueError("the groups do not match the members")
 
     @classmethod
     def of(cls, members: Iterable[Profile], config: ClusterConfig) -> InitialCluster:
@@ -152,8 +152,8 @@ class InitialCluster(msgspec.Struct, array_like=True, frozen=True):
         """Raise HistoryLost if what ``who`` saw at time ``seen`` may have been lost since."""
         if any(since < seen <= until for since, until in self.lost):
             raise HistoryLost(
-                f"a majority of the nodes was lost since, and what {who} has seen may be lost with "
-                "them: begin anew"
+                f"a majority of the servers has since been lost, and what {who} has seen may be "
+                "lost with them: start again"
             )
 
     def member(self, node_id: NodeId) -> Profile | None:
@@ -392,7 +392,7 @@ class Bootstrap:
             return None
         if self._proposed is not None:
             return (
-                f"a cluster was founded without {self._own.node_id}, which had agreed to found "
+                f"a cluster was created without {self._own.node_id}, which had agreed to create "
                 "another one; to let it join, start it with an empty data folder"
             )
         return "these peers belong to different clusters" if len(founded) > 1 else None
@@ -403,7 +403,7 @@ class Bootstrap:
             member = report.member
             store_id, where = owners.setdefault(member.node_id, (member.store_id, address))
             if store_id != member.store_id:
-                return f"two nodes are called {member.node_id}, at {where} and at {address}"
+                return f"two servers are called {member.node_id}, at {where} and at {address}"
         return None
 
     def _too_old(self) -> str | None:
@@ -433,20 +433,20 @@ class Bootstrap:
             if not (ours and report.admin_key):
                 having, lacking = (own, other) if ours else (other, own)
                 what = f"{having} was given an admin key, and {lacking} none"
-            return f"{what}; give all founding nodes the same one"
+            return f"{what}; give all initial servers the same one"
         return None
 
     def _no_voter(self) -> str | None:
         seen = self._complete_set()
         if seen and all(member.role == "witness" for member in seen):
-            return "all nodes are witnesses; at least one has to be a voter"
+            return "all servers are witnesses; at least one has to be a voter"
         return None
 
     def _bound_elsewhere(self) -> str | None:
         """Detect a proposal that can never complete, as some server is bound to another set."""
         own, again = (
             self._own.node_id,
-            "empty the data folders of all founding nodes and start again",
+            "empty the data folders of all initial servers and start again",
         )
         for report in self._sorted_reports():
             other = report.member.node_id
@@ -468,7 +468,7 @@ class Bootstrap:
             ours, theirs = _names(seen), _names(report.seen)
             if ours and theirs and ours != theirs:
                 return (
-                    f"unequal lists of peers: {self._own.node_id} is to found a cluster of "
+                    f"unequal lists of peers: {self._own.node_id} would create a cluster of "
                     f"{', '.join(ours)}, and {report.member.node_id} one of {', '.join(theirs)}"
                 )
         return None
@@ -529,7 +529,7 @@ async def form(
 def _awaited(bootstrap: Bootstrap, decision: Wait) -> str | None:
     """Describe what this server is waiting for when nothing is misconfigured."""
     if decision.unheard:
-        return f"no answer yet from {', '.join(decision.unheard)}"
+        return f"no response yet from {', '.join(decision.unheard)}"
     if bootstrap.undecided is not None:
         return f"{bootstrap.undecided} has yet to hear all of its peers"
     return None
@@ -547,4 +547,4 @@ async def _ask(bootstrap: Bootstrap, peer: str, transport: Transport) -> None:
     except KotobaError as error:
         bootstrap.on_report(peer, None, f"{peer} refuses: {error.detail}")
     except UNREADABLE:
-        bootstrap.on_report(peer, None, f"{peer} answers in another version's terms")
+        bootstrap.on_report(peer, None, f"{peer} responds in the format of another version")

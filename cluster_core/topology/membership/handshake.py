@@ -61,11 +61,11 @@ def judge(
     if theirs.cluster_id != ours.cluster_id:
         raise Refused("this is another cluster")
     if theirs.node_id == ours.node_id:
-        raise Refused(f"this node is called {ours.node_id} itself")
+        raise Refused(f"this server is called {ours.node_id} itself")
     if certified is not None and certified != name_of(theirs.node_id):
         raise Refused(f"the certificate is that of {certified}, not of {theirs.node_id}")
     if store_id is None:
-        raise Refused(f"{theirs.node_id} is no member of this cluster")
+        raise Refused(f"{theirs.node_id} is not a member of this cluster")
     if theirs.store_id != store_id:
         raise Refused(f"the cluster knows {theirs.node_id} with another store than this one")
     nobody_understands = too_old(theirs.node_id, theirs.protocols, ours.node_id, ours.protocols)

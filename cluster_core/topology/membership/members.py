@@ -136,12 +136,12 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         """Return the member with this name, preferring one that is not lost. Raises NotFound."""
         found = [member for member in self.members if name in (member.name, member.node_id)]
         if not found:
-            raise NotFound(f"there is no node {name[:80]}")
+            raise NotFound(f"there is no server {name[:80]}")
         present = [member for member in found if member.state != "removed"]
         if not present:
             raise NotFound(
-                f"{name} was removed from this cluster for good; started with an empty data folder "
-                "and --peers of any member it joins anew"
+                f"{name} was removed from this cluster; to let it join again, start it with an "
+                "empty data folder and --peers of any member"
             )
         return min(present, key=lambda member: member.state == "lost")
 
@@ -191,7 +191,7 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         if known is not None:
             if known.state == "removed":
                 raise Refused(
-                    f"{known.name} was removed from this cluster; to let it join anew, start it "
+                    f"{known.name} was removed from this cluster; to let it join again, start it "
                     "with an empty data folder"
                 )
             return self
@@ -233,8 +233,8 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         after = after._with_states("lost", [node_id], of=("active", "draining"))
         if not after.present:
             raise InvalidRequest(
-                "all others were said to be lost: take that back for those that have returned, "
-                "with `kotoba members keep NAME`, before another one is forced out",
+                "all other servers were declared lost: run `kotoba members keep NAME` for those "
+                "that have returned before forcing out another",
                 errors=[],
             )
         return after
@@ -262,7 +262,7 @@ class MemberList(msgspec.Struct, array_like=True, frozen=True):
         if member.damage is not None:
             raise InvalidRequest(f"the store of {member.name} is damaged", errors=[])
         if any(other.name == member.name and other != member for other in self):
-            raise AlreadyExists(f"another node has joined as {member.name} meanwhile")
+            raise AlreadyExists(f"another server has joined as {member.name} meanwhile")
         return self._with_states("active", [node_id], of=("draining", "lost"))
 
     def remove(self, node_ids: Collection[NodeId]) -> MemberList:
@@ -355,6 +355,6 @@ def initial_members(initial_cluster: InitialCluster) -> MemberList:
 def _taken(name: str) -> str:
     return (
         f"{name} is a member of this cluster already, with another disk. If that disk is lost, run "
-        f"`kotoba members remove {name} --force`, and this node joins; else give it a name of "
-        "its own"
+        f"`kotoba members remove {name} --force`, and this server joins; otherwise give it a name "
+        "of its own"
     )

@@ -106,7 +106,7 @@ class Shortfall(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return (
-            f"the {self.needed} replicas of a partition need {self.needed} nodes with room, and "
+            f"the {self.needed} replicas of a partition need {self.needed} servers with room, and "
             f"{self.left} would be left: start {self.needed - self.left} more first"
         )
 

@@ -73,7 +73,7 @@ def test_each_moment_of_a_chain_is_verified(kotoba: Kotoba, target: Path) -> Non
         code, said = kotoba("verify", target, *options)
         assert (code, told in said) == (0, True), said
     code, said = kotoba("verify", target, "--as-of", rfc3339(ago(45)))
-    assert (code, "no backup has" in said) == (1, True)
+    assert (code, "no backup covers" in said) == (1, True)
 
 
 @pytest.mark.parametrize("files", ["*.car.zst", "backup.json"])
@@ -129,7 +129,7 @@ def test_nothing_expires_beside_a_backup_that_cannot_be_read(kotoba: Kotoba, tar
     ("arguments", "code", "told"),
     [
         (("verify", "/there/is/none"), 1, "there is no such folder"),
-        (("verify", "ftp://host"), 2, "must be the whole path of a folder, or begin with s3://"),
+        (("verify", "ftp://host"), 2, "must be the absolute path of a folder, or begin with s3://"),
         (("verify", ".", "--as-of", "noon"), 2, "--as-of must be"),
         (("backup", "/b", "--every", "often"), 2, "--every must be like 10s"),
         (("backup", "/b", "--full-every", "1d"), 2, "goes with --every"),

@@ -89,7 +89,7 @@ def test_several_survivors_follow_one_plan(
     assert "this was done before" in capsys.readouterr().out
     assert cluster_of(nodes[0]) == cluster_of(nodes[1]) != cluster_of(nodes[2])
     assert recover("apply", plan, f"--data-dir={tmp_path / 'node3'}") == 1
-    assert "this plan is for other nodes" in capsys.readouterr().err
+    assert "this plan does not include this server" in capsys.readouterr().err
 
 
 def test_a_node_that_runs_is_left_alone(

@@ -95,7 +95,7 @@ async def test_what_is_asked_wrongly_says_where(
     ("failure", "status"),
     [
         (InvalidRequest("add 1 first", errors=[{"where": "node_id", "why": "too few"}]), 422),
-        (AlreadyExists("another node has joined as node2 meanwhile"), 409),
+        (AlreadyExists("another server has joined as node2 meanwhile"), 409),
         (NoLeader("no leader is known"), 503),
     ],
 )

@@ -145,7 +145,7 @@ async def what_changed_after_a_time(world: World) -> None:
     assert await world.nodes[0].ask(lambda cluster: cluster.pins()) == []
     await asyncio.sleep(FORGOTTEN_S)
     await archive.ask(after=first.timestamp)
-    assert "history is kept since" in await archive.failure()
+    assert "history is kept only since" in await archive.failure()
 
 
 async def a_pin_keeps_the_past(world: World) -> None:
@@ -183,7 +183,7 @@ async def pages_are_those_of_backups(world: World) -> None:
             rows += decode_page(page.packed).rows
             cursor = page.cursor
     assert rows == await rows_of(BackupRepository(archive.target), backup)
-    with pytest.raises(Unavailable, match="settled up to"):
+    with pytest.raises(Unavailable, match="final only up to"):
         await node.ask(partial(page_of, partition=0, upto=page.closed << 1))
     with pytest.raises(NotFound):
         await node.ask(partial(page_of, partition=2))

@@ -91,7 +91,7 @@ def test_a_node_comes_and_goes_and_everybody_is_told() -> None:
         assert await state_of(third, "node4") == "gone"
         everybody = await third.ask(lambda cluster: cluster.members(removed=True))
         assert [one.state for one in everybody.members] == ["active"] * 3 + ["removed"]
-        with pytest.raises(NotFound, match="was removed from this cluster for good"):
+        with pytest.raises(NotFound, match="was removed from this cluster; to let it join again"):
             await first.ask(lambda cluster: cluster.keep_member("node4"))
         async with asyncio.timeout(10):
             heard = [event async for event in listening]

@@ -204,16 +204,16 @@ def test_who_cannot_follow_is_told_why_and_stays_as_it_is() -> None:
                 await follower.ask(lambda cluster: cluster.follow(address))
         pair.to_first.to = world
         await follower.ask(lambda cluster: cluster.follow(address))
-        with pytest.raises(InvalidRequest, match="first copy is not complete"):
+        with pytest.raises(InvalidRequest, match="initial copy is not complete"):
             await follower.ask(KotobaCluster.promote)
         await caught_up(world, pair.second)
         back = pair.to_second.addresses[0]
-        with pytest.raises(InvalidRequest, match="follows the one that asks"):
+        with pytest.raises(InvalidRequest, match="follows the requesting cluster"):
             await source.ask(lambda cluster: cluster.follow(back))
         await create(source)
         with pytest.raises(AlreadyExists, match="has nodes"):
             await source.ask(lambda cluster: cluster.follow(back))
-        with pytest.raises(InvalidRequest, match="only one that follows is emptied"):
+        with pytest.raises(InvalidRequest, match="only a standby, or a cluster fenced by"):
             await source.ask(lambda cluster: cluster.stop_following(empty=True))
         for garbage in (b"", b"\xc1", b"\x91" * 999):
             with pytest.raises(InvalidRequest):

@@ -266,7 +266,7 @@ async def a_pin_is_taken_away(world: World) -> None:
     await asyncio.sleep(FORGOTTEN_S)
     assert await world.nodes[0].ask(lambda cluster: cluster.pins()) == []
     held.release()
-    assert "history is kept since" in await archive.failure()
+    assert "history is kept only since" in await archive.failure()
     assert (await archive.back_up()).kind == "full"
 
 
@@ -345,7 +345,7 @@ async def each_has_a_folder_of_its_own(world: World) -> None:
     ended = (await archive.job()).backups[0]
     files = [name for node in world.nodes if node.target for name in node.target.content]
     assert len(files) == 1, "pages are spread over the machines"
-    assert "all nodes must see the same folder" in (ended.detail or "")
+    assert "all servers must see the same folder" in (ended.detail or "")
 
 
 async def a_target_loses_its_pages(world: World) -> None:

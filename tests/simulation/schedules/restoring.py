@@ -570,7 +570,9 @@ async def bring_another_sum(world: World) -> None:
     world.target.content[f"{whole.span.folder}/backup.json"] = encode_manifest(without)
     await begin(world.nodes[0])
     job = await come_to(world, "done", "differs")
-    assert "the sum of the nodes" in job.problem, "the cluster opens without a part of its graph"
+    assert "the checksum of the nodes" in job.problem, (
+        "the cluster opens without a part of its graph"
+    )
 
 
 async def bring_what_has_not_expired(world: World) -> None:

@@ -65,12 +65,12 @@ async def test_a_chain_is_found_beyond_a_full_backup_that_was_given_up(
 
 async def test_a_page_with_times_above_its_backup_is_refused(repository: BackupRepository) -> None:
     full = await shelve(repository, None, 10, [vertex("Ada", 11)])
-    with pytest.raises(BackupDamaged, match="times that are not of its backup"):
+    with pytest.raises(BackupDamaged, match="timestamps outside its backup"):
         await repository.page(full.span, full.pages[0])
 
 
 async def test_another_place_of_the_same_name_is_noticed(repository: BackupRepository) -> None:
-    with pytest.raises(TargetFailed, match="all nodes must see the same"):
+    with pytest.raises(TargetFailed, match="all servers must see the same"):
         await repository.require_shared(Span("c1", None, 10))
 
 

@@ -120,7 +120,7 @@ def test_a_page_of_a_first_load_has_nothing_else_and_nothing_damaged() -> None:
     rows = [vertex("Ada", at), vertex("Bob", at)]
     assert decode_firsts(encode_page(Segment())[1], at) == FirstVersionBatch([], [], [])
     for other in (PAGE, Segment([*rows, vertex("Eve", at - 1)]), Segment(rows, PAGE.keys)):
-        with pytest.raises(BackupDamaged, match="has first versions, all of its as_of"):
+        with pytest.raises(BackupDamaged, match="only first versions written at its as_of"):
             decode_firsts(encode_page(other)[1], at)
     unpacked = zstd.decompress(encode_page(Segment(rows))[1])
     for place in range(len(unpacked)):
@@ -196,7 +196,7 @@ def test_a_hostile_root_is_refused(root: bytes) -> None:
     ],
 )
 def test_a_block_that_the_database_would_not_write_is_refused(block: bytes) -> None:
-    with pytest.raises(BackupDamaged, match="none of a node or an edge"):
+    with pytest.raises(BackupDamaged, match="not a valid node or edge"):
         content_of(created(block, 1))
 
 
@@ -218,7 +218,7 @@ def test_a_draft_is_full_long_before_a_page_is_too_large() -> None:
     ids=["bytes", "labels", "items", "label"],
 )
 def test_an_entity_beyond_the_limits_of_writes_is_refused(block: bytes, told: str) -> None:
-    with pytest.raises(BackupDamaged, match=f"no write could have made bafy.*{told}"):
+    with pytest.raises(BackupDamaged, match=f"bafy.* exceeds the limits of a write.*{told}"):
         bounded_content_of(created(block, 1), LimitConfig())
 
 

@@ -75,9 +75,9 @@ async def test_a_plan_is_for_the_stores_that_it_was_made_of_as_they_were() -> No
     recovery_plan = await planned(one)
     newer = msgspec.structs.replace(recovery_plan, format=99)
     for store, given, why in (
-        (two, recovery_plan, "for other nodes"),
+        (two, recovery_plan, "does not include this server"),
         (one, newer, "another version"),
-        (Store("node1"), recovery_plan, "for other nodes"),
+        (Store("node1"), recovery_plan, "does not include this server"),
     ):
         with pytest.raises(InvalidRequest, match=why):
             await carry_out(store, given)

@@ -124,7 +124,7 @@ def test_nobody_founds_while_one_has_not_proposed() -> None:
 def test_a_witness_alone_founds_nothing() -> None:
     witness = Profile("a", "store of a", "a:1", role="witness")
     machine = Bootstrap(witness, [], CONFIG, None)
-    assert problem_of(machine) == "all nodes are witnesses; at least one has to be a voter"
+    assert problem_of(machine) == "all servers are witnesses; at least one has to be a voter"
 
 
 def test_one_node_founds_alone_when_nobody_has_looked_for_it() -> None:
@@ -217,7 +217,7 @@ def test_unequal_lists_are_named() -> None:
     nodes = Nodes({"a": "bc", "b": "a", "c": "ab"})
     problems = nodes.problems()
     assert problems["b"] == (
-        "unequal lists of peers: b is to found a cluster of a, b, and a one of a, b, c"
+        "unequal lists of peers: b would create a cluster of a, b, and a one of a, b, c"
     )
     assert problems["a"] is not None
     assert problems["a"].startswith("unequal lists of peers")
@@ -237,10 +237,10 @@ def test_two_nodes_of_one_name_are_named() -> None:
     machine = Bootstrap(member("a"), ["x:1", "y:1"], CONFIG, None)
     other = Bootstrap(member("a", "another store"), [], CONFIG, None)
     machine.on_report("x:1", other.report())
-    assert problem_of(machine) == "two nodes are called a, at a:1 and at x:1"
+    assert problem_of(machine) == "two servers are called a, at a:1 and at x:1"
     machine.on_report("x:1", Bootstrap(member("b"), [], CONFIG, None).report())
     machine.on_report("y:1", Bootstrap(member("b", "another store"), [], CONFIG, None).report())
-    assert problem_of(machine) == "two nodes are called b, at x:1 and at y:1"
+    assert problem_of(machine) == "two servers are called b, at x:1 and at y:1"
 
 
 def problem_of(machine: Bootstrap) -> str | None:
@@ -298,7 +298,7 @@ def test_who_has_agreed_to_found_a_cluster_joins_none() -> None:
     late.on_report("a:1", nodes.report_of("a"))
     problem = problem_of(late)
     assert problem is not None
-    assert problem.startswith("a cluster was founded without d, which had agreed to found another")
+    assert problem.startswith("a cluster was created without d, which had agreed to create another")
 
 
 def test_a_disk_that_was_wiped_after_its_proposal_stops_the_founding_and_is_named() -> None:
@@ -424,7 +424,7 @@ async def test_what_is_awaited_is_said_when_it_takes_long(monkeypatch: pytest.Mo
                 "b:1 has yet to hear all of its peers",
             ),
             (no_node, "b:1 answers 404, but not as a node of a cluster does"),
-            (nobody, "no answer yet from b:1"),
+            (nobody, "no response yet from b:1"),
         ):
             wire.answers["b:1"] = answer
             while problems[-1:] != [said]:  # noqa: ASYNC110 (a list has no event)
@@ -447,7 +447,7 @@ async def test_the_driver_bears_an_answer_that_it_cannot_read() -> None:
     wire.answers["b:1"] = lambda: b"\xc1"
     bootstrap = asyncio.ensure_future(run("a", "b", wire, problems))
     await asyncio.sleep(0.02)
-    assert problems[-1] == "b:1 answers in another version's terms"
+    assert problems[-1] == "b:1 responds in the format of another version"
     bootstrap.cancel()
     await asyncio.gather(bootstrap, return_exceptions=True)
 

@@ -43,7 +43,7 @@ def test_a_name_belongs_to_whoever_has_it_until_that_one_is_lost() -> None:
     again = FOUNDED.lose("b").admit(profile("b", disk=2), heard=())
     assert states(again) == {"a": "active", "b": "lost", "c": "active", "b#4": "joining"}
     assert again.named("b").node_id == "b#4"
-    with pytest.raises(AlreadyExists, match="another node has joined as b"):
+    with pytest.raises(AlreadyExists, match="another server has joined as b"):
         again.keep("b")
 
 
