@@ -1,4 +1,4 @@
-"""Backups and pins as administrators ask for them, and see them."""
+"""API schemas for backups, backup schedules and history pins."""
 
 from __future__ import annotations
 
@@ -40,30 +40,37 @@ _Every = Annotated[int, Field(ge=1, le=EVERY_S_MAX)]
 
 
 class BackupRequest(RequestModel):
-    """Where to, and how often."""
+    """A request for a backup, optionally with a schedule."""
 
     target: Annotated[
         str,
         Field(
             max_length=TARGET_BYTES_MAX,
-            description="A folder that all nodes share, or `s3://`, `gs://` or `az://` with a "
-            "bucket; at or below one of `--backup-targets`.",
+            description="A folder shared by all servers, or an `s3://`, `gs://` or `az://` URL. "
+            "It must be at or below one of `--backup-targets`.",
             examples=["s3://backups/graph"],
         ),
     ]
-    full: Annotated[bool, Field(description="Also where an increment would do.")] = False
+    full: Annotated[
+        bool, Field(description="Take a full backup even if an incremental one is possible.")
+    ] = False
     after: Annotated[
-        PastTimeText | None, Field(description="Only what has changed since, beside any chain.")
+        PastTimeText | None,
+        Field(description="Back up only the changes after this time, outside any backup chain."),
     ] = None
     every_s: Annotated[
-        _Every | None, Field(description="And again so often. Null: a schedule stays as it is.")
+        _Every | None,
+        Field(description="Repeat at this interval. Null keeps the current schedule."),
     ] = None
     full_every_s: Annotated[
-        _Every | None, Field(description="With `every_s`: so often it is a full one.")
+        _Every | None, Field(description="With `every_s`: the interval between full backups.")
     ] = None
     share: Annotated[
         Annotated[float, Field(ge=SHARE_MIN, le=1)] | None,
-        Field(description="Of a core, on each node. Null: as before, at first 0.2."),
+        Field(
+            description="Fraction of a core to use on each server. Null keeps the current value, "
+            "initially 0.2."
+        ),
     ] = None
 
 
@@ -76,7 +83,7 @@ BACKUP_EXAMPLES: Final[dict[str, Any]] = {
 
 
 class Backup(AnswerModel):
-    """One backup. What it is, and up to when, is known once it is `copying`."""
+    """One backup. Its kind and time range are known once it is `copying`."""
 
     number: int
     state: Literal["queued", "starting", "copying", "done", "failed"]
@@ -89,11 +96,11 @@ class Backup(AnswerModel):
     partition_count: int
     rows: int
     bytes: int
-    detail: Annotated[str | None, Field(description="What it waits for, or why it failed.")]
+    detail: Annotated[str | None, Field(description="Why the backup is waiting or has failed.")]
 
 
 class BackupJob(AnswerModel):
-    """The backups to one target."""
+    """The backup schedule and recent backups of one target."""
 
     id: Annotated[str, Field(examples=["5f0c9a1e"])]
     target: str
@@ -101,27 +108,32 @@ class BackupJob(AnswerModel):
     full_every_s: int | None
     share: float
     next_at: InstantText | None
-    upto: Annotated[TimestampText | None, Field(description="The newest moment that was saved.")]
-    age_s: Annotated[int | None, Field(description="Of `upto`.")]
+    upto: Annotated[TimestampText | None, Field(description="The latest time that is backed up.")]
+    age_s: Annotated[int | None, Field(description="The age of `upto`.")]
     doubt: Annotated[
         str | None,
-        Field(description="Where increments did not add up to the full backup that followed."),
+        Field(
+            description="Set if the incremental backups did not match the checksum of the next "
+            "full backup."
+        ),
     ]
-    backups: Annotated[list[Backup], Field(description="The last ones, newest first.")]
+    backups: Annotated[list[Backup], Field(description="Recent backups, newest first.")]
 
 
 class BackupJobsAnswer(AnswerModel):
     jobs: list[BackupJob]
-    targets: Annotated[list[str], Field(description="What the node that answers allows.")]
+    targets: Annotated[list[str], Field(description="The targets that this server allows.")]
 
 
 class PinRequest(RequestModel):
-    """From when on, and for how long."""
+    """The timestamp and lease of a history pin."""
 
-    timestamp: Annotated[PastTimeText | None, Field(description="Null: now.")] = None
+    timestamp: Annotated[PastTimeText | None, Field(description="Null means now.")] = None
     lease_s: Annotated[
         Annotated[int, Field(ge=1, le=LEASE_S_MAX)] | None,
-        Field(description="It ends unless it is put again within this time. Null: a day."),
+        Field(
+            description="The pin expires unless it is renewed within this time. Null means one day."
+        ),
     ] = None
 
 
@@ -137,7 +149,8 @@ class PinsAnswer(AnswerModel):
 class ArchiveParameters(NoParameters):
     partition: Annotated[int, Field(ge=0, le=1023, examples=[0])]
     after: Annotated[
-        Omissible[PastTimeText], Field(description="Every change since; else all that there is.")
+        Omissible[PastTimeText],
+        Field(description="Return every change after this time. By default, return all data."),
     ] = None
     upto: Annotated[
         Omissible[PastTimeText], Field(description="At most `Kotoba-Closed`, which is the default.")
@@ -146,6 +159,6 @@ class ArchiveParameters(NoParameters):
         Omissible[str],
         Field(
             pattern=f"^([0-9a-f]{{2}}){{1,{POSITION_BYTES_MAX}}}$",
-            description="`Kotoba-Cursor` of the page before; goes with its `upto`.",
+            description="`Kotoba-Cursor` from the previous response. Send it with the same `upto`.",
         ),
     ] = None

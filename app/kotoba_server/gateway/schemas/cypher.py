@@ -1,4 +1,4 @@
-"""A Cypher statement with its parameters, and the table that answers it."""
+"""API schemas for Cypher statements, their parameters and their results."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from kotoba_server.gateway.schemas.values import (
 __all__ = ["CYPHER_REQUEST", "DEPTH_MAX", "EXAMPLES", "CypherAnswer", "CypherRequest"]
 
 DEPTH_MAX: Final = 32
-"""Of lists and maps in each other, in a parameter."""
+"""Nesting limit for lists and maps in a parameter."""
 
 _NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
 
@@ -35,39 +35,39 @@ CypherValue = TypeAliasType(
     Annotated[
         Any,
         Field(
-            description="Any JSON. An object whose only key is `/` is a typed value: what a "
-            'property may be, `{"/": {"float": "NaN"}}`, `{"/": {"map": …}}`, and in rows '
-            '`{"/": {"node": …}}`, `{"/": {"edge": …}}` and `{"/": {"path": {"nodes", "edges"}}}`. '
-            "A float has a point or an exponent.",
+            description="Any JSON. An object whose only key is `/` is a typed value: a property "
+            'value, `{"/": {"float": "NaN"}}`, `{"/": {"map": …}}`, and in rows '
+            '`{"/": {"node": …}}`, `{"/": {"edge": …}}` and `{"/": {"path": {"nodes", '
+            '"edges"}}}`. A float has a decimal point or an exponent.',
         ),
     ],
 )
 
 
 class CypherRequest(RequestModel):
-    """One statement, which is one transaction."""
+    """A Cypher statement, executed as one transaction."""
 
     statement: str
     parameters: Annotated[
-        dict[str, CypherValue] | None, Field(description="What `$name` stands for.")
+        dict[str, CypherValue] | None, Field(description="The values of the `$name` parameters.")
     ] = None
     consistency: Annotated[
         Consistency, Field(description="A statement that writes is always `strong`.")
     ] = "strong"
     as_of: Annotated[
-        PastTimeText | None, Field(description="A past time, for a statement that only reads.")
+        PastTimeText | None, Field(description="A past time, for a read-only statement.")
     ] = None
     session: Annotated[
         TimestampText | None,
-        Field(description="As the header Kotoba-Session, for one that only reads."),
+        Field(description="Same as the Kotoba-Session header, for a read-only statement."),
     ] = None
     max_staleness_ms: Annotated[
-        StalenessMs | None, Field(description="With `eventual`: how old the answer may be.")
+        StalenessMs | None, Field(description="With `eventual`: the maximum age of the data.")
     ] = None
     timeout_ms: TimeoutMs | None = None
 
     async def given(self, pace: TimeSlice) -> dict[str, Datum]:
-        """The values of the parameters. Raises InvalidRequest."""
+        """Convert the parameters to Cypher values. Raises InvalidRequest."""
         return await _entries(self.parameters or {}, "parameters", 0, pace)
 
 
@@ -75,7 +75,7 @@ CYPHER_REQUEST: TypeAdapter[CypherRequest] = TypeAdapter(CypherRequest)
 
 
 async def _datum(document: Any, where: str, depth: int, pace: TimeSlice) -> Datum:
-    """A step of ``pace`` for each value: a date in a zone takes 20 µs."""
+    """Convert one value. Each counts against the time slice: a zoned date takes 20 µs."""
     await pace.spend(1)
     if depth > DEPTH_MAX:
         raise invalid(where, f"is nested more than {DEPTH_MAX} deep")
@@ -90,7 +90,9 @@ async def _datum(document: Any, where: str, depth: int, pace: TimeSlice) -> Datu
         case {"/": {"float": str(name), **more}} if name in _NOT_FINITE and not more:
             return float(name)
         case {"/": {"node": _} | {"edge": _} | {"path": _}}:
-            raise invalid(where, "is no parameter: give a CID, and compare it with elementId()")
+            raise invalid(
+                where, "cannot be a parameter; pass a CID and compare it with elementId()"
+            )
     return value_from_json(document, where)
 
 
@@ -104,7 +106,7 @@ async def _entries(
 
 
 class CypherStatistics(AnswerModel):
-    """What the statement changed in the end, and what it cost."""
+    """The statement's net changes and its cost."""
 
     nodes_created: int
     nodes_deleted: int
@@ -121,51 +123,53 @@ class CypherStatistics(AnswerModel):
     elapsed_ms: float
     consistency: Annotated[
         Literal["strong", "read_your_writes", "eventual", "as_of"],
-        Field(description="What was given; it may be more than was asked for."),
+        Field(description="The consistency provided, which may be stronger than requested."),
     ]
 
 
 class PlanStep(AnswerModel):
-    """An operator of a plan, and those that feed it."""
+    """An operator of a query plan, with its inputs."""
 
     name: str
     details: str
     variables: list[str]
     estimated_rows: float | None
-    rows: Annotated[int | None, Field(description="That it gave, of `PROFILE`.")]
-    scanned: Annotated[int | None, Field(description="Entries that it read, of `PROFILE`.")]
+    rows: Annotated[int | None, Field(description="With `PROFILE`: rows produced.")]
+    scanned: Annotated[int | None, Field(description="With `PROFILE`: entries read.")]
     children: list[PlanStep]
 
 
 class CypherAnswer(AnswerModel):
-    """A table: each row has a value for each column."""
+    """The result table of a statement. Each row has one value per column."""
 
     columns: list[str]
     rows: list[list[CypherValue]]
     truncated: Annotated[bool, Field(description="There are more rows than these.")]
-    bound: Annotated[str | None, Field(description="The limit that cut them.")]
+    bound: Annotated[str | None, Field(description="The limit that truncated the rows.")]
     timestamp: TimestampText
     statistics: CypherStatistics
-    plan: Annotated[Omissible[PlanStep], Field(description="Of `EXPLAIN` and `PROFILE`.")] = None
+    plan: Annotated[
+        Omissible[PlanStep], Field(description="Present with `EXPLAIN` and `PROFILE`.")
+    ] = None
 
 
 EXAMPLES: Final[dict[str, Example]] = {
     "read": {
-        "summary": "Whom Alice knows",
+        "summary": "Find Alice's friends",
         "value": {
             "statement": "MATCH (:Person {name: $name})-[:KNOWS]->(friend) RETURN friend.name",
             "parameters": {"name": "Alice"},
         },
     },
     "write": {
-        "summary": "Two people who know each other",
+        "summary": "Create two people who know each other",
         "value": {
             "statement": "CREATE p = (:Person {name: 'Alice'})-[:KNOWS]->(:Person {name: 'Bob'}) "
             "RETURN p"
         },
     },
     "explain": {
-        "summary": "How a statement would run",
+        "summary": "Show the plan of a statement",
         "value": {"statement": "EXPLAIN MATCH (p:Person) WHERE p.age > 30 RETURN count(*)"},
     },
 }

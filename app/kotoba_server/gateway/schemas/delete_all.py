@@ -1,4 +1,4 @@
-"""Deleting all nodes or edges, or all with a label, as clients ask for it."""
+"""API schemas for bulk deletion of all nodes or edges, or of all with a label."""
 
 from __future__ import annotations
 
@@ -16,27 +16,31 @@ __all__ = ["Cleared", "ClearingParameters"]
 
 class ClearingParameters(NoParameters):
     label: Annotated[
-        Omissible[str], Field(description="Those with this label.", examples=["Person"])
+        Omissible[str], Field(description="Delete those with this label.", examples=["Person"])
     ] = None
     all: Annotated[
-        Omissible[bool], Field(description="`true`: in place of a label, all there are.")
+        Omissible[bool], Field(description="Set to `true` instead of a label to delete all.")
     ] = None
-    limit: Annotated[Limit, Field(description="How many in one step, at most.")] = 1_000
-    cursor: Annotated[Omissible[str], Field(description="From the step before.")] = None
+    limit: Annotated[Limit, Field(description="The maximum number to delete in one step.")] = 1_000
+    cursor: Annotated[Omissible[str], Field(description="The cursor from the previous step.")] = (
+        None
+    )
     timeout_ms: TimeoutParameter = None
 
 
 class Cleared(AnswerModel):
-    """One step of a deletion."""
+    """The result of one step of a bulk deletion."""
 
-    nodes: Annotated[int, Field(description="Deleted by this step.")]
+    nodes: Annotated[int, Field(description="Nodes deleted by this step.")]
     edges: Annotated[
-        int, Field(description="Deleted by this step; not those that a writer added just then.")
+        int, Field(description="Edges deleted by this step, not counting those added concurrently.")
     ]
     left: Annotated[
         int | None,
         Field(
-            description="How many are still to be deleted; null where they are too many to count."
+            description="The number still to be deleted, or null if there are too many to count."
         ),
     ]
-    cursor: Annotated[str | None, Field(description="For the next step; null when all is done.")]
+    cursor: Annotated[
+        str | None, Field(description="The cursor for the next step, or null when done.")
+    ]

@@ -1,4 +1,4 @@
-"""Who has how much of the cluster, as clients see it."""
+"""API schemas for the distribution of replicas and leaders over servers."""
 
 from __future__ import annotations
 
@@ -13,23 +13,32 @@ __all__ = ["Distribution"]
 
 class NodeLoad(AnswerModel):
     node_id: Annotated[str, Field(examples=["node1"])]
-    virtual_nodes: Annotated[int, Field(description="Its share is in proportion.", examples=[100])]
+    virtual_nodes: Annotated[
+        int,
+        Field(
+            description="The server's weight. Its share of replicas is proportional to it.",
+            examples=[100],
+        ),
+    ]
     replicas: int
-    leads: Annotated[int, Field(description="Partitions led there.")]
+    leads: Annotated[int, Field(description="Partitions that the server leads.")]
 
 
 class Distribution(AnswerModel):
-    """How evenly replicas and leaderships are shared out among the cluster nodes."""
+    """The balance of replicas and leaders across servers."""
 
     nodes: Annotated[
         list[NodeLoad],
-        Field(description="Those that are to have shares: neither witnesses nor who leaves."),
+        Field(
+            description="The servers that get a share, which excludes witnesses and leaving "
+            "servers."
+        ),
     ]
     variance: Annotated[
         float,
         Field(
-            description="Of replicas: the mean square of what a cluster node has more or less than "
-            "its share."
+            description="The mean squared difference between a server's replica count and its "
+            "share."
         ),
     ]
-    leads_variance: Annotated[float, Field(description="The same of leaderships.")]
+    leads_variance: Annotated[float, Field(description="The same measure for leader counts.")]

@@ -1,4 +1,4 @@
-"""Nodes and edges as clients see them."""
+"""API schemas for nodes and edges."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ["Edge", "Entity", "Node"]
 
 
 class Node(AnswerModel):
-    """A node of the graph, in one version."""
+    """One version of a graph node."""
 
     cid: CidText
     version: CidText
@@ -24,7 +24,7 @@ class Node(AnswerModel):
 
 
 class Edge(AnswerModel):
-    """An edge of the graph, in one version."""
+    """One version of a graph edge."""
 
     cid: CidText
     version: CidText

@@ -1,4 +1,7 @@
-"""The messages of ``WS /v1/events``: documents :func:`kotoba_server.gateway.routes.events.event_json`."""
+"""API schemas for the event stream and change feed, ``WS /v1/events``.
+
+They document the output of :func:`kotoba_server.gateway.routes.events.event_json`.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ __all__ = ["PARAMETERS", "event_schemas"]
 PARAMETERS: Final[dict[str, dict[str, Any]]] = {
     "types": {
         "type": "string",
-        "description": "Only these, separated by commas. `Resolved` goes along with `Change`.",
+        "description": "Event types to send, separated by commas. `Change` includes `Resolved`.",
         "examples": ["NodeFailed,LeaderElected,Change"],
     },
     "labels": {
@@ -42,15 +45,16 @@ PARAMETERS: Final[dict[str, dict[str, Any]]] = {
     "include": {
         "type": "string",
         "enum": ["entity"],
-        "description": "Each creation and update brings the node or edge along, as it was then.",
+        "description": "Include the written version of the node or edge with each creation and "
+        "update.",
     },
     "since": {
         **TypeAdapter(PastTimeText).json_schema(),
-        "description": "Changes begin behind this time: the timestamp of a `Resolved`, or RFC "
+        "description": "Send the changes after this time: the timestamp of a `Resolved`, or RFC "
         "3339.",
     },
 }
-"""Those of the URL, with their schemas."""
+"""The URL's query parameters, with their schemas."""
 
 ClusterEventType = TypeAliasType(
     "ClusterEventType",
@@ -68,14 +72,14 @@ ClusterEventType = TypeAliasType(
 
 
 class ClusterEvent(AnswerModel):
-    """Something that this cluster node saw happen in the cluster."""
+    """A cluster event, as observed by this server."""
 
     type: ClusterEventType
     node_id: Annotated[str, Field(examples=["node1"])]
-    at: Annotated[InstantText, Field(description="By this node's clock.")]
+    at: Annotated[InstantText, Field(description="By this server's clock.")]
     id: str
     partition: Annotated[
-        Omissible[int], Field(description="Where it is about one; else the meta group's.")
+        Omissible[int], Field(description="The partition concerned. Absent for the meta group.")
     ] = None
     term: Annotated[Omissible[int], Field(description="With `LeaderElected`.")] = None
     detail: Omissible[str] = None
@@ -89,20 +93,22 @@ class Change(AnswerModel):
         "create_node", "update_node", "delete_node", "create_edge", "update_edge", "delete_edge"
     ]
     cid: CidText
-    version: Annotated[CidText | None, Field(description="Null where it was deleted.")]
+    version: Annotated[CidText | None, Field(description="Null for a deletion.")]
     partition: int
     timestamp: TimestampText
-    label: Annotated[str | None, Field(description="Of an edge.")]
-    labels: Annotated[list[str], Field(description="Of a node.")]
-    lost_labels: Annotated[list[str], Field(description="That an update took from a node.")]
+    label: Annotated[str | None, Field(description="The label of an edge.")]
+    labels: Annotated[list[str], Field(description="The labels of a node.")]
+    lost_labels: Annotated[
+        list[str], Field(description="The labels that an update removed from a node.")
+    ]
     entity: Annotated[
         Omissible[Entity],
-        Field(description="With `include=entity`, as it was at `version`; a deletion has none."),
+        Field(description="With `include=entity`: the entity at `version`. Absent for a deletion."),
     ] = None
 
 
 class Resolved(AnswerModel):
-    """Every change up to `timestamp` has come: `since=` continues behind it."""
+    """A checkpoint: all changes up to `timestamp` have been sent. Resume after it with `since=`."""
 
     type: Literal["Resolved"]
     timestamp: TimestampText
@@ -127,10 +133,10 @@ EventMessage = TypeAliasType(
 
 
 def event_schemas() -> dict[str, Any]:
-    """Their schemas by name, for the components of both documents."""
-    # Of a list, because the outermost type of a schema has no name in it.
+    """Return the event schemas by name, for the components of both API documents."""
+    # Wrapped in a list, because the outermost type of a schema gets no name.
     schema = TypeAdapter(list[EventMessage]).json_schema(ref_template=_SCHEMAS + "{model}")
-    # Without the null that pydantic has as the default of what is never null, as FastAPI does it.
+    # As FastAPI does, drop the null default that pydantic gives to fields that are never null.
     schemas: dict[str, Any] = jsonable_encoder(schema["$defs"], exclude_none=True)
     say_widths(schemas)
     return schemas

@@ -1,4 +1,4 @@
-"""Indexes as clients declare and see them."""
+"""API schemas for property indexes and unique constraints."""
 
 from __future__ import annotations
 
@@ -21,37 +21,40 @@ __all__ = ["EXAMPLES", "INDEX_REQUEST", "DropParameters", "Index", "IndexRequest
 
 
 class IndexRequest(RequestModel):
-    """Which entities, nodes and edges alike, and which of their properties."""
+    """An index definition. It covers both nodes and edges with the label."""
 
     label: Annotated[NameText, Field(examples=["Person"])]
     property: Annotated[Omissible[NameText], Field(examples=["name"])] = None
     properties: Annotated[
         Omissible[Items[NameText]],
         Field(
-            description="In place of `property`: several that are unique together.",
+            description="Instead of `property`: the properties of a composite unique index.",
             json_schema_extra={"minItems": 1, "uniqueItems": True},
         ),
     ] = None
     unique: Annotated[
         bool,
-        Field(description="No two nodes with the label may have the same value there."),
+        Field(description="Reject two nodes with this label and the same value."),
     ] = False
 
     def names(self) -> tuple[str, ...]:
-        """Raises InvalidRequest unless one of the two is given."""
+        """Return the property names. Raises InvalidRequest unless exactly one field is given."""
         given = self.model_fields_set - {"label", "unique"}
         if given == {"property"} and self.property is not None:
             return (self.property,)
         if given == {"properties"} and self.properties is not None:
             return self.properties
-        raise invalid("property", "say property, or properties for several")
+        raise invalid("property", "specify either property or properties")
 
 
 class DropParameters(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     unique: Annotated[
-        bool, Field(description="The unique index; one that is not is another, on the same.")
+        bool,
+        Field(
+            description="Drop the unique index instead of the non-unique one on the same property."
+        ),
     ] = False
 
 
@@ -59,20 +62,20 @@ INDEX_REQUEST: Final[TypeAdapter[IndexRequest]] = TypeAdapter(IndexRequest)
 
 
 class Index(AnswerModel):
-    """A declared index, and how far it is."""
+    """An index and its build progress."""
 
     label: str
     property: str
     state: Annotated[
         Literal["building", "conflicted", "ready", "dropping", "gone"],
         Field(
-            description="Queries use it when it is `ready`. A dropped one goes on its own. "
-            "`conflicted`: it is to be unique, and there are `twins`; it becomes ready by itself "
-            "when they differ."
+            description="Queries use the index when it is `ready`. A dropped index is removed in "
+            "the background. `conflicted`: a unique index has duplicates (`twins`), "
+            "and becomes ready automatically once they are resolved."
         ),
     ]
     partitions_done: Annotated[
-        int, Field(description="Partitions that have built it, or have dropped it.")
+        int, Field(description="Partitions that have finished building or dropping the index.")
     ]
     partition_count: int
     since: Annotated[
@@ -80,10 +83,10 @@ class Index(AnswerModel):
         Field(description="When `ready`: queries `as_of` this time or later use it."),
     ]
     unique: bool
-    properties: Annotated[list[str], Field(description="All of them, in the order of their names.")]
+    properties: Annotated[list[str], Field(description="All indexed properties, sorted by name.")]
     twins: Annotated[
         list[Annotated[list[CidText], Field(min_length=2, max_length=2)]],
-        Field(description="Some pairs of nodes with the same values, while that is in the way."),
+        Field(description="A sample of the duplicate pairs that block a unique index."),
     ]
 
 

@@ -1,4 +1,4 @@
-"""What is wrong with a cluster, as clients see it: documents :mod:`cluster_core.server.diagnostics`."""
+"""API schemas for the diagnostics of :mod:`cluster_core.server.diagnostics`."""
 
 from __future__ import annotations
 
@@ -17,33 +17,43 @@ IssueSeverity = TypeAliasType("IssueSeverity", Severity)
 
 
 class Issue(AnswerModel):
-    """Something that is wrong with the cluster, and what to do about it."""
+    """A problem in the cluster, with the recommended action."""
 
-    code: Annotated[IssueCode, Field(description="For programs. Later versions may know more.")]
+    code: Annotated[
+        IssueCode, Field(description="A machine-readable code. Later versions may add codes.")
+    ]
     severity: Annotated[
         IssueSeverity,
         Field(
-            description="`critical`: something is refused or lost now. `warning`: it will be, "
-            "after one more fault or some time. `notice`: good to know."
+            description="`critical`: requests are refused or data is lost now. `warning`: that "
+            "will happen after one more fault or after some time. `notice`: for "
+            "information."
         ),
     ]
     summary: Annotated[
-        str, Field(description="What is so.", examples=["node3 has not answered for 3 minutes"])
+        str,
+        Field(
+            description="A description of the problem.",
+            examples=["node3 has not answered for 3 minutes"],
+        ),
     ]
-    action: Annotated[str, Field(description="What to do about it.", examples=["Start it again"])]
+    action: Annotated[
+        str, Field(description="The recommended action.", examples=["Start it again"])
+    ]
     command: Annotated[
         str,
         Field(
-            description="Does that, or shows more. What only you can know stands in capitals.",
+            description="A command that takes the action or shows details. Placeholders are in "
+            "capitals.",
             examples=["kotoba members --watch"],
         ),
     ]
-    nodes: Annotated[list[str], Field(description="Cluster nodes.", examples=[["node3"]])]
+    nodes: Annotated[list[str], Field(description="The affected servers.", examples=[["node3"]])]
     partitions: list[int]
     indexes: Annotated[list[str], Field(examples=[["Person.email"]])]
 
 
 class IssuesAnswer(AnswerModel):
     issues: Annotated[
-        list[Issue], Field(description="The worst first; empty where nothing is wrong.")
+        list[Issue], Field(description="Most severe first. Empty if there are no problems.")
     ]

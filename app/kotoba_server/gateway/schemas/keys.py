@@ -1,4 +1,4 @@
-"""API keys as clients make and see them."""
+"""API schemas for API keys, and the security section of the OpenAPI document."""
 
 from __future__ import annotations
 
@@ -31,19 +31,21 @@ KeyRole = TypeAliasType("KeyRole", Literal["reader", "writer", "admin"])
 
 
 class KeyRequest(RequestModel):
-    """Who shall have a key, and what for."""
+    """The name, role and expiry of a new API key."""
 
     name: Annotated[
         str,
         Field(
             pattern=KEY_NAME_PATTERN,
             examples=["shop"],
-            description="Several keys may have it. An `Idempotency-Key` belongs to the name.",
+            description="Several keys may share a name. An `Idempotency-Key` is scoped to the "
+            "name.",
         ),
     ]
     role: Annotated[KeyRole, Field(examples=["writer"])]
     expires_at: Annotated[
-        PastTimeText | None, Field(description="RFC 3339, or a timestamp. Null: never.")
+        PastTimeText | None,
+        Field(description="RFC 3339 or a timestamp. Null means that the key never expires."),
     ] = None
 
 
@@ -51,9 +53,11 @@ KEY_REQUEST: Final[TypeAdapter[KeyRequest]] = TypeAdapter(KeyRequest)
 
 
 class Key(AnswerModel):
-    """An API key, without the key itself: nobody has that but its owner."""
+    """An API key's metadata. The server does not store the key itself."""
 
-    id: Annotated[str, Field(description="How its SHA-256 begins.", examples=["0f3c5d7a9b1e2f40"])]
+    id: Annotated[
+        str, Field(description="A prefix of the key's SHA-256 hash.", examples=["0f3c5d7a9b1e2f40"])
+    ]
     name: str
     role: KeyRole
     created_at: InstantText
@@ -61,9 +65,9 @@ class Key(AnswerModel):
 
 
 class CreatedKey(Key):
-    """It is shown this once."""
+    """A new API key. The key is shown only in this response."""
 
-    key: Annotated[str, Field(description="To be sent as `Authorization: Bearer <key>`.")]
+    key: Annotated[str, Field(description="Send it as `Authorization: Bearer <key>`.")]
 
 
 class KeysAnswer(AnswerModel):
@@ -76,9 +80,9 @@ EXAMPLES: Final[dict[str, Any]] = {
 
 
 def document_access(document: dict[str, Any], roles: Mapping[tuple[str, str], str | None]) -> None:
-    """Say in an OpenAPI document what keys are for: the role of each method and path, or None."""
+    """Add the security scheme to an OpenAPI document, and the role that each route requires."""
     document["components"]["securitySchemes"] = {"ApiKey": {"type": "http", "scheme": "bearer"}}
-    document["security"] = [{"ApiKey": []}, {}]  # the second: a cluster without keys
+    document["security"] = [{"ApiKey": []}, {}]  # the second is for a cluster without keys
     refusals = problems("unauthorized", "forbidden", "rate_limited")
     for path, operations in document["paths"].items():
         for method, operation in operations.items():

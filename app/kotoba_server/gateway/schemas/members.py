@@ -1,4 +1,4 @@
-"""Members and the moving of replicas as clients see and change them."""
+"""API schemas for cluster membership and rebalancing."""
 
 from __future__ import annotations
 
@@ -24,76 +24,84 @@ __all__ = [
     "RemovalParameters",
 ]
 
-_ZONE: Final = "A rack, a room or an availability zone; `region/zone` names two at once."
-_VIRTUAL_NODES: Final = "As how many it counts: its share of the replicas is in proportion."
+_ZONE: Final = "A rack, room or availability zone. `region/zone` names both levels."
+_VIRTUAL_NODES: Final = "The server's weight. Its share of replicas is proportional to it."
 _GIVEN_UP: Final = (
-    "It is dead: others replace what it has at once, until it is heard again. It stays a member."
+    "The server is declared dead, so its replicas are re-replicated at once, "
+    "until it responds again. It remains a member."
 )
 
 
 class ListedMember(AnswerModel):
-    """A member: what the cluster has decided about it, and how it is heard."""
+    """A cluster member, with its membership state and its liveness."""
 
     member_id: Annotated[
         str,
         Field(
-            description="Of this disk, for ever. Where another one had the name before: `node1#7`.",
+            description="The permanent id of this server's store. If the name was used before, it "
+            "has a suffix: `node1#7`.",
             examples=["node1"],
         ),
     ]
-    node_id: Annotated[str, Field(description="Its name.", examples=["node1"])]
+    node_id: Annotated[str, Field(description="The server's name.", examples=["node1"])]
     address: Annotated[str, Field(examples=["127.0.0.1:8080"])]
     state: Annotated[
         Literal["joining", "active", "draining", "lost", "removed"],
         Field(
-            description="`draining`: it goes when all that it has is elsewhere. `lost`: it was "
-            "forced out, and others replace it. Both can be taken back until it is `removed`."
+            description="`draining`: it is removed once its replicas have moved. `lost`: it was "
+            "removed by force and its replicas are being replaced. Both can be undone "
+            "until it is `removed`."
         ),
     ]
     heard: Annotated[
         HeardState | None,
-        Field(description="By the cluster node that answers. Null when it is `removed`."),
+        Field(description="Liveness as seen by this server. Null when it is `removed`."),
     ]
-    silent_s: Annotated[int, Field(description="Whole seconds since it was heard.")]
+    silent_s: Annotated[int, Field(description="Seconds since the last contact.")]
     role: MemberRole
     zone: Annotated[str | None, Field(description=_ZONE)]
-    leads: Annotated[int, Field(description="Partitions led there.")]
+    leads: Annotated[int, Field(description="Partitions that the server leads.")]
     replicas: Annotated[
         int,
-        Field(description="Those on their way to it or away from it are counted, too."),
+        Field(description="Includes replicas that are moving to or from the server."),
     ]
     virtual_nodes: Annotated[int, Field(description=_VIRTUAL_NODES, examples=[100])]
     given_up: Annotated[bool, Field(description=_GIVEN_UP)]
 
 
 class MembersAnswer(AnswerModel):
-    version: Annotated[int, Field(description="Grows with every change of the list.")]
+    version: Annotated[int, Field(description="Increases with every membership change.")]
     members: list[ListedMember]
 
 
 class MembersParameters(NoParameters):
-    removed: Annotated[bool, Field(description="List those that were removed as well.")] = False
+    removed: Annotated[bool, Field(description="Also list removed members.")] = False
 
 
 class RemovalParameters(NoParameters):
     force: Annotated[
-        bool, Field(description="Without its help: it is dead, or has lost its disk.")
+        bool,
+        Field(
+            description="Remove it without its cooperation, because it is dead or has lost its "
+            "disk."
+        ),
     ] = False
 
 
 class MemberChange(RequestModel):
-    """What to change; what is left out, or null, stays as it is."""
+    """Changes to a member. Omitted and null fields are left unchanged."""
 
     state: Annotated[
         Literal["active"] | None,
-        Field(description="Takes a removal back, and goes without the others."),
+        Field(description="Cancels a removal. Cannot be combined with other fields."),
     ] = None
     zone: Annotated[
-        str | None, Field(pattern=f"^$|{ZONE_PATTERN}", description=f"{_ZONE} Empty: none.")
+        str | None,
+        Field(pattern=f"^$|{ZONE_PATTERN}", description=f"{_ZONE} An empty string clears it."),
     ] = None
     role: Annotated[
         MemberRole | None,
-        Field(description="A witness has a copy of everything, and votes nowhere."),
+        Field(description="A witness has a replica of every partition but never votes."),
     ] = None
     virtual_nodes: Annotated[
         int | None, Field(ge=1, le=VIRTUAL_NODES_MAX, description=_VIRTUAL_NODES)
@@ -104,69 +112,70 @@ class MemberChange(RequestModel):
 MEMBER_CHANGE: Final[TypeAdapter[MemberChange]] = TypeAdapter(MemberChange)
 
 CHANGES: Final[dict[str, Any]] = {
-    "keep it after all": {"value": {"state": "active"}},
-    "say where it stands": {"value": {"zone": "eu/1"}},
-    "give it twice the usual share": {"value": {"virtual_nodes": 200}},
-    "replace a dead one now": {"value": {"given_up": True}},
+    "cancel a removal": {"value": {"state": "active"}},
+    "set the zone": {"value": {"zone": "eu/1"}},
+    "double the share of replicas": {"value": {"virtual_nodes": 200}},
+    "replace a dead server now": {"value": {"given_up": True}},
 }
 
 
 class Move(AnswerModel):
-    """A partition whose replicas are not yet where they are wanted."""
+    """A partition whose replicas are being moved."""
 
     partition: int
     sources: Annotated[
-        list[str], Field(description="They give their replicas up when the new ones have all.")
+        list[str],
+        Field(description="Servers that drop their replicas once the new ones have caught up."),
     ]
     targets: Annotated[
-        list[str], Field(description="They have a new replica that has not got all yet.")
+        list[str], Field(description="Servers whose new replicas have not caught up yet.")
     ]
     step: Annotated[
         Literal["waiting", "copying", "catching_up", "finishing"],
         Field(
-            description="`waiting` for its turn, `copying` a snapshot, `catching_up` with what was "
-            "written since, or `finishing`: all is there, and `sources` are let go."
+            description="`waiting` for its turn, `copying` a snapshot, `catching_up` with later "
+            "writes, or `finishing`: removing the replicas at `sources`."
         ),
     ]
-    copied_bytes: Annotated[int, Field(description="What has arrived of a snapshot.")]
+    copied_bytes: Annotated[int, Field(description="Snapshot bytes received so far.")]
 
 
 class Rebalancing(AnswerModel):
-    """What moves, and how much there is still to do."""
+    """The progress of rebalancing."""
 
     paused: bool
     leader_zones: Annotated[
         list[str],
-        Field(description="Where leaders stand: in the first of these that has a voter."),
+        Field(description="Preferred zones for leaders. The first one that has a voter is used."),
     ]
     moving: list[Move]
     replicas_left: Annotated[
-        int, Field(description="That have yet to be copied, as things stand now.")
+        int, Field(description="Replicas that remain to be copied under the current plan.")
     ]
     seconds_left: Annotated[
         int | None,
         Field(
-            description="By how long the last copies took. Null while too few were made to tell, "
-            "and while it is `paused`."
+            description="An estimate from recent copies. Null if there were too few, or while "
+            "`paused`."
         ),
     ]
     stranded: Annotated[
         int,
         Field(
-            description="Partitions with a replica at a node that leaves, is lost, or was silent "
-            "for long, though nothing more can move: another node is needed, or a quorum."
+            description="Partitions whose replica on a leaving, lost or long-unreachable server "
+            "cannot be moved. They need another server or a quorum."
         ),
     ]
 
 
 class RebalancingChange(RequestModel):
-    """What to change; what is left out, or null, stays as it is."""
+    """Changes to the rebalancing settings. Omitted and null fields are left unchanged."""
 
     paused: Annotated[
-        bool | None, Field(description="Begin no move; what moves already arrives.")
+        bool | None, Field(description="Start no new moves. Moves in progress finish.")
     ] = None
     leader_zones: Annotated[
-        list[str] | None, Field(description="Zones or regions, the first one first.")
+        list[str] | None, Field(description="Zones or regions, in order of preference.")
     ] = None
 
 

@@ -1,4 +1,6 @@
-"""Operations as clients write them, and how they become those of the database."""
+"""API schemas for write operations, batches and transactions, and their conversion to core
+types.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +58,7 @@ _NOT_NULL: Final[dict[str, Any]] = {"not": {"type": "null"}}
 KeyProperties = Annotated[
     Properties,
     Field(
-        description="Values of all properties of a unique index on the label; none is null.",
+        description="A non-null value for each property of a unique index on the label.",
         json_schema_extra={
             "minProperties": 1,
             "patternProperties": {"": {**_NOT_NULL, "items": _NOT_NULL}},
@@ -67,7 +69,7 @@ KeyProperties = Annotated[
 
 
 class NodeKey(RequestModel):
-    """A node by what is unique about it, in place of its CID."""
+    """Identifies a node by a unique key instead of its CID."""
 
     label: Annotated[NameText, Field(examples=["Person"])]
     key: KeyProperties
@@ -80,26 +82,26 @@ class NodeKey(RequestModel):
 
 
 CidOrKey = TypeAliasType("CidOrKey", CidText | NodeKey)
-"""How clients name a node."""
+"""A node reference in a request."""
 
 ParseCid = Callable[[str | NodeKey, str], Digest]
-"""From what a client wrote for a CID, and the name of its field, to a digest."""
+"""Converts a node reference, given the name of its field, to a digest."""
 
 
 def only_cid(written: str | NodeKey, where: str) -> Digest:
-    assert isinstance(written, str), "who may write a key has a parser of his own"
+    assert isinstance(written, str), "callers that accept keys pass their own parser"
     return parse_cid(written, where)
 
 
 GivenProperties = Annotated[
     Properties,
-    Field(default_factory=dict, description="A property that is null is absent."),
+    Field(default_factory=dict, description="Null properties are not stored."),
 ]
 ChangedProperties = Annotated[
     Properties,
     Field(
         default_factory=dict,
-        description="Merged with what is there; null removes.",
+        description="Merged into the existing properties. Null removes a property.",
         examples=[{"age": 31, "nick": None}],
     ),
 ]
@@ -110,12 +112,12 @@ IfVersion = Annotated[
 ]
 SourceHint = Annotated[
     CidOrKey | None,
-    Field(description="The node where the edge begins: saves asking every partition."),
+    Field(description="The edge's source node. Avoids searching every partition."),
 ]
 
 
 class CreateNode(RequestModel):
-    """A new node."""
+    """Create a node."""
 
     op: Literal["create_node"]
     labels: Labels = ()
@@ -129,7 +131,7 @@ class CreateNode(RequestModel):
 
 
 class UpdateNode(RequestModel):
-    """Merge properties of a node, and replace its labels where they are given."""
+    """Merge properties into a node, and replace its labels if they are given."""
 
     op: Literal["update_node"]
     cid: CidOrKey
@@ -147,7 +149,7 @@ class UpdateNode(RequestModel):
 
 
 class DeleteNode(RequestModel):
-    """Delete a node; with ``detach`` its edges as well, else it must have none."""
+    """Delete a node. It must have no edges unless ``detach`` is set, which deletes them too."""
 
     op: Literal["delete_node"]
     cid: CidOrKey
@@ -163,7 +165,7 @@ class DeleteNode(RequestModel):
 
 
 class CreateEdge(RequestModel):
-    """A new edge between two nodes, which may live in different partitions."""
+    """Create an edge between two nodes, which may be in different partitions."""
 
     op: Literal["create_edge"]
     label: Annotated[NameText, Field(examples=["KNOWS"])]
@@ -181,7 +183,7 @@ class CreateEdge(RequestModel):
 
 
 class UpdateEdge(RequestModel):
-    """Merge properties of an edge."""
+    """Merge properties into an edge."""
 
     op: Literal["update_edge"]
     cid: CidText
@@ -215,18 +217,20 @@ class DeleteEdge(RequestModel):
 
 
 class MergeNode(RequestModel):
-    """Find the node with this key and change it, or make it: at any concurrency there is one."""
+    """Update the node with this key, or create it. Concurrent merges never create duplicates."""
 
     op: Literal["merge_node"]
     label: Annotated[NameText, Field(examples=["Person"])]
     key: KeyProperties
     labels: Annotated[
-        Items[NameText], Field(description="Added to what it has.", examples=[["Customer"]])
+        Items[NameText], Field(description="Added to the node's labels.", examples=[["Customer"]])
     ] = ()
     properties: ChangedProperties
     on_create: Annotated[
         Properties,
-        Field(default_factory=dict, description="Only for a new one; counts before `properties`."),
+        Field(
+            default_factory=dict, description="Set only on creation. `properties` takes precedence."
+        ),
     ]
 
     def to_core(
@@ -242,7 +246,7 @@ class MergeNode(RequestModel):
 
 
 class MergeEdge(RequestModel):
-    """Find the edge with this label between two nodes and change it, or make it."""
+    """Update the edge with this label between two nodes, or create it."""
 
     op: Literal["merge_edge"]
     label: Annotated[NameText, Field(examples=["KNOWS"])]
@@ -253,7 +257,8 @@ class MergeEdge(RequestModel):
         Properties,
         Field(
             default_factory=dict,
-            description="There may be one edge for each value of these properties.",
+            description="Properties that distinguish parallel edges: one edge per combination of "
+            "values.",
             examples=[{"role": "author"}],
         ),
     ]
@@ -276,8 +281,10 @@ def read_operation(
     ref: str | None = None,
     reference: Callable[[str, str], str] | None = None,
 ) -> core.BatchOperation | keyed_operations.FindingOperation:
-    """The operation that was ``written``, with what stands in it for CIDs. ``reference`` says what
-    a ``$name`` in a field names; without it there are none."""
+    """Convert an operation, collecting the keys and references that stand for CIDs.
+
+    ``reference`` resolves a ``$name`` in a field. Without it, references are not allowed.
+    """
     refs: dict[str, str] = {}
     keys: dict[str, keyed_operations.NodeKey] = {}
 
@@ -328,7 +335,8 @@ CidOrReference = Annotated[
         {
             "type": "string",
             "title": "CID or reference",
-            "description": 'A CID, or `"$name"` for what the operation with that `ref` created.',
+            "description": 'A CID, or `"$name"` for the entity that the operation with that `ref` '
+            "created.",
             "pattern": f"^({CID_PATTERN}|\\$.+)$",
             "examples": [CID_EXAMPLE, "$a"],
         }
@@ -339,15 +347,15 @@ CidReferenceOrKey = TypeAliasType("CidReferenceOrKey", CidOrReference | NodeKey)
 
 
 class Referable(BaseModel):
-    """An operation of a batch may name itself, and later ones may say ``$name`` for its CID."""
+    """A batch operation that may have a name, so that later ones can use ``$name`` as its CID."""
 
     ref: Annotated[
         str | None,
         Field(
             min_length=1,
             max_length=256,
-            description='A name for what this operation creates: later ones may say `"$name"` '
-            "where a CID is meant.",
+            description="A name for the entity that this operation creates. Later operations can "
+            'use `"$name"` in place of its CID.',
             examples=["a"],
         ),
     ] = None
@@ -406,13 +414,13 @@ BatchOperation = TypeAliasType(
 
 
 class BatchRequest(RequestModel):
-    """Operations that succeed or fail each for itself."""
+    """Operations that succeed or fail independently."""
 
     operations: Annotated[list[BatchOperation], Field(fail_fast=True)]
 
 
 class TransactionRequest(BatchRequest):
-    """Operations that are executed together or not at all."""
+    """Operations that are executed atomically."""
 
     operations: Annotated[
         list[BatchOperation], Field(fail_fast=True, json_schema_extra={"minItems": 1})
@@ -423,7 +431,7 @@ BATCH: TypeAdapter[BatchRequest] = TypeAdapter(BatchRequest)
 BATCH_OPERATION: TypeAdapter[BatchOperation] = TypeAdapter(BatchOperation)
 
 
-_TIMEOUT: Final = "After this time the answer is `timeout`."
+_TIMEOUT: Final = "After this time the request fails with `timeout`."
 TimeoutMs = Annotated[
     int, Field(ge=1, le=COUNT_MAX), between(1, LIMITS.timeout_ms_max, description=_TIMEOUT)
 ]
@@ -444,7 +452,7 @@ class BatchParameters(BaseModel):
 
     consistency: Annotated[
         WriteConsistency,
-        Field(description="`eventual`: durable on the leader only; the answer is 202."),
+        Field(description="`eventual`: durable on the leader only; the status is 202."),
     ] = "strong"
     timeout_ms: TimeoutParameter = None
 
@@ -453,20 +461,21 @@ class WriteParameters(BatchParameters):
     forward: Annotated[
         Omissible[bool],
         Field(
-            description="Let this node pass the operation on to the leader, instead of "
+            description="Let this server forward the operation to the leader instead of "
             "redirecting the client."
         ),
     ] = None
     nonce: Annotated[
         Omissible[Annotated[str, Field(pattern="^[0-9a-fA-F]{32}$")]],
         Field(
-            description="Part of a redirect: makes the leader give a creation the same CID.",
+            description="Set by a redirect, so that the leader assigns the same CID to the new "
+            "entity.",
         ),
     ] = None
 
 
 class OperationAnswer(AnswerModel):
-    """What an operation did."""
+    """The result of a write operation."""
 
     model_config = ConfigDict(json_schema_extra={"title": "OperationAnswer"})
 
@@ -475,12 +484,12 @@ class OperationAnswer(AnswerModel):
     partition: int
     timestamp: TimestampText
     created: Annotated[
-        Omissible[bool], Field(description="Of a merge: whether there was none before.")
+        Omissible[bool], Field(description="For a merge: true if the entity was created.")
     ] = None
 
 
 class FailedOperation(AnswerModel):
-    """Why one operation of a batch failed; the others are not affected."""
+    """The error of one operation in a batch. The others are not affected."""
 
     error: Problem
 
@@ -515,7 +524,7 @@ TRANSACTION_EXAMPLES: dict[str, Any] = {
         },
     },
     "guarded": {
-        "summary": "Change one node if another is still what was read",
+        "summary": "Update one node if another is unchanged",
         "value": {
             "operations": [
                 {"op": "update_node", "cid": CID_EXAMPLE, "if_version": VERSION_EXAMPLE},
@@ -567,7 +576,7 @@ EXAMPLES: dict[str, Any] = {
         "value": {"op": "update_edge", "cid": CID_EXAMPLE, "properties": {"since": 2021}},
     },
     "merge_node": {
-        "summary": "Find a node by its unique key, or make it",
+        "summary": "Find a node by its unique key, or create it",
         "value": {
             "op": "merge_node",
             "label": "Person",
@@ -578,7 +587,7 @@ EXAMPLES: dict[str, Any] = {
         },
     },
     "merge_edge": {
-        "summary": "Find an edge between two nodes, or make it",
+        "summary": "Find an edge between two nodes, or create it",
         "value": {
             "op": "merge_edge",
             "label": "KNOWS",

@@ -1,4 +1,4 @@
-"""The problem document, and how endpoints declare the problems that they answer with."""
+"""API schemas for error responses (RFC 9457 problem documents)."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ __all__ = ["Mistake", "Problem", "problems"]
 
 
 class Mistake(AnswerModel):
-    """One thing that is wrong with a request."""
+    """One validation error in a request."""
 
     where: Annotated[str, Field(examples=["properties.age"])]
     why: Annotated[str, Field(examples=["a float that is not finite"])]
 
 
 class Leader(AnswerModel):
-    """The cluster node that leads a partition."""
+    """The server that leads a partition."""
 
     node_id: Annotated[str, Field(examples=["node1"])]
     address: Annotated[str, Field(examples=["127.0.0.1:8080"])]
 
 
 class CypherFault(AnswerModel):
-    """What is wrong with a statement, in the words of the openCypher TCK, and where."""
+    """A Cypher error, classified as in the openCypher TCK, and its position."""
 
     type: Annotated[str, Field(examples=["SyntaxError"])]
     phase: Annotated[str, Field(description="`compile time` or `runtime`.")]
     detail: Annotated[str, Field(examples=["UndefinedVariable"])]
-    line: Annotated[Omissible[int], Field(description="From 1, as the column.")] = None
+    line: Annotated[Omissible[int], Field(description="Lines and columns start at 1.")] = None
     column: Omissible[int] = None
 
 
@@ -44,8 +44,7 @@ ProblemCode = TypeAliasType(
 
 
 class Problem(BaseModel):
-    """Every error of the API (RFC 9457). Which of the later fields are there depends on `code`;
-    there may be others."""
+    """An error response (RFC 9457). The optional fields depend on `code`; others may be present."""
 
     model_config = ConfigDict(extra="allow")
 
@@ -53,24 +52,36 @@ class Problem(BaseModel):
     title: str
     status: int
     detail: str
-    code: Annotated[ProblemCode | str, Field(description="Later versions may know more of them.")]
-    errors: Annotated[Omissible[list[Mistake]], Field(description="`invalid_request`.")] = None
-    cypher: Annotated[Omissible[CypherFault], Field(description="Of a Cypher statement.")] = None
-    leader: Annotated[Omissible[Leader], Field(description="`not_leader`: ask there.")] = None
-    cid: Annotated[Omissible[CidText], Field(description="What it is about.")] = None
-    version: Annotated[
-        Omissible[CidText], Field(description="`precondition_failed`: the version that there is.")
+    code: Annotated[ProblemCode | str, Field(description="Later versions may add codes.")]
+    errors: Annotated[Omissible[list[Mistake]], Field(description="With `invalid_request`.")] = None
+    cypher: Annotated[Omissible[CypherFault], Field(description="With a Cypher error.")] = None
+    leader: Annotated[
+        Omissible[Leader], Field(description="With `not_leader`: the server to retry at.")
     ] = None
-    limit: Annotated[Omissible[int], Field(description="`too_large`, `overloaded`.")] = None
-    name: Annotated[Omissible[str], Field(description="Of the limit.")] = None
-    setting: Annotated[Omissible[str], Field(description="The option that moves it.")] = None
-    index: Annotated[Omissible[int], Field(description="Which operation failed.")] = None
-    ref: Annotated[Omissible[str], Field(description="`dependency_failed`: on which.")] = None
-    id: Annotated[Omissible[str], Field(description="`internal`: stands in the log.")] = None
+    cid: Annotated[Omissible[CidText], Field(description="The entity concerned.")] = None
+    version: Annotated[
+        Omissible[CidText], Field(description="With `precondition_failed`: the current version.")
+    ] = None
+    limit: Annotated[
+        Omissible[int],
+        Field(description="With `too_large` and `overloaded`: the value of the limit."),
+    ] = None
+    name: Annotated[Omissible[str], Field(description="The name of the limit.")] = None
+    setting: Annotated[Omissible[str], Field(description="The option that changes the limit.")] = (
+        None
+    )
+    index: Annotated[Omissible[int], Field(description="The index of the failed operation.")] = None
+    ref: Annotated[
+        Omissible[str],
+        Field(description="With `dependency_failed`: the `ref` of the failed operation."),
+    ] = None
+    id: Annotated[
+        Omissible[str], Field(description="With `internal`: the error's id in the server log.")
+    ] = None
 
 
 def problems(*codes: str) -> dict[int | str, dict[str, Any]]:
-    """``responses=`` of an endpoint that may answer with the problems ``codes``."""
+    """Build ``responses=`` for an endpoint that can return the error ``codes``."""
     by_status: dict[int, list[str]] = {}
     for code in codes:
         by_status.setdefault(ERRORS_BY_CODE[code].status, []).append(code)

@@ -1,4 +1,4 @@
-"""The query language as clients write it, and how it becomes that of the query engine."""
+"""API schemas for the JSON query language, and their conversion to logical plans."""
 
 from __future__ import annotations
 
@@ -51,9 +51,9 @@ __all__ = [
 ]
 
 Named = dict[Digest, keyed_operations.NodeKey]
-"""What digests in a query stand for."""
+"""Maps the placeholder digests in a query to unique keys."""
 
-# A generator makes one type of each name, where it would make one of every use.
+# Named aliases make client generators emit one type instead of one for each use.
 Consistency = TypeAliasType("Consistency", types.Consistency)
 Direction = TypeAliasType("Direction", plan.Direction)
 Operator = TypeAliasType("Operator", plan.Operator)
@@ -67,7 +67,7 @@ _OPERANDS: Final[dict[tuple[plan.Operator, ...], dict[str, Any]]] = {
     ("lt", "le", "gt", "ge"): {"not": {"type": "null"}},
     ("exists",): {"type": ["boolean", "null"]},
 }
-"""The schemas of their values, where an operator does not take all; the engine checks them."""
+"""Value schemas of the operators that restrict their operand. The engine enforces them."""
 
 
 def _schema_of_operands() -> dict[str, Any]:
@@ -79,7 +79,7 @@ def _schema_of_operands() -> dict[str, Any]:
 
 
 class Comparison(RequestModel):
-    """One property against a literal. A missing property counts as null."""
+    """Compares a property with a literal. A missing property counts as null."""
 
     model_config = ConfigDict(
         json_schema_extra={"additionalProperties": False, **_schema_of_operands()}
@@ -95,7 +95,7 @@ class Comparison(RequestModel):
 
 
 class AllOf(RequestModel):
-    """All of them hold."""
+    """True if all conditions are true."""
 
     and_: Annotated[Items[Where], Field(alias="and")]
 
@@ -104,7 +104,7 @@ class AllOf(RequestModel):
 
 
 class AnyOf(RequestModel):
-    """At least one of them holds."""
+    """True if at least one condition is true."""
 
     or_: Annotated[Items[Where], Field(alias="or")]
 
@@ -113,7 +113,7 @@ class AnyOf(RequestModel):
 
 
 class Negation(RequestModel):
-    """It does not hold."""
+    """True if the condition is false."""
 
     not_: Annotated[Where, Field(alias="not")]
 
@@ -129,7 +129,7 @@ def _shape(condition: Any) -> str | None:
     return None
 
 
-# Tags must not be keys as well: a problem's path is read from what pydantic reports.
+# Tags must differ from the keys, because an error's path is derived from pydantic's report.
 _TAGS: Final = {"property": "comparison", "and": "all", "or": "any", "not": "negation"}
 
 
@@ -200,26 +200,30 @@ class OrderBy(RequestModel):
 
 Limit = Annotated[
     int,
-    Field(ge=1, le=COUNT_MAX, description="Rows, at most."),
+    Field(ge=1, le=COUNT_MAX, description="The maximum number of rows."),
     between(1, LIMITS.query_rows_max),
 ]
 StalenessMs = Annotated[int, Field(ge=0, le=COUNT_MAX)]
 Depth = Annotated[int, Field(ge=0, le=COUNT_MAX), between(0, LIMITS.query_depth_max)]
 Cursor = Annotated[
-    str | None, Field(description="From the page before: continues in its snapshot.")
+    str | None,
+    Field(description="The cursor from the previous page. Continues in the same snapshot."),
 ]
 Order = Annotated[
     Items[OrderBy] | None,
-    Field(description="Else the order is arbitrary.", json_schema_extra={"maxItems": ORDER_BY_MAX}),
+    Field(
+        description="Without it, the order is unspecified.",
+        json_schema_extra={"maxItems": ORDER_BY_MAX},
+    ),
 ]
 
 
 SoughtLabel = Annotated[str, WithJsonSchema({"type": "string", "pattern": "^[^\\x00]*$"})]
-"""No label has a NUL in it."""
+"""A label in a query. Labels cannot contain NUL."""
 
 
 class GetQuery(RequestModel):
-    """Entities by CID, in the order asked for; what does not exist is left out."""
+    """Get entities by CID, in the requested order. Missing ones are omitted."""
 
     kind: Literal["get"]
     cids: Annotated[Items[CidOrKey], Field(examples=[[CID_EXAMPLE]])]
@@ -229,7 +233,7 @@ class GetQuery(RequestModel):
 
 
 class FindNodes(RequestModel):
-    """Nodes that have all of the labels and satisfy the condition."""
+    """Find the nodes that have all of the labels and satisfy the condition."""
 
     kind: Literal["find_nodes"]
     labels: Annotated[Items[SoughtLabel], Field(examples=[["Person"]])] = ()
@@ -249,7 +253,7 @@ class FindNodes(RequestModel):
 
 
 class FindEdges(RequestModel):
-    """Edges with the label that satisfy the condition."""
+    """Find the edges that have the label and satisfy the condition."""
 
     kind: Literal["find_edges"]
     label: Annotated[SoughtLabel | None, Field(examples=["KNOWS"])] = None
@@ -269,18 +273,19 @@ class FindEdges(RequestModel):
 
 
 class CountQuery(RequestModel):
-    """How many nodes or edges satisfy the condition."""
+    """Count the nodes or edges that satisfy the condition."""
 
     kind: Literal["count"]
     of: Literal["nodes", "edges"] = "nodes"
-    labels: Annotated[Items[SoughtLabel], Field(description="Of nodes.")] = ()
-    label: Annotated[SoughtLabel | None, Field(description="Of edges.")] = None
+    labels: Annotated[Items[SoughtLabel], Field(description="For counting nodes.")] = ()
+    label: Annotated[SoughtLabel | None, Field(description="For counting edges.")] = None
     where: Where | None = None
     group_by: Annotated[
         str | None,
         Field(
-            description=f"A property, or `{plan.GROUP_BY_LABEL}` for the labels themselves. Of "
-            f"edges also `{plan.GROUP_BY_SOURCE}` or `{plan.GROUP_BY_TARGET}`: groups are CIDs.",
+            description=f"A property, or `{plan.GROUP_BY_LABEL}` for the labels themselves. "
+            f"Edges also take `{plan.GROUP_BY_SOURCE}` or `{plan.GROUP_BY_TARGET}`, "
+            "which group by CID.",
             examples=[plan.GROUP_BY_LABEL],
         ),
     ] = None
@@ -296,7 +301,7 @@ class CountQuery(RequestModel):
 
 
 class Traverse(RequestModel):
-    """Breadth first from some nodes: every node once, at its smallest depth."""
+    """Breadth-first traversal that visits each node once, at its smallest depth."""
 
     kind: Literal["traverse"]
     start: Annotated[
@@ -307,17 +312,17 @@ class Traverse(RequestModel):
     min_depth: Depth = 1
     max_depth: Depth = 1
     where_node: Annotated[
-        Where | None, Field(description="Which nodes are returned and expanded.")
+        Where | None, Field(description="Selects the nodes to return and expand.")
     ] = None
-    where_edge: Annotated[Where | None, Field(description="Which edges are followed.")] = None
+    where_edge: Annotated[Where | None, Field(description="Selects the edges to follow.")] = None
     limit: Limit = LIMIT_DEFAULT
     return_: Annotated[
         Literal["nodes", "edges", "graph", "count"],
         Field(
             alias="return",
-            description="`graph`: one row with all of `start`, the edges that were followed, at "
-            "most `limit`, and the nodes at their ends. `count`: one row that tells how many nodes "
-            "there are, whatever `limit` says.",
+            description="`graph`: one row with all of `start`, at most `limit` followed edges, "
+            "and the nodes at their ends. `count`: one row with the number of nodes, "
+            "regardless of `limit`.",
         ),
     ] = "nodes"
     via: Annotated[
@@ -341,7 +346,7 @@ class Traverse(RequestModel):
 
 
 class ShortestPath(RequestModel):
-    """One shortest path, or no row."""
+    """Find one shortest path. There is no row if no path exists."""
 
     kind: Literal["shortest_path"]
     source: CidOrKey
@@ -350,7 +355,7 @@ class ShortestPath(RequestModel):
     edge_labels: Items[SoughtLabel] | None = None
     max_depth: Depth = 15
     weight: Annotated[
-        str | None, Field(description="The property of edges whose sum is to be smallest.")
+        str | None, Field(description="The edge property whose sum is minimized.")
     ] = None
 
     async def to_plan(self, named: Named) -> plan.Query:
@@ -373,7 +378,7 @@ async def _digests(
 
 
 def _digest(written: str | NodeKey, where: str, named: Named) -> Digest:
-    """Of a key one that stands for it."""
+    """Parse a CID, or register a key in ``named`` and return its placeholder digest."""
     if isinstance(written, str):
         return parse_cid(written, where)
     digest = len(named).to_bytes(32, "big")
@@ -397,7 +402,7 @@ Query = TypeAliasType(
 
 
 class QueryRequest(RequestModel):
-    """A query, and how new what it reads must be."""
+    """A query and its consistency options."""
 
     query: Query
     consistency: Consistency = "strong"
@@ -406,11 +411,11 @@ class QueryRequest(RequestModel):
         Field(description="A past time: a timestamp of the database or RFC 3339."),
     ] = None
     session: Annotated[
-        TimestampText | None, Field(description="Means the same as the header Kotoba-Session.")
+        TimestampText | None, Field(description="Same as the Kotoba-Session header.")
     ] = None
     max_staleness_ms: Annotated[
         StalenessMs | None,
-        Field(description="With `eventual`: how old the answer may be."),
+        Field(description="With `eventual`: the maximum age of the data."),
     ] = None
     timeout_ms: TimeoutMs | None = None
 
@@ -425,11 +430,11 @@ class QueryRequest(RequestModel):
 QUERY_REQUEST: TypeAdapter[QueryRequest] = TypeAdapter(QueryRequest)
 
 
-# Answers
+# Responses
 
 
 class Counted(AnswerModel):
-    """How many there are, in all or in one group."""
+    """The total count, or the count of one group."""
 
     group: JsonValue
     count: int
@@ -440,7 +445,9 @@ class TraversedNode(AnswerModel):
     depth: int
     via: Annotated[
         Omissible[CidText],
-        Field(description="The edge that reached the node. Absent at depth 0, or on request."),
+        Field(
+            description="The edge that reached the node. Absent at depth 0, or if `via` is false."
+        ),
     ] = None
 
 
@@ -450,7 +457,7 @@ class TraversedEdge(AnswerModel):
 
 
 class Graph(AnswerModel):
-    """Both ends of each edge are among the nodes."""
+    """A subgraph. Both ends of each edge are among its nodes."""
 
     nodes: list[Node]
     edges: list[Edge]
@@ -463,7 +470,7 @@ class PathRow(AnswerModel):
 
 
 class Version(AnswerModel):
-    """One version of an entity; ``entity`` is null where it was deleted."""
+    """One version of an entity. ``entity`` is null for a deletion."""
 
     timestamp: TimestampText
     deleted: bool
@@ -471,7 +478,7 @@ class Version(AnswerModel):
 
 
 class Statistics(AnswerModel):
-    """What the query cost."""
+    """Execution statistics of a query."""
 
     partitions: int
     cluster_nodes: int
@@ -479,34 +486,36 @@ class Statistics(AnswerModel):
     elapsed_ms: float
     consistency: Annotated[
         Literal["strong", "read_your_writes", "eventual", "as_of", "follower"],
-        Field(description="What was given; it may be more than was asked for."),
+        Field(description="The consistency provided, which may be stronger than requested."),
     ]
     staleness_ms: Annotated[
         float | None,
         Field(
-            description="How old the snapshot is at most, by the clock of the node that answers; "
-            "null where it is not known, and for a read of a given time."
+            description="An upper bound on the snapshot's age, by this server's clock. Null if "
+            "unknown, and for a read at a given time."
         ),
     ]
     index: str | None
 
 
 class _Page(AnswerModel):
-    cursor: Annotated[str | None, Field(description="Asks for the next page.")]
+    cursor: Annotated[str | None, Field(description="The cursor for the next page.")]
     truncated: Annotated[
-        bool, Field(description="There is more that this query would have returned.")
+        bool, Field(description="True if a limit cut off rows that the query would have returned.")
     ]
-    bound: Annotated[str | None, Field(description="What cut the answer: limit, visited, …")]
+    bound: Annotated[
+        str | None, Field(description="The limit that truncated the result: limit, visited, …")
+    ]
     timestamp: TimestampText
     statistics: Statistics
 
 
-# Clients take the first that fits, and a path has all that a graph has.
+# Clients take the first type that fits, and a path has all of a graph's fields, so it comes first.
 Row = TypeAliasType("Row", Node | Edge | Counted | TraversedNode | TraversedEdge | PathRow | Graph)
 
 
 class QueryAnswer(_Page):
-    """Rows of one kind, which the query decides."""
+    """The result of a query. All rows have the type that the query determines."""
 
     rows: list[Row]
 
@@ -515,31 +524,28 @@ PlanOrder = TypeAliasType("PlanOrder", Literal["index", "sort", "place"])
 
 
 class Plan(AnswerModel):
-    """How a query finds its rows. There are no statistics: the choice follows from its shape."""
+    """A query plan. It depends only on the query's shape, not on statistics."""
 
     kind: str
     access: Annotated[
         Literal["property_index", "label_index", "scan", "lookup", "adjacency"],
         Field(description="`scan`: all nodes, or all edges. `lookup`, `adjacency`: by CID."),
     ]
-    index: Annotated[str | None, Field(description="As `statistics.index` names it.")]
+    index: Annotated[str | None, Field(description="The index name, as in `statistics.index`.")]
     ranges: Annotated[
         int | None, Field(description="Ranges of the property index that are read, per partition.")
     ]
-    filter: Annotated[bool, Field(description="Whether what is found is filtered further.")]
+    filter: Annotated[bool, Field(description="True if a filter is applied after the lookup.")]
     records_read: Annotated[
         bool,
-        Field(
-            description="False where the index alone can count; then only one entity is read of "
-            "each value that it is grouped by."
-        ),
+        Field(description="False for an index-only count, which reads just one entity per group."),
     ]
     order: Annotated[
         PlanOrder | None,
         Field(description="Rows in the order of the index, sorted, or by partition and CID."),
     ]
     partitions: Annotated[
-        int | None, Field(description="Partitions read; null where that depends on what is found.")
+        int | None, Field(description="Partitions read, or null if that depends on the data.")
     ]
 
 
@@ -554,7 +560,7 @@ class EdgesAnswer(_Page):
 
 
 class HistoryAnswer(_Page):
-    """The kept versions of an entity, newest first."""
+    """The retained versions of an entity, newest first."""
 
     rows: list[Version]
 

@@ -1,4 +1,4 @@
-"""The query parameters with which single entities and their surroundings are read."""
+"""API schemas for reading single entities, their blocks, history and neighbours."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ class ReadParameters(NoParameters):
         Consistency,
         Field(
             description="`strong`: linearizable. `read_your_writes`: at least as new as the "
-            "Kotoba-Session header. `eventual`: what this node has. Kotoba-Consistency in the "
-            "answer says which was given."
+            "Kotoba-Session header. `eventual`: this server's current data. The "
+            "Kotoba-Consistency response header names the level provided."
         ),
     ] = "strong"
     as_of: Annotated[
@@ -63,7 +63,7 @@ class ReadParameters(NoParameters):
     ] = None
     max_staleness_ms: Annotated[
         Omissible[StalenessMs],
-        Field(description="With `eventual`: how old the answer may be."),
+        Field(description="With `eventual`: the maximum age of the data."),
     ] = None
     timeout_ms: TimeoutParameter = None
 
@@ -77,7 +77,7 @@ class NodeParameters(ReadParameters):
 class EdgeParameters(NodeParameters):
     source_cid: Annotated[
         Omissible[CidText],
-        Field(description="The node where the edge begins: saves asking every partition."),
+        Field(description="The edge's source node. Avoids searching every partition."),
     ] = None
 
 
@@ -85,14 +85,14 @@ class BlockParameters(NoParameters):
     source_cid: Annotated[
         Omissible[CidText],
         Field(
-            description="The node that it is a version of, or where the edge begins: saves asking "
-            "every partition."
+            description="The node that the block is a version of, or the edge's source node. "
+            "Avoids searching every partition."
         ),
     ] = None
 
 
 class BlocksRequest(RequestModel):
-    """Blocks by their CIDs."""
+    """A request for blocks by CID."""
 
     cids: Annotated[
         Items[CidText], Field(examples=[[CID_EXAMPLE]], json_schema_extra={"minItems": 1})
@@ -100,9 +100,8 @@ class BlocksRequest(RequestModel):
     source_cids: Annotated[
         Items[CidText | None] | None,
         Field(
-            description="For each of `cids` the node that it is a version of, or where the edge "
-            "begins: it is looked for there alone. Null where that is not known: then every "
-            "partition is asked.",
+            description="For each of `cids`, the node that it is a version of, or the edge's "
+            "source node. Only that partition is searched; for null, all are.",
             examples=[[CID_EXAMPLE]],
         ),
     ] = None
@@ -111,7 +110,7 @@ class BlocksRequest(RequestModel):
     async def to_plan(self) -> Blocks:
         sources = self.source_cids or ()
         if self.source_cids is not None and len(sources) != len(self.cids):
-            raise invalid("source_cids", "must be as many as there are cids")
+            raise invalid("source_cids", "must have the same length as cids")
         return Blocks(
             cids=await in_pauses(self.cids, lambda place, cid: parse_cid(cid, f"cids.{place}")),
             sources=await in_pauses(sources, _source),
@@ -126,7 +125,7 @@ BLOCKS_REQUEST: Final[TypeAdapter[BlocksRequest]] = TypeAdapter(BlocksRequest)
 
 
 class HistoryParameters(ReadParameters):
-    limit: Annotated[Limit, Field(description="Versions, at most.")] = LIMIT_DEFAULT
+    limit: Annotated[Limit, Field(description="The maximum number of versions.")] = LIMIT_DEFAULT
 
 
 class NeighbourParameters(ReadParameters):
@@ -134,7 +133,10 @@ class NeighbourParameters(ReadParameters):
     label: Annotated[Omissible[SoughtLabel], Field(description="Only edges with this label.")] = (
         None
     )
-    limit: Annotated[Limit, Field(description="Edges on a page, at most.")] = LIMIT_DEFAULT
+    limit: Annotated[Limit, Field(description="The maximum number of edges per page.")] = (
+        LIMIT_DEFAULT
+    )
     cursor: Annotated[
-        Omissible[str], Field(description="From the page before: continues in its snapshot.")
+        Omissible[str],
+        Field(description="The cursor from the previous page. Continues in the same snapshot."),
     ] = None

@@ -1,4 +1,4 @@
-"""Restores and first loads, as operators ask for them and see them."""
+"""API schemas for restore and bulk load."""
 
 from __future__ import annotations
 
@@ -34,30 +34,35 @@ PAGE_TYPE: Final = b"application/zstd"
 
 
 class RestoreRequest(RequestModel):
-    """Which graph this cluster shall have."""
+    """The backup to restore into this cluster."""
 
     target: Annotated[
         str,
         Field(
             examples=["/var/backups/kotoba"],
-            description="A folder or a bucket, below the `--backup-targets` of the nodes.",
+            description="A folder or bucket at or below one of the servers' `--backup-targets`.",
         ),
     ]
     cluster: Annotated[
-        str | None, Field(description="Whose backups, where the target has those of several.")
+        str | None,
+        Field(description="The cluster id, if the target has backups of several clusters."),
     ] = None
     as_of: Annotated[
         PastTimeText | None,
-        Field(description="RFC 3339, or a timestamp. Null: the end of the newest backup."),
+        Field(description="RFC 3339 or a timestamp. Null means the end of the newest backup."),
     ] = None
     with_keys: Annotated[
-        bool, Field(description="The API keys of the backup are valid here too, once it is done.")
+        bool,
+        Field(
+            description="Also restore the backup's API keys. They are valid once the restore is "
+            "done."
+        ),
     ] = False
     forget_keys: Annotated[
         bool,
         Field(
-            description="Open although a retry under an `Idempotency-Key` of the last hour may be "
-            "executed once more."
+            description="Open without waiting, although a retry with an `Idempotency-Key` from "
+            "the last hour may then be executed again."
         ),
     ] = False
 
@@ -66,23 +71,24 @@ RESTORE_REQUEST: Final[TypeAdapter[RestoreRequest]] = TypeAdapter(RestoreRequest
 
 
 class Insistence(RequestModel):
-    """An operator knows what is in the way, and wants to go on."""
+    """Forces a blocked restore to continue."""
 
-    state: Annotated[Obstacle, Field(description="The one that it was seen in, and shall leave.")]
+    state: Annotated[Obstacle, Field(description="The blocked state to override.")]
 
 
 INSISTENCE: Final[TypeAdapter[Insistence]] = TypeAdapter(Insistence)
 
 
 class LoadEnd(RequestModel):
-    """All pages were sent."""
+    """Ends a bulk load after all segments have been sent."""
 
     sum: Annotated[
         str,
         Field(
             pattern=r"^[0-9a-f]{64}$",
             examples=["0" * 64],
-            description="Of the hashes in the CIDs of all their rows, modulo 2^256.",
+            description="The checksum: the sum of the hashes in the CIDs of all rows, modulo "
+            "2^256.",
         ),
     ]
 
@@ -91,36 +97,44 @@ LOAD_END: Final[TypeAdapter[LoadEnd]] = TypeAdapter(LoadEnd)
 
 
 class LoadedPage(AnswerModel):
-    """A majority of each partition's replicas has it."""
+    """Confirms that a majority of each partition's replicas has stored the segment."""
 
     rows: int
 
 
 class Restore(AnswerModel):
-    """The restore or first load that is under way, or the last one."""
+    """The current or most recent restore or bulk load."""
 
     state: Annotated[
         RestoreState,
         Field(
-            description="`damaged` and `differs` wait for an operator, `waiting` for `opens_at`; "
-            "`done` and `given_up` are the end."
+            description="`damaged` and `differs` wait for an operator, and `waiting` for "
+            "`opens_at`. `done` and `given_up` are final."
         ),
     ]
     target: str | None
-    cluster: Annotated[str | None, Field(description="That of the backups.")]
-    initial: Annotated[str | None, Field(description="What a first load is called.")]
-    as_of: Annotated[TimestampText, Field(description="The moment whose graph it brings.")]
+    cluster: Annotated[
+        str | None, Field(description="The id of the cluster that made the backups.")
+    ]
+    initial: Annotated[str | None, Field(description="The name of a bulk load.")]
+    as_of: Annotated[TimestampText, Field(description="The point in time that is restored.")]
     began_at: InstantText
     done: int
-    count: Annotated[int, Field(description="Pages while it loads, then partitions.")]
-    rows: Annotated[int, Field(description="That were loaded from a backup.")]
-    nodes: Annotated[int, Field(description="That the check has counted, as `edges`.")]
+    count: Annotated[
+        int, Field(description="The total number of segments while loading, then of partitions.")
+    ]
+    rows: Annotated[int, Field(description="Rows loaded from a backup.")]
+    nodes: Annotated[
+        int, Field(description="Nodes counted by the verification, which also counts `edges`.")
+    ]
     edges: int
     opens_at: InstantText | None
-    api_keys: Annotated[list[str], Field(description="Those that come with it: id, name, role.")]
-    problem: Annotated[str | None, Field(description="What is, or was, in its way.")]
+    api_keys: Annotated[list[str], Field(description="The restored API keys: id, name and role.")]
+    problem: Annotated[str | None, Field(description="The problem that blocks or blocked it.")]
 
 
-EXAMPLES: Final[dict[str, Any]] = {"the newest": {"value": {"target": "/var/backups/kotoba"}}}
-INSISTENCE_EXAMPLES: Final[dict[str, Any]] = {"with what it has": {"value": {"state": "differs"}}}
+EXAMPLES: Final[dict[str, Any]] = {
+    "the newest backup": {"value": {"target": "/var/backups/kotoba"}}
+}
+INSISTENCE_EXAMPLES: Final[dict[str, Any]] = {"accept a mismatch": {"value": {"state": "differs"}}}
 END_EXAMPLES: Final[dict[str, Any]] = {"without any rows": {"value": {"sum": "0" * 64}}}

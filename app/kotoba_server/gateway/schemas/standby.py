@@ -1,4 +1,4 @@
-"""Following another cluster, as operators ask for it and see it."""
+"""API schemas for standby replication."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ __all__ = ["EXAMPLES", "FOLLOW_REQUEST", "Follow", "FollowRequest"]
 
 
 class FollowRequest(RequestModel):
-    """Which cluster this one shall follow."""
+    """The primary cluster of which this cluster becomes a standby."""
 
     source: Annotated[
         str,
         Field(
             examples=["https://db1.example.com:8080"],
-            description="One of its nodes, as the `--primary-addresses` of the nodes here name it.",
+            description="A server of the primary, as listed in this cluster's "
+            "`--primary-addresses`.",
         ),
     ]
 
@@ -28,34 +29,42 @@ FOLLOW_REQUEST: Final[TypeAdapter[FollowRequest]] = TypeAdapter(FollowRequest)
 
 
 class Follow(AnswerModel):
-    """How this cluster stands to the one that it follows, has followed, or has given way to."""
+    """This cluster's replication state: as a standby, a promoted standby or a fenced primary."""
 
     state: Annotated[
         FollowState,
         Field(
-            description="`open`, `following`, `stopped` and `fenced` last; the others pass. "
-            "`promoted`: it takes writes, and the old cluster, which is not fenced yet, may too."
+            description="`open`, `following`, `stopped` and `fenced` are stable; the others are "
+            "transient. `promoted`: this cluster accepts writes, and the old primary, "
+            "which is not fenced yet, may too."
         ),
     ]
-    cluster: Annotated[str | None, Field(description="The id of the other one.")]
+    cluster: Annotated[str | None, Field(description="The id of the other cluster.")]
     source: str | None
     applied: Annotated[
-        TimestampText | None, Field(description="Up to when it has all of its source.")
+        TimestampText | None,
+        Field(description="All of the primary's changes up to this time are applied."),
     ]
-    lag_ms: Annotated[int | None, Field(description="How long ago that was, while it follows.")]
+    lag_ms: Annotated[
+        int | None, Field(description="The age of `applied`, while this cluster is a standby.")
+    ]
     source_seen: Annotated[
-        TimestampText | None, Field(description="The source's clock when it was last heard.")
+        TimestampText | None, Field(description="The primary's clock at the last contact.")
     ]
-    rows_copied: Annotated[int, Field(description="By the first copy.")]
+    rows_copied: Annotated[int, Field(description="Rows transferred by the initial copy.")]
     fenced_at: Annotated[
-        TimestampText | None, Field(description="The old cluster has taken no write since.")
+        TimestampText | None,
+        Field(description="The old primary has accepted no write since this time."),
     ]
     unplanned: Annotated[
         bool,
-        Field(description="A promotion: what the old cluster wrote after `applied` is only there."),
+        Field(
+            description="True after an unplanned promotion: writes after `applied` exist only on "
+            "the old primary."
+        ),
     ]
-    switch_refused: Annotated[str | None, Field(description="Why the last one came to nothing.")]
-    problem: Annotated[str | None, Field(description="What is in its way.")]
+    switch_refused: Annotated[str | None, Field(description="Why the last switchover was refused.")]
+    problem: Annotated[str | None, Field(description="The problem that blocks replication.")]
 
 
 EXAMPLES: Final[dict[str, Any]] = {

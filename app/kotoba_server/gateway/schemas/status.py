@@ -1,4 +1,4 @@
-"""The state of the cluster as clients see it: documents :mod:`cluster_core.common.status`."""
+"""API schemas for cluster status, health and partitions; see :mod:`cluster_core.common.status`."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ MemberRole = TypeAliasType("MemberRole", Literal["voter", "witness"])
 class Member(AnswerModel):
     node_id: Annotated[str, Field(examples=["node1"])]
     address: Annotated[str, Field(examples=["127.0.0.1:8080"])]
-    state: Annotated[HeardState, Field(description="How it is heard.")]
+    state: Annotated[HeardState, Field(description="Liveness as seen by this server.")]
     role: MemberRole
     zone: str | None
-    leads: Annotated[int, Field(description="Partitions led there.")]
+    leads: Annotated[int, Field(description="Partitions that the server leads.")]
     replicas: int
 
 
@@ -71,7 +71,7 @@ class PartitionCounts(AnswerModel):
         ),
     ]
     moving: Annotated[int, Field(description="Partitions with a move under way or planned.")]
-    variance: Annotated[float, Field(description="Of the number of replicas per node.")]
+    variance: Annotated[float, Field(description="Variance of the number of replicas per server.")]
 
 
 class Replication(AnswerModel):
@@ -98,17 +98,17 @@ class Storage(AnswerModel):
     scrubbed_bytes: Annotated[int, Field(description="Verified since the process started.")] = 0
     damage: list[StoreDamage] = Field(
         default_factory=list,
-        description="Of all servers. A finished repair is listed for an hour.",
+        description="Covers all servers. A finished repair is listed for an hour.",
     )
 
 
 class Pin(AnswerModel):
-    """History is kept from `timestamp` on, whatever the retention."""
+    """A history pin: versions from `timestamp` on are kept, regardless of the retention period."""
 
-    name: Annotated[str, Field(description="That of a job of backups is `backup-<id>`.")]
+    name: Annotated[str, Field(description="A backup job's pin is named `backup-<id>`.")]
     timestamp: TimestampText
-    age_s: Annotated[int, Field(description="Of `timestamp`.")]
-    ends_at: Annotated[InstantText, Field(description="Unless it is renewed.")]
+    age_s: Annotated[int, Field(description="The age of `timestamp`.")]
+    ends_at: Annotated[InstantText, Field(description="The pin expires then unless it is renewed.")]
 
 
 class Upgrade(AnswerModel):
@@ -127,7 +127,7 @@ class Upgrade(AnswerModel):
 
 
 class ClusterStatus(AnswerModel):
-    """The cluster as this node sees it."""
+    """The cluster's status, as seen by this server."""
 
     cluster_id: str | None
     node_id: str
@@ -143,19 +143,21 @@ class ClusterStatus(AnswerModel):
         Field(description="Only an open cluster takes writes; see `GET /v1/restore`."),
     ]
     pins: list[Pin] = Field(default_factory=list)
-    follow: Annotated[Follow | None, Field(description="As of `GET /v1/follow`.")]
+    follow: Annotated[
+        Follow | None, Field(description="The standby state, as in `GET /v1/follow`.")
+    ]
     upgrade: Upgrade | None = None
     cautions: Annotated[
         list[str],
         Field(
-            description="What whoever runs this node should see to, in sentences: it is insecure, "
-            "a certificate expires, or a new one is no good."
+            description="Warnings for this server's operator, such as an insecure setup, an "
+            "expiring certificate or an unusable new one."
         ),
     ]
 
 
 class Health(AnswerModel):
-    """The health of the cluster; the status code is this node's own."""
+    """The cluster's health. The HTTP status code reflects only this server."""
 
     is_healthy: bool
     failed_nodes_count: int
@@ -167,7 +169,7 @@ class Live(AnswerModel):
 
 
 class Ready(AnswerModel):
-    """Whether this node can serve, and what is missing if not."""
+    """This server's readiness, and what is missing if it is not ready."""
 
     is_ready: bool
     joined: bool
@@ -182,20 +184,20 @@ class Replica(AnswerModel):
     replica_id: int
     role: Annotated[
         Literal["voter", "learner", "leaving"],
-        Field(description="`leaving`: the partition moves away from there."),
+        Field(description="`leaving`: the replica is being moved off this server."),
     ]
     match_index: Annotated[int | None, Field(description="Known at the leader only.")]
     state: Annotated[
         Literal["ok", "diverged"],
         Field(
-            description="`diverged`: it differs from the others, serves nothing, and is being made "
-            "anew."
+            description="`diverged`: the replica differs from the others, serves no requests, and "
+            "is being rebuilt."
         ),
     ]
 
 
 class Partition(AnswerModel):
-    """One partition as this node sees it."""
+    """One partition, as seen by this server."""
 
     partition: int
     leader: str | None
@@ -203,12 +205,12 @@ class Partition(AnswerModel):
     commit_index: int
     applied_index: int
     replicas: list[Replica]
-    preferred: Annotated[list[str], Field(description="The nodes that the ring prefers.")]
-    bytes: Annotated[int | None, Field(description="Size here, where it is known.")]
+    preferred: Annotated[list[str], Field(description="The servers that the hash ring prefers.")]
+    bytes: Annotated[int | None, Field(description="The size on this server, if known.")]
 
 
 class LeaderRequest(RequestModel):
-    """Who is to lead."""
+    """The target of a leader transfer."""
 
     node_id: Annotated[str, Field(examples=["node2"])]
 
@@ -226,11 +228,11 @@ class PartitionOfKey(Partition):
     """The partition that a CID belongs to."""
 
     key: CidText
-    nodes: Annotated[list[str], Field(description="The nodes that have a replica.")]
+    nodes: Annotated[list[str], Field(description="The servers that have a replica.")]
 
 
 class ScrapeTargets(AnswerModel):
-    """A group of targets, as Prometheus wants them."""
+    """A target group for Prometheus HTTP service discovery."""
 
     targets: Annotated[list[str], Field(examples=[["10.0.0.1:8080", "10.0.0.2:8080"]])]
 

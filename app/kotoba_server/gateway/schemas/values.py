@@ -1,7 +1,7 @@
-"""Values, CIDs and timestamps of the public API: their OpenAPI schemas and their texts.
+"""API schemas for values, CIDs and timestamps, and the base classes of all models.
 
-What a value's JSON means is the business of :mod:`cluster_core.graph.values`, what a timestamp's
-text means that of :mod:`cluster_core.common.hlc`.
+:mod:`cluster_core.graph.values` defines the JSON form of values, and :mod:`cluster_core.common.hlc`
+the text form of timestamps.
 """
 
 from __future__ import annotations
@@ -58,25 +58,25 @@ VERSION_EXAMPLE: Final = "bafyreiccyjpxtt3wmi6wpd6dqsyo5xx5atrzqx7xhprz5o3vvihfg
 TIMESTAMP_EXAMPLE: Final = "1795447000123.00000"
 
 ITEMS_PER_TURN: Final = 500
-"""At 2 µs for a CID."""
+"""Items converted between yields, at 2 µs per CID."""
 
 COUNT_MAX: Final = (1 << 31) - 1
-"""No count or time of a request is larger; what is really allowed is the node's configuration."""
+"""Upper bound on any count or duration in a request. The server's configuration may allow less."""
 
 LIMITS: Final = LimitConfig()
-"""Those of its bounds that no option moves are told to clients; the database checks them."""
+"""Default limits. The schemas publish those that are not configurable; the database checks them."""
 
 
 def between(low: int, high: int, **more: str) -> WithJsonSchema:
-    """The schema of a whole number that the database wants between two bounds."""
+    """Document an integer range that the database enforces."""
     return WithJsonSchema({"type": "integer", "minimum": low, "maximum": high, **more})
 
 
 class RequestModel(BaseModel):
-    """What a client sends as JSON: types are strict, and an unknown field is an error.
+    """Base class of JSON requests: types are strict, and unknown fields are errors.
 
-    The error is ours to raise: pydantic would make one for each of the million unknown fields that
-    fit into a body (2 GB and 20 s), as it would for the items of a list that does not fail fast.
+    :meth:`refuse_unknown` raises that error, because pydantic would create one for each of the
+    million unknown fields that fit in a body (2 GB and 20 s). Lists fail fast for the same reason.
     """
 
     model_config = ConfigDict(
@@ -84,7 +84,7 @@ class RequestModel(BaseModel):
     )
 
     def refuse_unknown(self, where: str = "") -> None:
-        """Raise InvalidRequest where there are fields that the model does not have."""
+        """Raise InvalidRequest if there are unknown fields."""
         if self.__pydantic_extra__:
             prefix = f"{where}." if where else ""
             names = islice(self.__pydantic_extra__, ERRORS_LISTED_MAX)
@@ -106,14 +106,14 @@ Item = TypeVar("Item")
 Made = TypeVar("Made")
 
 Omissible = Annotated[Item | None, _NeverNull()]
-"""A parameter, or a field of an answer, that may be left out; in JSON and URLs it is never null."""
+"""A parameter or response field that may be omitted, but is never null."""
 
 Items = Annotated[tuple[Item, ...], Field(fail_fast=True)]
-"""A list in a request; only its first mistake is reported."""
+"""A list in a request. Only its first error is reported."""
 
 
 class AnswerModel(BaseModel):
-    """What a client gets. Documents the answer; the JSON itself is written by hand."""
+    """Base class of responses. These models only document; the JSON is serialized by hand."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -132,7 +132,7 @@ CidText = Annotated[
         }
     ),
 ]
-"""Checked where it becomes a digest, so that the hot path does not check it twice."""
+"""Validated only when it is parsed into a digest, so that the hot path checks it once."""
 
 _OWN_TIME: Final = r"[0-9]{1,15}\.[0-9]{5}"
 _RFC_3339: Final = (
@@ -163,10 +163,10 @@ PastTimeText = Annotated[
         }
     ),
 ]
-"""One string with two forms: of a choice between two, generators make a class of its own."""
+"""One string type for both forms, because client generators would make a class of a union."""
 
 InstantText = Annotated[str, WithJsonSchema({"type": "string", "format": "date-time"})]
-"""RFC 3339, in an answer."""
+"""An RFC 3339 time in a response."""
 
 _NAME: Final[dict[str, Any]] = {
     "type": "string",
@@ -176,11 +176,11 @@ _NAME: Final[dict[str, Any]] = {
 }
 
 NameText = Annotated[str, WithJsonSchema(_NAME)]
-"""What is stored as a label or as the name of a property."""
+"""A label or property name that is to be stored."""
 
 
 _BASE64: Final = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]([AQgw]|[A-Za-z0-9+/][AEIMQUYcgkosw048]))?$"
-"""The bits of the last letter that belong to no byte are zero."""
+"""The unused bits of the last character must be zero."""
 
 
 class Base64(AnswerModel):
@@ -190,19 +190,19 @@ class Base64(AnswerModel):
 
 
 class Bytes(AnswerModel):
-    """Bytes, as DAG-JSON writes them."""
+    """Bytes in DAG-JSON form."""
 
     content: Annotated[Base64, Field(alias="/")]
 
 
 class Link(AnswerModel):
-    """A link to any CID, as DAG-JSON writes it."""
+    """A link to any CID, in DAG-JSON form."""
 
     cid: Annotated[str, Field(alias="/")]
 
 
 class TemporalText(AnswerModel):
-    """Exactly one of these, as in ISO 8601."""
+    """A temporal value in ISO 8601 form. Exactly one field is set."""
 
     model_config = ConfigDict(json_schema_extra={"minProperties": 1, "maxProperties": 1})
 
@@ -217,7 +217,7 @@ class TemporalText(AnswerModel):
 
 
 class Temporal(AnswerModel):
-    """A date, a time, both, or a duration."""
+    """A date, time, date-time or duration."""
 
     content: Annotated[TemporalText, Field(alias="/")]
 
@@ -226,7 +226,7 @@ Scalar = TypeAliasType("Scalar", bool | int | float | str | Bytes | Link | Tempo
 
 
 class _SchemaOf:
-    """Documents a value as another type than the one that pydantic is to check."""
+    """Gives a value the schema of a type other than the one that pydantic validates."""
 
     def __init__(self, documented: Any) -> None:
         self._documented = TypeAdapter(documented).core_schema
@@ -250,7 +250,7 @@ JsonValue = TypeAliasType(
         ),
     ],
 )
-"""To pydantic any JSON at all; :func:`properties_of` checks what it is."""
+"""pydantic accepts any JSON here; :func:`properties_of` validates it."""
 
 Properties = TypeAliasType(
     "Properties",
@@ -265,8 +265,11 @@ _WIDTHS: Final = {"integer": "int64", "number": "double"}
 
 
 def say_widths(document: Any) -> None:
-    """Give the numbers of ``document`` that have no bound the format of 64 bits. Without one,
-    generators for Go, Java and the like take 32, and their clients fail at a disk of 2 GiB."""
+    """Give the unbounded numbers in ``document`` a 64-bit format.
+
+    Otherwise generators for Go, Java and others use 32 bits, and their clients fail on a 2 GiB
+    disk.
+    """
     if isinstance(document, dict):
         if "maximum" not in document and (kind := document.get("type")) in tuple(_WIDTHS):
             document.setdefault("format", _WIDTHS[kind])
@@ -280,7 +283,7 @@ def say_widths(document: Any) -> None:
 async def in_pauses(
     items: Sequence[Item], convert: Callable[[int, Item], Made]
 ) -> tuple[Made, ...]:
-    """``convert`` of the place and the text of each; others get their turns in between."""
+    """Call ``convert`` with each index and item, yielding to the event loop regularly."""
     made: list[Made] = []
     for place, item in enumerate(items, start=1):
         made.append(convert(place - 1, item))
@@ -290,11 +293,12 @@ async def in_pauses(
 
 
 def properties_of(document: dict[str, Any], where: str, entity_items_max: int) -> dict[str, Value]:
-    """The properties that a JSON object spells. Raises InvalidRequest, and TooLarge for
-    more than ``entity_items_max`` in lists.
+    """Convert a JSON object to properties.
 
-    Hot: an object of common scalars is its own answer after one look at each class (0.3 µs for
-    three properties, against 2 µs).
+    Raises InvalidRequest, and TooLarge for more than ``entity_items_max`` list items.
+
+    Hot path: an object of common scalars is returned unchanged after one type check per value (0.3
+    µs for three properties, against 2 µs).
     """
     for value in document.values():
         kind = type(value)
@@ -323,7 +327,7 @@ def _converted(document: dict[str, Any], where: str) -> dict[str, Value]:
 
 
 def written_properties(properties: dict[str, Value]) -> dict[str, Any]:
-    """The JSON of ``properties``; the same dict where every value is JSON already."""
+    """Return the JSON form of ``properties``: the same dict if no value needs conversion."""
     for value in properties.values():
         if value is not None and type(value) not in _JSON_ALREADY:
             return properties_to_json(properties)
