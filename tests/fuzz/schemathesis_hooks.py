@@ -25,16 +25,16 @@ STATE: Final = {
 
 BEYOND_SCHEMAS: Final = (
     # Fields that do not go together.
-    "a creation has no earlier version",
-    "a merge takes what it finds",
-    "only a creation has a nonce",
+    "is not allowed for a create, which has no earlier version",
+    "is not allowed for a merge",
+    "is allowed only for a create",
     "contradicts if_version",
     "names no earlier operation",
     "is the ref of an earlier operation",
     "differs from its value in key",
     "must be as many as there are cids",
     "must be 0 to ",  # min_depth
-    "goes without the others",  # a state, beside a zone or a role
+    "cannot be combined with other fields",  # a state, beside a zone or a role
     "say property, or properties for several",
     "an index is on one property, unless it is unique",
     "; say label",  # a count of edges with labels, or of nodes with a label

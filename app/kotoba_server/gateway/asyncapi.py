@@ -15,31 +15,31 @@ from kotoba_server.gateway.schemas.events import PARAMETERS, event_schemas
 __all__ = ["asyncapi_document"]
 
 DESCRIPTION: Final = """\
-What happens in the cluster, as one node of it sees it, and every committed change of the graph.
+Cluster events as one server sees them, and every committed change to the graph.
 
-Changes come in the order of their timestamps, and `Resolved` says up to which time all have come.
-To resume at any node of the cluster, keep what came up to the last `Resolved`, throw away what came
-after it, and connect with `since=` its timestamp: nothing is missed, and nothing comes twice.
+Changes arrive in timestamp order. `Resolved` means that all changes up to its timestamp were sent.
+To resume at any server, keep what arrived up to the last `Resolved`, discard the rest, and connect
+with `since=` set to its timestamp. No change is missed or repeated.
 
-Messages of types that are not here may come from later versions: pass over them.
+Later versions may add message types: ignore those that you do not know.
 
 | close code | |
 | --- | --- |
-| 1013 | The reader was too slow. The reason is the timestamp of the last `Resolved` sent. |
-| 4400 | A parameter is wrong; the reason says which. |
-| 4401 | The API key is missing, unknown, or was revoked meanwhile. |
-| 4410 | Changes after `since` are not kept any more: begin anew. |
-| 1011 | A bug; the reason is its id in the log. |
-| 4000 + status | Any other problem of the HTTP API, for example 4503: not now. |
+| 1013 | The client read too slowly. The reason is the timestamp of the last `Resolved` sent. |
+| 4400 | A parameter is invalid; the reason names it. |
+| 4401 | The API key is missing, unknown or revoked. |
+| 4410 | The changes after `since` are no longer retained: start over. |
+| 1011 | An internal error; the reason is its id in the log. |
+| 4000 + status | Any other error of the HTTP API, for example 4503 (unavailable). |
 """
 
 _CHANNEL: Final = "#/channels/events"
 _GRAPH: Final = {
     "Change": "One committed change of the graph",
-    "Resolved": "Every change up to `timestamp` has come",
+    "Resolved": "Every change up to `timestamp` has been sent",
 }
 _KEY: Final[dict[str, Any]] = {
-    "summary": "The API key, where the client cannot set the header Authorization, as in a browser",
+    "summary": "The API key, for clients such as browsers that cannot set the Authorization header",
     "payload": {
         "type": "object",
         "properties": {"key": {"type": "string"}},
@@ -72,8 +72,8 @@ def asyncapi_document() -> dict[str, Any]:
             }
         },
         "operations": {
-            "sendEvent": _operation("send", "The node tells of an event", *sent),
-            "receiveKey": _operation("receive", "The first message, where it is a key", "Key"),
+            "sendEvent": _operation("send", "The server sends an event", *sent),
+            "receiveKey": _operation("receive", "The client sends its API key first", "Key"),
         },
         "components": {
             "messages": {**sent, "Key": _KEY},
@@ -102,7 +102,7 @@ def _server(protocol: str) -> dict[str, Any]:
     return {
         "host": "{address}",
         "protocol": protocol,
-        "description": "Any node of the cluster",
+        "description": "Any server of the cluster",
         "variables": {"address": {"default": "127.0.0.1:8080"}},
         "security": [_to("components/securitySchemes", "ApiKey")],
     }

@@ -165,7 +165,7 @@ def _texts(body: bytes, bytes_max: int) -> Iterator[bytes]:
     """Yield the text of each operation. Parsing all at once could delay heartbeats by a second."""
     head = _HEAD.match(body)
     if head is None:
-        raise _no_batch(body, 'must be {"operations": […]}')
+        raise _invalid_batch(body, 'must be {"operations": […]}')
     position = head.end()
     separator = b"]" if body.startswith(b"]", position) else b","
     if separator == b"]":
@@ -175,7 +175,9 @@ def _texts(body: bytes, bytes_max: int) -> Iterator[bytes]:
         yield body[position:end]
         separator, position = body[end : end + 1], end + 1
     if separator != b"]" or _TAIL.fullmatch(body, position) is None:
-        raise _no_batch(body, f"is no JSON, or has more than operations (byte {position})")
+        raise _invalid_batch(
+            body, f"is not valid JSON, or has other fields than operations (byte {position})"
+        )
 
 
 def _length(body: bytes, begin: int, bytes_max: int) -> int:
@@ -191,14 +193,16 @@ def _length(body: bytes, begin: int, bytes_max: int) -> int:
         if found is not None:
             return int(found[1]) - 1  # msgspec counts from 1
         if len(window) <= bytes_max:
-            raise _no_batch(body, f"{error}, of what begins at byte {begin}") from None
+            raise _invalid_batch(
+                body, f"{error}, in the value that starts at byte {begin}"
+            ) from None
     if len(window) <= bytes_max:
-        raise _no_batch(body, "ends too early")
-    detail = f"An operation may have {bytes_max} bytes, this has more, or is no JSON"
+        raise _invalid_batch(body, "ends unexpectedly")
+    detail = f"An operation is longer than {bytes_max} bytes, or is not valid JSON"
     raise TooLarge(detail, limit=bytes_max)
 
 
-def _no_batch(body: bytes, why: str) -> KotobaError:
+def _invalid_batch(body: bytes, why: str) -> KotobaError:
     """Return the error for an invalid batch body, with details if the body is short."""
     if len(body) > SHORT_BYTES:
         return invalid("body", why)
@@ -258,7 +262,7 @@ async def _lines(body: bytes, time_slice: TimeSlice) -> AsyncIterator[bytes]:
 def _line_alone(bytes_max: int, text: bytes) -> Line:
     """Like :func:`_line`, but invalid JSON or excess length fails only this operation."""
     if len(text) > bytes_max:
-        detail = f"An operation may have {bytes_max} bytes, this has more"
+        detail = f"The operation is longer than {bytes_max} bytes"
         return Malformed(TooLarge(detail, limit=bytes_max))
     try:
         return _line(text)
@@ -293,7 +297,7 @@ def _ref_of(text: bytes) -> str | None:
 
 def _check_count(count: int, operations_max: int, what: str = "batch") -> None:
     if count > operations_max:
-        detail = f"A {what} may have {operations_max} operations, this has more"
+        detail = f"The {what} has more than {operations_max} operations"
         raise TooLarge.beyond(f"{what}_operations_max", operations_max, detail)
 
 
@@ -305,10 +309,10 @@ def refuse_very_many_values(text: bytes) -> None:
     if not _has_many_values(text):
         return
     if _has_many_values(_without_property_lists(text)):
-        detail = f"An operation, or a query, may have {VALUES_MAX} values in its JSON"
+        detail = f"An operation or query may have at most {VALUES_MAX} JSON values"
         raise TooLarge(detail, limit=VALUES_MAX)
     if _MANY_CONTAINERS.match(_without_escapes(text)):
-        detail = f"An operation may have {CONTAINERS_MAX} objects and arrays in its JSON"
+        detail = f"An operation may have at most {CONTAINERS_MAX} JSON objects and arrays"
         raise TooLarge(detail, limit=CONTAINERS_MAX)
 
 
@@ -350,13 +354,13 @@ def refuse_repeated_keys(body: bytes) -> None:
     This costs a second parse with a call for every object. Callers skip it if the number of colons
     equals the number of keys they saw, which rules out a duplicate.
     """
-    json.loads(body, object_pairs_hook=_once_each)
+    json.loads(body, object_pairs_hook=_unique_keys)
 
 
-def _once_each(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     document = dict(pairs)
     if len(document) != len(pairs):
-        raise invalid("body", f"the key {_first_repeated(pairs)!r} stands twice in one object")
+        raise invalid("body", f"the key {_first_repeated(pairs)!r} appears twice in one object")
     return document
 
 

@@ -22,15 +22,15 @@ from kotoba_server.gateway.requests import JSON, NDJSON
 if TYPE_CHECKING:
     from cluster_core.cypher.statements import CypherResult
 
-__all__ = ["cypher_answer"]
+__all__ = ["cypher_response"]
 
 _PLAIN: Final = frozenset((str, int, bool, NoneType))
 _SHORT: Final = 16
 """A list of at most this many plain values, like most rows, is written in one call."""
-_NO_NUMBER: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float":"-Infinity"}}'}
+_INFINITIES: Final = {True: b'{"/":{"float":"Infinity"}}', False: b'{"/":{"float":"-Infinity"}}'}
 
 
-async def cypher_answer(
+async def cypher_response(
     result: CypherResult, time_slice: TimeSlice, *, as_lines: bool
 ) -> HttpResponse:
     """Render a result. With ``as_lines``, the columns, each row and the summary get a line each."""
@@ -92,7 +92,7 @@ def _write(value: Datum, out: bytearray) -> Iterator[Datum] | None:
     if kind is Node or kind is Relationship:
         out += b'{"/":{"%b":%b}}' % (b"node" if kind is Node else b"edge", _entity(value))
     elif kind is float and not isfinite(value):
-        out += b'{"/":{"float":"NaN"}}' if isnan(value) else _NO_NUMBER[value > 0]
+        out += b'{"/":{"float":"NaN"}}' if isnan(value) else _INFINITIES[value > 0]
     else:
         out += orjson.dumps(value_to_json(value))
     return None

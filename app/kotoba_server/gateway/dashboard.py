@@ -24,8 +24,8 @@ DASHBOARD: Final = "/dashboard"
 PAGE: Final = Path(__file__).with_name("page")
 MISSING: Final = """\
 <!doctype html><html lang="en"><meta charset="utf-8"><title>Kotoba</title>
-<p>The dashboard is not built: run <code>make dashboard</code> where this node is installed from,
-then load this page again. <a href="docs">The API</a> is there.</p></html>
+<p>The dashboard is not built: run <code>make dashboard</code> in the source folder of this server,
+then load this page again. <a href="docs">The API</a> is available.</p></html>
 """
 
 

@@ -30,12 +30,12 @@ from kotoba_server.gateway.batch import (
 )
 from kotoba_server.gateway.bodies import JSON_ONLY, Bodies, model_of, pause_after
 from kotoba_server.gateway.conditional import unless_cached
-from kotoba_server.gateway.cypher_results import cypher_answer
+from kotoba_server.gateway.cypher_results import cypher_response
 from kotoba_server.gateway.entity_reads import (
-    names_strong,
-    of_the_present,
+    await_strong,
+    is_explicitly_strong,
     read_entity,
-    require_present,
+    reject_standby,
     timeout_of,
 )
 from kotoba_server.gateway.ports import Database
@@ -44,10 +44,10 @@ from kotoba_server.gateway.problems import (
     invalid,
 )
 from kotoba_server.gateway.rendering import (
-    batch_answer,
-    operation_answer,
-    query_answer,
-    transaction_answer,
+    batch_response,
+    operation_response,
+    query_response,
+    transaction_response,
 )
 from kotoba_server.gateway.requests import (
     JSON,
@@ -87,7 +87,7 @@ CYPHER_BYTES_MAX: Final = 8 << 20
 """Enough for parameters that hold the largest entity with every byte escaped (six times its
 size).
 """
-REMEMBERED_BYTES_MAX: Final = 100
+CACHED_BYTES_MAX: Final = 100
 
 
 class DataHandlers:
@@ -129,7 +129,7 @@ class DataHandlers:
             forward=forward,
             timeout_ms=timeout_of(parameters.timeout_ms, self._limits),
         )
-        return operation_answer(result, session, eventual=parameters.consistency == "eventual")
+        return operation_response(result, session, eventual=parameters.consistency == "eventual")
 
     async def batch(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
@@ -139,7 +139,9 @@ class DataHandlers:
             parameters_of(query_string, BatchParameters) if query_string else _BATCH_DEFAULTS
         )
         if b"if-match" in headers:
-            raise invalid("header.if-match", "a batch has if_version in its operations instead")
+            raise invalid(
+                "header.if-match", "is not allowed for a batch; set if_version in its operations"
+            )
         idempotency_key = idempotency_key_of(headers)
         session = session_of(headers) or 0
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
@@ -152,7 +154,7 @@ class DataHandlers:
         batch = Batch(self._limits.entity_items_max)
         await batch.add_all(lines, time_slice)
         if not batch.operations:
-            return await batch_answer(batch.results([]), session, time_slice)
+            return await batch_response(batch.results([]), session, time_slice)
         tried = await self._database.execute_batch(
             batch.operations,
             consistency=parameters.consistency,
@@ -161,7 +163,7 @@ class DataHandlers:
             timeout_ms=timeout_ms,
         )
         await asyncio.sleep(0)
-        return await batch_answer(batch.results(tried), session, time_slice)
+        return await batch_response(batch.results(tried), session, time_slice)
 
     async def transaction(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
@@ -173,7 +175,10 @@ class DataHandlers:
             else _TRANSACTION_DEFAULTS
         )
         if b"if-match" in headers:
-            raise invalid("header.if-match", "a transaction has if_version in its operations")
+            raise invalid(
+                "header.if-match",
+                "is not allowed for a transaction; set if_version in its operations",
+            )
         idempotency_key = idempotency_key_of(headers)
         session = session_of(headers) or 0
         timeout_ms = timeout_of(parameters.timeout_ms, self._limits)
@@ -185,13 +190,13 @@ class DataHandlers:
             principal=self._access.principal(scope, idempotency_key),
             timeout_ms=timeout_ms,
         )
-        return await transaction_answer(result, session, time_slice)
+        return await transaction_response(result, session, time_slice)
 
     async def query(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
         request = await self._bodies.request(scope, receive, QUERY_REQUEST, QUERY_BYTES_MAX)
         times = times_of(request, headers, self._limits)
-        asking = self._database.execute_query(
+        pending = self._database.execute_query(
             await request.to_plan(),
             consistency=request.consistency,
             as_of=times.as_of,
@@ -199,9 +204,11 @@ class DataHandlers:
             max_staleness_ms=request.max_staleness_ms,
             timeout_ms=times.timeout_ms,
         )
-        if names_strong(request):
-            asking = of_the_present(asking)
-        return await query_answer(await while_connected(receive, asking), self._bodies.time_slice())
+        if is_explicitly_strong(request):
+            pending = await_strong(pending)
+        return await query_response(
+            await while_connected(receive, pending), self._bodies.time_slice()
+        )
 
     async def cypher(self, scope: Scope, receive: Receive) -> HttpResponse:
         headers = headers_of(scope)
@@ -227,21 +234,21 @@ class DataHandlers:
                 timeout_ms=times.timeout_ms,
             )
             result = await (while_connected(receive, running) if kind == "read" else running)
-        if names_strong(request):
-            require_present(result.consistency)
+        if is_explicitly_strong(request):
+            reject_standby(result.consistency)
         as_lines = NDJSON in headers.get(b"accept", b"")
-        return await cypher_answer(result, time_slice, as_lines=as_lines)
+        return await cypher_response(result, time_slice, as_lines=as_lines)
 
     async def node(self, scope: Scope, receive: Receive) -> HttpResponse:
         query_string = scope["query_string"]
-        answer = await read_entity(
+        response = await read_entity(
             self._database,
             Vertex,
             scope["path"].rpartition("/")[2],
             parameters_of(query_string, NodeParameters) if query_string else _READ_DEFAULTS,
             session_of(headers_of(scope)),
         )
-        return unless_cached(answer, scope)
+        return unless_cached(response, scope)
 
 
 class Times(NamedTuple):
@@ -267,13 +274,13 @@ def _write_parameters(query_string: bytes) -> WriteParameters:
     """Parse the query string of a write. Clients repeat it, so the cache saves 7 µs."""
     if not query_string:
         return _WRITE_DEFAULTS
-    if len(query_string) <= REMEMBERED_BYTES_MAX:
-        return _remembered_parameters(query_string)
+    if len(query_string) <= CACHED_BYTES_MAX:
+        return _cached_parameters(query_string)
     return parameters_of(query_string, WriteParameters)
 
 
 @lru_cache(maxsize=256)
-def _remembered_parameters(query_string: bytes) -> WriteParameters:
+def _cached_parameters(query_string: bytes) -> WriteParameters:
     return parameters_of(query_string, WriteParameters)
 
 
@@ -293,11 +300,13 @@ def _with_version(
     assert text is not None
     if isinstance(operation, FindingOperation):
         if isinstance(operation.operation, MergeNode | MergeEdge):
-            raise invalid("header.if-match", "a merge takes what it finds")
+            raise invalid("header.if-match", "is not allowed for a merge")
         changed = _with_version(operation.operation, headers)
         return replace(operation, operation=changed)
     if isinstance(operation, CreateNode | CreateEdge):
-        raise invalid("header.if-match", "a creation has no earlier version")
+        raise invalid(
+            "header.if-match", "is not allowed for a create, which has no earlier version"
+        )
     version = parse_cid(text, "header.if-match")
     if operation.if_version not in (None, version):
         raise invalid("header.if-match", "contradicts if_version")
@@ -308,5 +317,5 @@ def _nonce_of(parameters: WriteParameters, operation: Operation | FindingOperati
     if parameters.nonce is None:
         return None
     if not isinstance(operation, CreateNode | CreateEdge):
-        raise invalid("query.nonce", "only a creation has a nonce")
+        raise invalid("query.nonce", "is allowed only for a create")
     return bytes.fromhex(parameters.nonce)

@@ -59,7 +59,9 @@ async def _time_slice(request: Request) -> TimeSlice:
 async def _session(
     kotoba_session: Annotated[
         Omissible[TimestampText],
-        Header(alias="Kotoba-Session", description="A timestamp that the answer must include."),
+        Header(
+            alias="Kotoba-Session", description="The read sees all writes up to this timestamp."
+        ),
     ] = None,
 ) -> Timestamp | None:
     if kotoba_session is None:

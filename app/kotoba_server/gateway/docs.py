@@ -17,7 +17,7 @@ from fastapi.staticfiles import StaticFiles
 from kotoba_server.gateway.asyncapi import asyncapi_document
 from kotoba_server.gateway.origin_checks import page_headers
 from kotoba_server.gateway.proxies import public_prefix
-from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.rendering import json_response, to_fastapi
 
 __all__ = ["add_docs"]
 
@@ -41,11 +41,11 @@ def add_docs(api: FastAPI) -> None:
         document = api.openapi()
         if root := public_prefix(request.scope):
             document = {**document, "servers": [{"url": root}]}
-        return as_response(json_answer(document))
+        return to_fastapi(json_response(document))
 
     @api.get(ASYNCAPI, include_in_schema=False)
     async def asyncapi() -> Response:
-        return as_response(json_answer(await asyncio.to_thread(asyncapi_document)))
+        return to_fastapi(json_response(await asyncio.to_thread(asyncapi_document)))
 
     static = StaticFiles(directory=str(files("fastapi_offline") / "static"))
     api.mount(STATIC, static, name="docs-static")

@@ -18,21 +18,22 @@ from cluster_core.scan.plan import Blocks, Get, Query
 from cluster_core.scan.results import BlockRow, QueryResult, ServedConsistency
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import HttpResponse, invalid
-from kotoba_server.gateway.rendering import entity_answer
+from kotoba_server.gateway.rendering import entity_response
 from kotoba_server.gateway.schemas.reads import EdgeParameters, NodeParameters, ReadParameters
 
 __all__ = [
     "FoundBlocks",
-    "names_strong",
-    "of_the_present",
+    "await_strong",
+    "is_explicitly_strong",
     "read",
     "read_blocks",
     "read_entity",
-    "require_present",
+    "reject_standby",
     "timeout_of",
 ]
 
 _NAMES: Final[dict[type, str]] = {Vertex: "node", Edge: "edge"}
+_WITH_ARTICLE: Final[dict[type, str]] = {Vertex: "a node", Edge: "an edge"}
 
 
 def timeout_of(timeout_ms: int | None, limits: LimitConfig) -> int | None:
@@ -47,7 +48,7 @@ def read(
 ) -> Coroutine[Any, Any, QueryResult]:
     """Execute ``query`` with the consistency that ``parameters`` and the session require."""
     as_of = parameters.as_of
-    asking = database.execute_query(
+    pending = database.execute_query(
         query,
         consistency=parameters.consistency,
         as_of=None if as_of is None else parse_timestamp(as_of, where="query.as_of"),
@@ -55,24 +56,26 @@ def read(
         max_staleness_ms=parameters.max_staleness_ms,
         timeout_ms=timeout_of(parameters.timeout_ms, database.config.limits),
     )
-    return of_the_present(asking) if names_strong(parameters) else asking
+    return await_strong(pending) if is_explicitly_strong(parameters) else pending
 
 
-def names_strong(request: BaseModel) -> bool:
+def is_explicitly_strong(request: BaseModel) -> bool:
     """Return True if ``strong`` was requested explicitly. A standby serves only the default."""
     return "consistency" in request.model_fields_set and vars(request)["consistency"] == "strong"
 
 
-def require_present(served: ServedConsistency) -> None:
+def reject_standby(served: ServedConsistency) -> None:
     if served == "follower":
-        why = "this cluster follows another, which alone serves strong reads; leave consistency out"
+        why = (
+            "This cluster is a standby, and only its primary serves strong reads. Omit consistency"
+        )
         raise ReadOnly(why, mode="following")
 
 
-async def of_the_present(asking: Awaitable[QueryResult]) -> QueryResult:
+async def await_strong(pending: Awaitable[QueryResult]) -> QueryResult:
     """Await an explicitly strong read, and raise ReadOnly if a standby served it."""
-    result = await asking
-    require_present(result.statistics.consistency)
+    result = await pending
+    reject_standby(result.statistics.consistency)
     return result
 
 
@@ -94,7 +97,7 @@ async def read_entity(
     entity: Any = result.rows[0] if result.rows else None
     if not isinstance(entity, kind) or (version is not None and entity.digest != digest):
         raise _not_found(kind, cid, entity, version)
-    return entity_answer(entity, result.session, result.statistics.consistency)
+    return entity_response(entity, result.session, result.statistics.consistency)
 
 
 def _source_of(parameters: NodeParameters) -> bytes | None:
@@ -108,7 +111,9 @@ def _not_found(kind: type[Vertex | Edge], cid: str, entity: Any, version: str | 
     if version is not None:
         return NotFound(f"The {name} {cid} has no version {version}", cid=cid)
     if entity is not None:
-        return NotFound(f"{cid} is no {name}; ask /v1/{_NAMES[type(entity)]}s", cid=cid)
+        return NotFound(
+            f"{cid} is not {_WITH_ARTICLE[kind]}; use /v1/{_NAMES[type(entity)]}s", cid=cid
+        )
     return NotFound(f"There is no {name} {cid}", cid=cid)
 
 

@@ -31,8 +31,8 @@ from kotoba_server.gateway.paths import (
 from kotoba_server.gateway.problems import (
     ClientGone,
     HttpResponse,
-    error_answer,
-    stopped_answer,
+    error_response,
+    shutdown_response,
 )
 
 __all__ = ["FastPath"]
@@ -74,9 +74,9 @@ class FastPath:
             except ClientGone:
                 return
             except asyncio.CancelledError:
-                status, headers, body = stopped_answer(scope)
+                status, headers, body = shutdown_response(scope)
             except Exception as exception:
-                status, headers, body = error_answer(exception, scope)
+                status, headers, body = error_response(exception, scope)
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
             self._access.charge_bytes(scope, len(body))

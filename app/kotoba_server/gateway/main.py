@@ -35,19 +35,19 @@ from kotoba_server.gateway.dependencies import no_parameters
 from kotoba_server.gateway.docs import add_docs
 from kotoba_server.gateway.fast_path import FastPath
 from kotoba_server.gateway.metrics import Metrics
-from kotoba_server.gateway.origin_checks import MemberPages, OriginChecks, from_page
+from kotoba_server.gateway.origin_checks import MemberCors, OriginChecks, has_origin
 from kotoba_server.gateway.paths import NODE_PREFIX
 from kotoba_server.gateway.point_reads import PointReadHandler
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import (
     ClientGone,
     MethodNotAllowed,
-    error_answer,
+    error_response,
     invalid_framework_request,
-    stopped_answer,
+    shutdown_response,
 )
 from kotoba_server.gateway.proxies import ReverseProxy, public_prefix
-from kotoba_server.gateway.rendering import NO_STORE, as_response, json_answer
+from kotoba_server.gateway.rendering import NO_STORE, json_response, to_fastapi
 from kotoba_server.gateway.routes import (
     backups,
     cypher,
@@ -79,24 +79,24 @@ __all__ = ["Gateway", "create_api", "create_app"]
 
 TITLE: Final = "Kotoba"
 DESCRIPTION: Final = """\
-A distributed property-graph database. Every node of the cluster answers every request.
+A distributed property-graph database. Every server of the cluster accepts every request.
 
-Errors are problem documents (RFC 9457) with a `code`; 307 and 503 mean: certainly not executed.
-Unknown fields and parameters are errors, and types are strict.
+Errors are problem documents (RFC 9457) with a `code`. After 307 or 503 the request was not
+executed. Unknown fields and parameters are errors, and types are strict.
 
 Values: null, bool, int (64 bits), float (finite), string, lists of these, bytes as
 `{"/": {"bytes": "<base64, no padding>"}}`, links as `{"/": "<cid>"}`, and dates, times and
 durations as `{"/": {"date": "1984-10-11"}}`.
 
-`WS /v1/events` sends events as JSON text (`EventMessage`): what happens in the cluster, and every
-change of the graph. Its own document, in AsyncAPI, is at `/asyncapi.json`.
+`WS /v1/events` sends events as JSON text (`EventMessage`): cluster events, and every change to
+the graph. Its AsyncAPI document is at `/asyncapi.json`.
 
-Where the cluster has API keys, send yours as `Authorization: Bearer <key>`; browsers send
-`{"key": "<key>"}` as the first message of a WebSocket. Of the roles `reader`, `writer` and `admin`
-each may do what those before it do.
+If the cluster has API keys, send yours as `Authorization: Bearer <key>`; browsers send
+`{"key": "<key>"}` as the first message of a WebSocket. The roles are `reader`, `writer` and
+`admin`; each includes the ones before it.
 """
 METHODS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")
-_ASKED_ALL_THE_TIME: Final = ("/livez", "/readyz", "/metrics", "/metrics/targets")
+_UNTRACED_PATHS: Final = ("/livez", "/readyz", "/metrics", "/metrics/targets")
 """Monitoring systems poll these paths, so they are not traced."""
 
 
@@ -136,9 +136,9 @@ def create_app(
     api.state.bodies = bodies
     api.state.handlers = handlers
     proxy = ReverseProxy(root_path, trusted_proxies) if root_path or trusted_proxies else None
-    browsers = OriginChecks(hosts, database.addresses)
+    origins = OriginChecks(hosts, database.addresses)
     fast_path = FastPath(handlers, access, metrics)
-    return Gateway(api, access, fast_path, metrics, browsers, internal, proxy)
+    return Gateway(api, access, fast_path, metrics, origins, internal, proxy)
 
 
 class _Api(FastAPI):
@@ -172,14 +172,14 @@ def create_api() -> FastAPI:
             "metrics": False,
             "logs": False,
             "operation_spans": False,
-            "exclude": lambda scope: scope["path"] in _ASKED_ALL_THE_TIME,
+            "exclude": lambda scope: scope["path"] in _UNTRACED_PATHS,
         },
         exception_handlers={
             ClientGone: _send_nothing,
-            KotobaError: _answer_error,
-            RequestValidationError: _answer_invalid,
-            HTTPException: _answer_http,
-            Exception: _answer_error,
+            KotobaError: _handle_error,
+            RequestValidationError: _handle_invalid,
+            HTTPException: _handle_http,
+            Exception: _handle_error,
         },
     )
     for router in (
@@ -209,7 +209,7 @@ def create_api() -> FastAPI:
         _root,
         response_model=Root,
         tags=["cluster"],
-        summary="Where to begin",
+        summary="Name, version and links",
         dependencies=[Depends(no_parameters)],
     )
     add_docs(api)
@@ -230,7 +230,7 @@ async def _root(request: Request) -> Response:
         "node_id": request.app.state.database.node_id,
         "links": {name: public_prefix(request.scope) + path for name, path in links.items()},
     }
-    return as_response(json_answer(document))
+    return to_fastapi(json_response(document))
 
 
 def _operation_id(route: APIRoute) -> str:
@@ -249,7 +249,7 @@ class Gateway:
         access: Access,
         hot_path: FastPath,
         metrics: Metrics,
-        browsers: OriginChecks,
+        origins: OriginChecks,
         internal: ASGIApp | None = None,
         proxy: ReverseProxy | None = None,
     ) -> None:
@@ -260,11 +260,11 @@ class Gateway:
         self._hot = hot_path.by_method_and_path
         self._node = hot_path.node
         self.metrics = metrics
-        self._browsers = browsers
+        self._origins = origins
         self._proxy = proxy
         self._internal = internal
-        self._pages = MemberPages(self._admit, browsers)
-        nodes = PointReadHandler(self.database, (browsers, access), metrics, self._admitted)
+        self._pages = MemberCors(self._admit, origins)
+        nodes = PointReadHandler(self.database, (origins, access), metrics, self._admitted)
         self.prompt: Final = None if is_traced() else nodes.take
         """Lets the HTTP server serve a point read without creating a task."""
 
@@ -282,8 +282,8 @@ class Gateway:
         if scope["type"] == "lifespan":
             await self.api(scope, receive, send)
         elif scope["type"] == "websocket":
-            await serve_socket(self.api, self._browsers, self.access, scope, receive, send)
-        elif from_page(scope):
+            await serve_socket(self.api, self._origins, self.access, scope, receive, send)
+        elif has_origin(scope):
             await self._pages(scope, receive, send)
         else:
             await self._admit(scope, receive, send)
@@ -293,11 +293,11 @@ class Gateway:
         if scope["path"] == "/" and wants_dashboard(scope):
             scope = {**scope, "path": DASHBOARD}
         try:
-            self._browsers.check(scope)
+            self._origins.check(scope)
             self.access.admit(scope)
         except Exception as exception:
             self.access.audit.note_refusal(scope, exception)
-            status, headers, body = error_answer(exception, scope)
+            status, headers, body = error_response(exception, scope)
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
             self.metrics.observe("refused", scope["method"], status, 0.0)
@@ -325,9 +325,9 @@ class Gateway:
             scope, send = {**scope, "method": "GET"}, _without_body(send)
         if scope["method"] == "GET" and path.startswith(NODE_PREFIX) and _is_last(path):
             return self._node(scope, receive, send)
-        return self._through_framework(scope, receive, send)
+        return self._through_fastapi(scope, receive, send)
 
-    async def _through_framework(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _through_fastapi(self, scope: Scope, receive: Receive, send: Send) -> None:
         started = perf_counter()
         status = 0
 
@@ -335,7 +335,7 @@ class Gateway:
             nonlocal status
             if message["type"] == "http.response.start":
                 status = message["status"]
-                message = _not_to_be_kept(message)
+                message = _with_no_store(message)
             await send(message)
             self.access.charge_bytes(scope, len(message.get("body", b"")))
 
@@ -344,7 +344,7 @@ class Gateway:
         except asyncio.CancelledError:
             if status:
                 raise
-            await as_response(stopped_answer(scope))(scope, receive, send_and_note)
+            await to_fastapi(shutdown_response(scope))(scope, receive, send_and_note)
         except Exception:
             # Starlette re-raises an exception that our handler has already logged and responded to.
             if status != 500:
@@ -354,7 +354,7 @@ class Gateway:
             self.metrics.observe(route, scope["method"], status, perf_counter() - started)
 
 
-def _not_to_be_kept(start: Message) -> Message:
+def _with_no_store(start: Message) -> Message:
     """Add ``Cache-Control: no-store`` to a response that has no such header."""
     if any(name == b"cache-control" for name, _ in start["headers"]):
         return start
@@ -388,17 +388,17 @@ async def _send_nothing(request: Request, exception: Exception) -> Response:
     return _NoResponse()
 
 
-async def _answer_error(request: Request, exception: Exception) -> Response:
-    return as_response(error_answer(exception, request.scope))
+async def _handle_error(request: Request, exception: Exception) -> Response:
+    return to_fastapi(error_response(exception, request.scope))
 
 
-async def _answer_invalid(request: Request, exception: Exception) -> Response:
+async def _handle_invalid(request: Request, exception: Exception) -> Response:
     assert isinstance(exception, RequestValidationError)
     error = invalid_framework_request(exception.errors())
-    return as_response(error_answer(error, request.scope))
+    return to_fastapi(error_response(error, request.scope))
 
 
-async def _answer_http(request: Request, exception: Exception) -> Response:
+async def _handle_http(request: Request, exception: Exception) -> Response:
     """Render the router's 404 and 405 as problem documents."""
     assert isinstance(exception, HTTPException)
     scope = request.scope
@@ -407,10 +407,10 @@ async def _answer_http(request: Request, exception: Exception) -> Response:
         error = NotFound(f"There is nothing at {scope['path'][:200]}")
     elif exception.status_code == 405:
         allow = _methods_of(scope)
-        error = MethodNotAllowed(f"This path has {', '.join(allow)}", allow=allow)
+        error = MethodNotAllowed(f"This path supports only {', '.join(allow)}", allow=allow)
     else:
-        return as_response(error_answer(exception, scope))
-    return as_response(error_answer(error, scope))
+        return to_fastapi(error_response(exception, scope))
+    return to_fastapi(error_response(error, scope))
 
 
 def _methods_of(scope: Scope) -> list[str]:

@@ -33,10 +33,10 @@ from cluster_core.common.status import (
 )
 from cluster_core.compat.aliases import METRICS
 
-__all__ = ["Metrics", "Seen"]
+__all__ = ["DatabaseState", "Metrics"]
 
 
-class Seen(NamedTuple):
+class DatabaseState(NamedTuple):
     """The state of the database at a scrape. A field is None if it is unavailable."""
 
     is_ready: bool
@@ -48,7 +48,7 @@ class Seen(NamedTuple):
 class Metrics:
     """Counts requests by route, method and status, and their durations by route.
 
-    All other metrics come from :class:`Seen`. ``certificate_expires_at`` returns a Unix time, or
+    Other metrics come from :class:`DatabaseState`. ``certificate_expires_at`` gives a Unix time, or
     None without a certificate.
     """
 
@@ -67,22 +67,22 @@ class Metrics:
             durations = self._durations[route] = Durations()
         durations.add(seconds)
 
-    def text(self, seen: Seen) -> bytes:
+    def text(self, database: DatabaseState) -> bytes:
         """Render all metrics in the Prometheus text format."""
-        families = [*self._of_gateway(), *_of_node(seen)]
-        if seen.status is not None:
-            families += _of_cluster(seen.status)
-        if seen.measures is not None:
-            families += _of_work(seen.measures)
+        families = [*self._gateway_metrics(), *_server_metrics(database)]
+        if database.status is not None:
+            families += _cluster_metrics(database.status)
+        if database.measures is not None:
+            families += _work_metrics(database.measures)
         families += _under_old_names(families)
         registry = CollectorRegistry(auto_describe=False)
         registry.register(_Families(families))
         return generate_latest(registry) + generate_latest(self._process)
 
-    def _of_gateway(self) -> Iterator[Metric]:
+    def _gateway_metrics(self) -> Iterator[Metric]:
         requests = CounterMetricFamily(
             "kotoba_http_requests",
-            "Requests answered by this node.",
+            "Requests served by this server.",
             labels=("route", "method", "status"),
         )
         for (route, method, status), count in sorted(self._requests.items()):
@@ -90,7 +90,7 @@ class Metrics:
         yield requests
         yield _histogram(
             "kotoba_http_request_duration_seconds",
-            "Time from the first byte of a request to the last of its answer.",
+            "Time from the first byte of a request to the last byte of its response.",
             self._durations,
             label="route",
         )
@@ -125,37 +125,39 @@ def _under_old_names(families: Iterable[Metric]) -> list[Metric]:
     return copies
 
 
-def _of_node(seen: Seen) -> Iterator[Metric]:
-    yield _gauge("kotoba_ready", "1 when this node can serve, as /readyz says.", seen.is_ready)
-    if seen.health is not None:
+def _server_metrics(database: DatabaseState) -> Iterator[Metric]:
+    yield _gauge("kotoba_ready", "1 if this server is ready, as in /readyz.", database.is_ready)
+    if database.health is not None:
         yield _gauge(
             "kotoba_health_reasons",
-            "Reasons why the cluster is not healthy; /v1/health has them in words.",
-            len(seen.health.reasons),
+            "Number of reasons why the cluster is unhealthy; /v1/health lists them.",
+            len(database.health.reasons),
         )
 
 
-def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
+def _cluster_metrics(status: ClusterStatus) -> Iterator[Metric]:
     replication, members, partitions = status.replication, status.membership, status.partitions
-    node = InfoMetricFamily("kotoba_node", "Who this is.")
+    node = InfoMetricFamily("kotoba_node", "Name and version of this server.")
     node.add_metric((), {"node_id": status.node_id, "version": status.version})
     yield node
     yield _counter(
         "kotoba_operations_processed",
-        "Operations that succeeded for clients of this node.",
+        "Operations that succeeded for clients of this server.",
         replication.operations_processed,
     )
     yield _gauge(
         "kotoba_operations_in_flight",
-        "Operations that wait for their outcome in a partition that is led here.",
+        "Operations in progress in partitions that this server leads.",
         replication.total_queued_operations,
     )
     own = next((node for node in members.nodes if node.node_id == status.node_id), None)
     yield _gauge("kotoba_partitions", "Partitions of the cluster.", partitions.partition_count)
-    yield _gauge("kotoba_partitions_led", "Partitions led here.", own.leads if own else 0)
+    yield _gauge(
+        "kotoba_partitions_led", "Partitions that this server leads.", own.leads if own else 0
+    )
     yield _gauge(
         "kotoba_partitions_without_leader",
-        "Partitions of which this node knows no living leader: they take no writes.",
+        "Partitions with no live leader known to this server; they accept no writes.",
         partitions.without_leader,
     )
     yield _gauge(
@@ -168,15 +170,15 @@ def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
         "Partitions with a move under way or planned.",
         partitions.moving,
     )
-    yield _gauge("kotoba_replicas", "Replicas of partitions here.", own.replicas if own else 0)
+    yield _gauge("kotoba_replicas", "Replicas on this server.", own.replicas if own else 0)
     yield _gauge(
         "kotoba_meta_leader",
-        "1 at the leader of the meta group, which decides about members, indexes and keys; else 0.",
+        "1 if this server leads the meta group (members, indexes and keys); else 0.",
         status.leader == status.node_id,
     )
     yield _gauges(
         "kotoba_cluster_nodes",
-        "Members, by how they are heard.",
+        "Members, by liveness state.",
         "state",
         {
             "active": members.active_nodes,
@@ -186,21 +188,19 @@ def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
     )
     yield _gauges(
         "kotoba_replication_lag_seconds",
-        "How long ago the slowest replica of a peer was level with what is led here.",
+        "Lag of a peer's slowest replica among the partitions that this server leads.",
         "peer",
         {peer: ms / 1_000 for peer, ms in sorted(replication.replication_lag_ms.items())},
     )
     storage = status.storage
     yield _gauges(
         "kotoba_storage_state",
-        "1 for the state of this node's disk, 0 for the others; it takes writes while it is ok.",
+        "1 for the current state of this server's disk, else 0. Writes need the state ok.",
         "state",
         {state: storage.state == state for state in ("ok", "full", "failed")},
     )
-    yield _gauge("kotoba_storage_bytes", "Bytes that the store takes.", storage.disk_bytes)
-    yield _gauge(
-        "kotoba_storage_free_bytes", "Bytes that the disk has left.", storage.disk_free_bytes
-    )
+    yield _gauge("kotoba_storage_bytes", "Size of the store on disk.", storage.disk_bytes)
+    yield _gauge("kotoba_storage_free_bytes", "Free space on the disk.", storage.disk_free_bytes)
     yield _gauges(
         "kotoba_damaged_stores",
         "Damaged stores that this server knows of, by the state of their repair. A finished repair "
@@ -217,17 +217,17 @@ def _of_cluster(status: ClusterStatus) -> Iterator[Metric]:
     follow = status.follow
     yield _gauge(
         "kotoba_follow_lag_seconds",
-        "How far this cluster is behind its source; NaN during the first copy, 0 without a source.",
+        "Lag of this standby behind its primary; NaN during the initial copy, 0 if not a standby.",
         _standby_lag_s(follow),
     )
     yield _gauge(
         "kotoba_follow_unfenced",
-        "1 while this cluster is promoted and the old one may take writes too; else 0.",
+        "1 while this cluster is promoted and the old primary is not yet fenced; else 0.",
         follow is not None and follow.state == "promoted",
     )
     yield _gauge(
         "kotoba_pinned_seconds",
-        "The age of the oldest pin: so much history is kept at least. 0 without any.",
+        "Age of the oldest pin, or 0 without pins. At least this much history is kept.",
         max((pin.age_s for pin in status.pins), default=0),
     )
 
@@ -238,10 +238,10 @@ def _standby_lag_s(follow: FollowStatus | None) -> float:
     return math.nan if follow.state == "copying" else (follow.lag_ms or 0) / 1000
 
 
-def _of_work(measures: ServerMetrics) -> Iterator[Metric]:
+def _work_metrics(measures: ServerMetrics) -> Iterator[Metric]:
     failures = CounterMetricFamily(
         "kotoba_operations_failed",
-        "Operations that failed for clients of this node, by the code of the problem.",
+        "Operations that failed for clients of this server, by error code.",
         labels=("code",),
     )
     for code, count in sorted(measures.failures.items()):
@@ -254,54 +254,58 @@ def _of_work(measures: ServerMetrics) -> Iterator[Metric]:
     )
     yield _histogram(
         "kotoba_flush_duration_seconds",
-        "Time to write and apply the log entries that are due; the node does nothing else then.",
+        "Time to write and apply pending log entries, which blocks the event loop.",
         {"": measures.flushes},
     )
     yield _histogram(
         "kotoba_tick_delay_seconds",
-        "How late ticks are: for so long something else kept this process, or its processor, busy.",
+        "Delay of timer ticks, caused by a busy event loop or CPU.",
         {"": measures.delays},
     )
     yield _counter(
         "kotoba_leader_changes",
-        "Elections and hand-overs that this node saw, of all partitions.",
+        "Elections and leader transfers that this server saw, in all partitions.",
         measures.leader_changes,
     )
     yield _gauge(
         "kotoba_peers_connected",
-        "Members that this node has a connection with.",
+        "Members connected to this server.",
         measures.peers_connected,
     )
     yield _gauge(
         "kotoba_replicas_diverged",
-        "Replicas, of all nodes, that differ from the others and are made anew.",
+        "Replicas in the cluster that failed a consistency check and are being rebuilt.",
         measures.replicas_diverged,
     )
     yield _gauge(
         "kotoba_clock_ahead_seconds",
-        "How far this node's clock is ahead of its peers', at least; below 0 when it is behind.",
+        "Lower bound of how far this server's clock is ahead of its peers'; negative if behind.",
         measures.clock_ahead_ms / 1_000,
     )
-    yield _gauge("kotoba_event_subscribers", "Readers of events here.", measures.subscribers)
+    yield _gauge(
+        "kotoba_event_subscribers", "Event subscribers on this server.", measures.subscribers
+    )
     yield _counter(
         "kotoba_event_subscribers_dropped",
-        "Readers of events that were let go because they did not keep up.",
+        "Event subscribers dropped for reading too slowly.",
         measures.subscribers_dropped,
     )
     yield _counter(
-        "kotoba_cache_hits", "Records and lists of edges read from memory.", measures.cache_hits
+        "kotoba_cache_hits", "Records and adjacency lists read from the cache.", measures.cache_hits
     )
     yield _counter(
         "kotoba_cache_misses",
-        "Records and lists of edges read from the store.",
+        "Records and adjacency lists read from the store.",
         measures.cache_misses,
     )
-    yield _gauge("kotoba_cache_bytes", "Memory taken of cache_bytes_max.", measures.cache_bytes)
-    yield from _of_backups(measures.backups)
-    yield from _of_tasks(measures.tasks)
+    yield _gauge(
+        "kotoba_cache_bytes", "Size of the record cache; see cache_bytes_max.", measures.cache_bytes
+    )
+    yield from _backup_metrics(measures.backups)
+    yield from _task_metrics(measures.tasks)
 
 
-def _of_tasks(tasks: Sequence[TaskStatus]) -> Iterator[Metric]:
+def _task_metrics(tasks: Sequence[TaskStatus]) -> Iterator[Metric]:
     yield _gauges(
         "kotoba_task_failing",
         "1 for a background task that failed within the last minute, or fatally; else 0.",
@@ -316,22 +320,22 @@ def _of_tasks(tasks: Sequence[TaskStatus]) -> Iterator[Metric]:
     yield failures
 
 
-def _of_backups(jobs: Sequence[BackupJobStatus]) -> Iterator[Metric]:
+def _backup_metrics(jobs: Sequence[BackupJobStatus]) -> Iterator[Metric]:
     yield _gauges(
         "kotoba_backup_age_seconds",
-        "Age of the newest moment that a job has saved; before that, the age of its first try.",
+        "Age of a job's newest backup, or of its first attempt if none has succeeded.",
         "backup",
         {job.id: job.unsaved_s(time.time()) for job in jobs if job.every_s or job.upto},
     )
     yield _gauges(
         "kotoba_backup_interval_seconds",
-        "How often a job is to make a backup, where it has a schedule.",
+        "Interval of a scheduled backup job.",
         "backup",
         {job.id: job.every_s for job in jobs if job.every_s is not None},
     )
     yield _gauges(
         "kotoba_backup_failed",
-        "1 where the last backup of a job failed, or its sums did not agree; else 0.",
+        "1 if a job's last backup failed or had a checksum mismatch; else 0.",
         "backup",
         {job.id: job.has_failed or job.doubt is not None for job in jobs},
     )

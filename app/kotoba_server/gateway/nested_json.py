@@ -42,7 +42,7 @@ def write_nested(values: Iterator[Any], out: bytearray, write: Write) -> Iterato
 def _check_size(size: int) -> None:
     if size > ANSWER_BYTES_MAX:
         raise TooLarge(
-            f"The statement was executed, but its answer has more than {ANSWER_BYTES_MAX} bytes: "
-            "return less",
+            f"The statement was executed, but its response exceeds {ANSWER_BYTES_MAX} bytes. "
+            "Return less data",
             limit=ANSWER_BYTES_MAX,
         )

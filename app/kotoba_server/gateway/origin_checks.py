@@ -20,18 +20,18 @@ from starlette.types import ASGIApp, Scope
 from kotoba_server.gateway.problems import Forbidden
 from kotoba_server.request_ids import REQUEST_ID, note_id
 
-__all__ = ["MemberPages", "OriginChecks", "from_page", "guards", "page_headers"]
+__all__ = ["MemberCors", "OriginChecks", "guards", "has_origin", "page_headers"]
 
 _LOOPBACK: Final = re.compile(r"(.+\.)?localhost|127(\.\d{1,3}){3}|::1")
 _HOST: Final = re.compile(r"(?:\[([0-9a-fA-F:.]+)\]|([^\[\]:/@\s]+))(?::\d*)?")
 _INLINE: Final = re.compile(r"<script>(.*?)</script>", re.DOTALL)
 
-REMEMBERED_MAX: Final = 1_000
+CACHED_MAX: Final = 1_000
 """Bounds the cache of accepted values, because a name may come with any port."""
-REMEMBERED_BYTES_MAX: Final = 300
+CACHED_BYTES_MAX: Final = 300
 """The longest DNS name with a scheme and a port fits. Longer header values are not cached."""
 
-_TELLING: Final = frozenset((b"host", b"origin", REQUEST_ID))
+_CHECKED_HEADERS: Final = frozenset((b"host", b"origin", REQUEST_ID))
 """The request id is picked up in the same pass; a second pass would take 0.3 µs."""
 
 
@@ -54,15 +54,14 @@ class OriginChecks:
         """Raise Forbidden if :meth:`is_foreign` is true."""
         if self.is_foreign(scope):
             raise Forbidden(
-                "Host and Origin must name this node; --allowed-hosts has the names that it cannot "
-                "know"
+                "Host and Origin must name this server. Add other names with --allowed-hosts"
             )
 
     def is_foreign(self, scope: Scope) -> bool:
         """Return True if Host or Origin names another site. Takes 0.3 µs for cached values."""
-        telling, known = _TELLING, self._known
+        checked, known = _CHECKED_HEADERS, self._known
         for name, value in scope["headers"]:
-            if name in telling and value not in known and not self._learn(name, value, scope):
+            if name in checked and value not in known and not self._learn(name, value, scope):
                 return True
         return False
 
@@ -84,7 +83,7 @@ class OriginChecks:
                 return True
         if not self._is_ours(text, scope):
             return False
-        if len(self._known) < REMEMBERED_MAX and len(value) <= REMEMBERED_BYTES_MAX:
+        if len(self._known) < CACHED_MAX and len(value) <= CACHED_BYTES_MAX:
             self._known.add(value)
         return True
 
@@ -100,15 +99,15 @@ class OriginChecks:
         return own is not None and host == own[0]
 
 
-def from_page(scope: Scope) -> bool:
+def has_origin(scope: Scope) -> bool:
     """Return True if the request has an Origin header."""
     return b"origin" in dict(scope["headers"])
 
 
-class MemberPages(CORSMiddleware):
+class MemberCors(CORSMiddleware):
     """CORS middleware that allows only pages served by a member of the cluster."""
 
-    def __init__(self, app: ASGIApp, browsers: OriginChecks) -> None:
+    def __init__(self, app: ASGIApp, origins: OriginChecks) -> None:
         super().__init__(
             app,
             allow_methods=("GET", "POST", "PUT", "PATCH", "DELETE"),
@@ -121,10 +120,10 @@ class MemberPages(CORSMiddleware):
             ),
             expose_headers=("ETag", "Kotoba-Session", "Kotoba-Consistency", "Retry-After"),
         )
-        self._browsers = browsers
+        self._origins = origins
 
     def is_allowed_origin(self, origin: str) -> bool:
-        return self._browsers.is_member(origin)
+        return self._origins.is_member(origin)
 
 
 def page_headers(html: str) -> dict[str, str]:

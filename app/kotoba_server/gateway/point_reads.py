@@ -24,22 +24,22 @@ from kotoba_server.gateway.metrics import Metrics
 from kotoba_server.gateway.origin_checks import OriginChecks
 from kotoba_server.gateway.paths import NODE_PATH, NODE_PREFIX
 from kotoba_server.gateway.ports import Database
-from kotoba_server.gateway.rendering import entity_answer
+from kotoba_server.gateway.rendering import entity_response
 from kotoba_server.gateway.requests import headers_of, session_of
 from kotoba_server.request_ids import REQUEST_ID
 
-__all__ = ["Asked", "PointReadHandler"]
+__all__ = ["PendingRequest", "PointReadHandler"]
 
-SHOWN_MAX: Final = 8_192
+CACHED_RESPONSES_MAX: Final = 8_192
 RECORD_BYTES_MAX: Final = 1 << 10
-SHOWN_BYTES_MAX: Final = 2 << 10
+CACHED_BYTES_MAX: Final = 2 << 10
 """Bounds of the response cache, which typically takes 12 MB and at most 32 MB."""
 
 _TIMEOUT: Final = b"timeout_ms="
 _DIGITS_MAX: Final = 9
 
 
-class Asked(Protocol):
+class PendingRequest(Protocol):
     """A completely received request that has no task yet."""
 
     @property
@@ -66,15 +66,17 @@ class PointReadHandler:
         admitted: ASGIApp,
     ) -> None:
         self._database = database
-        self._browsers, self._access = guards
+        self._origins, self._access = guards
         self._metrics = metrics
         self._admitted = admitted
         self._limits = database.config.limits
-        self._shown: Callable[[Stored], _Shown | None] = lru_cache(SHOWN_MAX)(_if_small)
+        self._rendered: Callable[[Stored], _Rendered | None] = lru_cache(CACHED_RESPONSES_MAX)(
+            _if_small
+        )
 
-    def take(self, asked: Asked) -> bool:
+    def take(self, request: PendingRequest) -> bool:
         """Return True if this handler takes responsibility for the response."""
-        scope, started = asked.scope, perf_counter()
+        scope, started = request.scope, perf_counter()
         if not scope["path"].startswith(NODE_PREFIX) or scope["method"] != "GET":
             return False
         try:
@@ -84,13 +86,13 @@ class PointReadHandler:
             if IF_NONE_MATCH in headers:
                 return False
             digest, session = parse_cid(scope["path"][len(NODE_PREFIX) :]), session_of(headers)
-            self._browsers.check(scope)
+            self._origins.check(scope)
             self._access.admit(scope, READ)
         except Exception:  # the normal path reports and logs the error
             return False
-        tell = partial(self._told, asked, session or 0, started, timeout_ms)
-        if not self._database.read_promptly(digest, timeout_ms, tell):
-            asked.pass_to(self._admitted)
+        callback = partial(self._on_read, request, session or 0, started, timeout_ms)
+        if not self._database.read_promptly(digest, timeout_ms, callback):
+            request.pass_to(self._admitted)
         return True
 
     def _timeout_ms(self, query_string: bytes) -> int:
@@ -101,49 +103,51 @@ class PointReadHandler:
         is_plain = digits != query_string and digits.isdigit() and len(digits) <= _DIGITS_MAX
         return int(digits) if is_plain and int(digits) <= self._limits.timeout_ms_max else 0
 
-    def _told(
+    def _on_read(
         self,
-        asked: Asked,
+        request: PendingRequest,
         session: Timestamp,
         started: float,
         timeout_ms: int,
         stored: Stored | None,
         read_at: Timestamp,
     ) -> None:
-        scope = asked.scope
-        size = None if stored is None else self._answer(asked, stored, max(session, read_at))
+        scope = request.scope
+        size = None if stored is None else self._respond(request, stored, max(session, read_at))
         took_s = perf_counter() - started
         if size is None:
             scope["query_string"] = b"%b%d" % (_TIMEOUT, max(1, timeout_ms - 1000 * took_s))
             scope["started"] = started
-            asked.pass_to(self._admitted)
+            request.pass_to(self._admitted)
             return
         self._access.charge_bytes(scope, size)
         self._access.leave(scope)
         self._metrics.observe(NODE_PATH, "GET", 200, took_s)
 
-    def _answer(self, asked: Asked, stored: Stored, session: Timestamp) -> int | None:
+    def _respond(self, request: PendingRequest, stored: Stored, session: Timestamp) -> int | None:
         """Send the response and return the size of its body, or None if nothing was sent."""
         try:
-            known = self._shown(stored) if len(stored.record) <= RECORD_BYTES_MAX else None
-            before, behind, size = known or _shown(stored)
+            known = self._rendered(stored) if len(stored.record) <= RECORD_BYTES_MAX else None
+            before, behind, size = known or _rendered(stored)
         except Exception:  # the normal path reports and logs the error
             return None
-        return size if asked.answer(before + format_timestamp(session).encode() + behind) else None
+        return (
+            size if request.answer(before + format_timestamp(session).encode() + behind) else None
+        )
 
 
-_Shown = tuple[bytes, bytes, int]
+_Rendered = tuple[bytes, bytes, int]
 """A response split at the value of Kotoba-Session, and the size of its body."""
 
 
-def _shown(stored: Stored) -> _Shown:
-    _, headers, body = entity_answer(stored.entity(), 0, "strong")
+def _rendered(stored: Stored) -> _Rendered:
+    _, headers, body = entity_response(stored.entity(), 0, "strong")
     lines = [b"HTTP/1.1 200 OK", *(b"%b: %b" % header for header in headers), b"", body]
     before, _, behind = b"\r\n".join(lines).partition(b"session: %b" % format_timestamp(0).encode())
     return before + b"session: ", behind, len(body)
 
 
-def _if_small(stored: Stored) -> _Shown | None:
+def _if_small(stored: Stored) -> _Rendered | None:
     """Render a response for the cache, unless it is large: JSON can be 20 times the record."""
-    shown = _shown(stored)
-    return shown if shown[2] <= SHOWN_BYTES_MAX else None
+    shown = _rendered(stored)
+    return shown if shown[2] <= CACHED_BYTES_MAX else None

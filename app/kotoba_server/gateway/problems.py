@@ -58,16 +58,16 @@ __all__ = [
     "Unauthorized",
     "UnsupportedMediaType",
     "ascii_header",
-    "error_answer",
+    "error_response",
     "invalid",
     "invalid_body",
     "invalid_framework_request",
     "invalid_parameters",
     "invalid_request",
     "presentable",
-    "problem_answer",
     "problem_document",
-    "stopped_answer",
+    "problem_response",
+    "shutdown_response",
 ]
 
 _log: Final = logging.getLogger("kotoba.gateway")
@@ -167,9 +167,9 @@ def presentable(exception: BaseException, *, doing: str) -> KotobaError:
     """Return the error that a client may see for ``exception``. A bug is logged here, once."""
     if isinstance(exception, KotobaError) and exception.code != InternalError.code:
         return exception
-    error = InternalError("A bug of ours; please report it with this id.", id=token_hex(8))
+    error = InternalError("Internal error. Please report it with this id.", id=token_hex(8))
     if isinstance(exception, StorageFailed):
-        error = InternalError(f"The disk of this node failed: {exception.detail}", **error.extra)
+        error = InternalError(f"The disk of this server failed: {exception.detail}", **error.extra)
     elif isinstance(exception, InternalError):
         error = InternalError(exception.detail, **{**error.extra, **exception.extra})
     _log.error("internal error %s while %s", error.extra["id"], doing, exc_info=exception)
@@ -196,7 +196,7 @@ def problem_document(error: KotobaError) -> dict[str, Any]:
     return document
 
 
-def problem_answer(error: KotobaError, *headers: tuple[bytes, bytes]) -> HttpResponse:
+def problem_response(error: KotobaError, *headers: tuple[bytes, bytes]) -> HttpResponse:
     """Render ``error`` as a response. Every 429 and 503 has a Retry-After header."""
     body = orjson.dumps(problem_document(error), default=_plain)
     own = [
@@ -214,34 +214,37 @@ def problem_answer(error: KotobaError, *headers: tuple[bytes, bytes]) -> HttpRes
     return HttpResponse(error.status, own, body)
 
 
-def stopped_answer(scope: Mapping[str, Any]) -> HttpResponse:
+def shutdown_response(scope: Mapping[str, Any]) -> HttpResponse:
     """Render the response to a request that outlasted the shutdown grace period.
 
     It closes the connection. A read gets 503; a write gets 504 because its outcome is unknown.
     """
     error: KotobaError
     if scope["method"] in ("GET", "HEAD") or scope["state"]["need"].role == "reader":
-        error = Unavailable("This node has stopped; ask another one")
+        error = Unavailable("This server has stopped. Retry at another server")
     else:
         error = OutcomeUnknown(
-            "This node has stopped. What you asked for may have been done, or may still be: ask "
-            "again at another one, a creation or change with its Idempotency-Key"
+            "This server has stopped, and the request may have been executed or may "
+            "still be. Retry at another server, with the same Idempotency-Key for a "
+            "write"
         )
-    return problem_answer(error, (b"connection", b"close"))
+    return problem_response(error, (b"connection", b"close"))
 
 
-def error_answer(exception: BaseException, scope: Scope) -> HttpResponse:
+def error_response(exception: BaseException, scope: Scope) -> HttpResponse:
     """Render the response to a request that failed with ``exception``."""
     request_id = request_id_of(scope)
     what = f"{scope['method']} {scope['path']!r}, request {request_id.decode()}"
     error = presentable(exception, doing=f"answering {what}")
     named = (REQUEST_ID, request_id)
     if not isinstance(error, NotLeader):
-        return problem_answer(error, named)
+        return problem_response(error, named)
     address = (error.extra.get("leader") or {}).get("address")
     if not address:
-        return problem_answer(NoLeader(error.detail), named)
-    return problem_answer(error, named, ascii_header("Location", _location(error, address, scope)))
+        return problem_response(NoLeader(error.detail), named)
+    return problem_response(
+        error, named, ascii_header("Location", _location(error, address, scope))
+    )
 
 
 def _location(error: NotLeader, address: str, scope: Mapping[str, Any]) -> str:

@@ -43,21 +43,21 @@ from kotoba_server.gateway.schemas.values import written_properties
 
 __all__ = [
     "NO_STORE",
-    "archive_answer",
-    "as_response",
-    "batch_answer",
+    "archive_response",
+    "batch_response",
     "edge_json",
-    "entity_answer",
     "entity_json",
+    "entity_response",
     "index_json",
-    "json_answer",
+    "json_response",
     "key_json",
     "node_json",
-    "operation_answer",
-    "plan_answer",
-    "query_answer",
+    "operation_response",
+    "plan_response",
+    "query_response",
     "session_header",
-    "transaction_answer",
+    "to_fastapi",
+    "transaction_response",
 ]
 
 ROWS_PER_TURN: Final = 200
@@ -72,21 +72,21 @@ _JSON: Final = (b"content-type", b"application/json")
 _CAR: Final = b"application/vnd.ipld.car; version=1"
 
 
-def json_answer(document: Any, *headers: tuple[bytes, bytes], status: int = 200) -> HttpResponse:
+def json_response(document: Any, *headers: tuple[bytes, bytes], status: int = 200) -> HttpResponse:
     """Render ``document`` as a response that must not be cached."""
     body = orjson.dumps(document)
     own = [_JSON, (b"content-length", b"%d" % len(body)), NO_STORE, *headers]
     return HttpResponse(status, own, body)
 
 
-def as_response(answer: HttpResponse) -> Response:
+def to_fastapi(response: HttpResponse) -> Response:
     """Convert a response for a FastAPI endpoint."""
-    response = Response(answer.body, answer.status)
-    response.raw_headers = answer.headers
+    response = Response(response.body, response.status)
+    response.raw_headers = response.headers
     return response
 
 
-def archive_answer(blocks: Sequence[tuple[Digest, bytes]], *, truncated: bool) -> HttpResponse:
+def archive_response(blocks: Sequence[tuple[Digest, bytes]], *, truncated: bool) -> HttpResponse:
     """Render blocks as a CAR archive. A header says if a limit truncated it."""
     body = archive(blocks)
     headers = [(b"content-type", _CAR), (b"content-length", b"%d" % len(body)), NO_STORE]
@@ -95,7 +95,7 @@ def archive_answer(blocks: Sequence[tuple[Digest, bytes]], *, truncated: bool) -
     return HttpResponse(200, headers, body)
 
 
-def operation_answer(
+def operation_response(
     result: OperationResult, session: Timestamp, *, eventual: bool
 ) -> HttpResponse:
     """Render an operation's result: 201 for a create, 202 if only the leader has it on disk.
@@ -114,7 +114,7 @@ def operation_answer(
     return HttpResponse(202 if eventual else 201 if result.created else 200, headers, body)
 
 
-async def batch_answer(
+async def batch_response(
     results: Sequence[OperationResult | KotobaError], session: Timestamp, time_slice: TimeSlice
 ) -> HttpResponse:
     """Render the result or error of each operation of a batch, in order."""
@@ -125,10 +125,10 @@ async def batch_answer(
         "failed": len(results) - len(done),
     }
     latest = max([*done, session])
-    return json_answer(document, *([session_header(latest)] if latest else []))
+    return json_response(document, *([session_header(latest)] if latest else []))
 
 
-async def transaction_answer(
+async def transaction_response(
     result: TransactionResult, session: Timestamp, time_slice: TimeSlice
 ) -> HttpResponse:
     """Render the results of a transaction and its commit timestamp."""
@@ -136,7 +136,7 @@ async def transaction_answer(
         "results": await _array(result.results, _result_json, time_slice),
         "timestamp": format_timestamp(result.timestamp),
     }
-    return json_answer(document, session_header(max(result.timestamp, session)))
+    return json_response(document, session_header(max(result.timestamp, session)))
 
 
 async def _array(
@@ -174,17 +174,17 @@ def _batch_result(result: OperationResult | KotobaError) -> dict[str, Any]:
     return {"error": problem_document(presentable(result, doing="executing a batch"))}
 
 
-def entity_answer(
+def entity_response(
     entity: Vertex | Edge, session: Timestamp, given: ServedConsistency
 ) -> HttpResponse:
     """Render one entity, with its version as the ETag."""
     document = entity_json(entity)
     etag = (b"etag", b'"%b"' % document["version"].encode())
     consistency = (b"kotoba-consistency", given.encode())
-    return json_answer(document, etag, session_header(session), consistency)
+    return json_response(document, etag, session_header(session), consistency)
 
 
-async def query_answer(result: QueryResult, time_slice: TimeSlice) -> HttpResponse:
+async def query_response(result: QueryResult, time_slice: TimeSlice) -> HttpResponse:
     """Render the rows and statistics of a query."""
     document = {
         "rows": await _rows_json(result.rows, time_slice),
@@ -194,7 +194,7 @@ async def query_answer(result: QueryResult, time_slice: TimeSlice) -> HttpRespon
         "timestamp": format_timestamp(result.timestamp),
         "statistics": _statistics_json(result.statistics),
     }
-    return json_answer(document, session_header(result.session))
+    return json_response(document, session_header(result.session))
 
 
 async def _rows_json(rows: Sequence[Row], time_slice: TimeSlice) -> Any:
@@ -206,8 +206,8 @@ async def _rows_json(rows: Sequence[Row], time_slice: TimeSlice) -> Any:
             return await _array(rows, _row_json, time_slice)
 
 
-def plan_answer(plan: Explanation) -> HttpResponse:
-    return json_answer({"plan": msgspec.to_builtins(plan)})
+def plan_response(plan: Explanation) -> HttpResponse:
+    return json_response({"plan": msgspec.to_builtins(plan)})
 
 
 def index_json(index: IndexStatus) -> dict[str, Any]:

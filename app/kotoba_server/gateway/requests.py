@@ -113,13 +113,13 @@ async def read_body(receive: Any, bytes_max: int, name: str | None = None) -> by
         raise ClientGone
     body: bytes = message.get("body", b"")
     if message.get("more_body"):
-        body = await _read_on(receive, body, bytes_max)
+        body = await _read_rest(receive, body, bytes_max)
     if len(body) > bytes_max:
         raise _too_large(bytes_max, name)
     return body
 
 
-async def _read_on(receive: Any, first: bytes, bytes_max: int) -> bytes:
+async def _read_rest(receive: Any, first: bytes, bytes_max: int) -> bytes:
     chunks, size = [first], len(first)
     while size <= bytes_max:
         message = await receive()

@@ -32,7 +32,7 @@ async def read_transaction(
                 raise line.error
             operations.append(_to_core(line, limits.entity_items_max))
         except KotobaError as error:
-            raise _placed(error, index) from None
+            raise _with_index(error, index) from None
     return operations
 
 
@@ -42,7 +42,7 @@ def _to_core(line: BatchOperation, entity_items_max: int) -> CoreBatchOperation 
     return read_operation(line, entity_items_max, line.ref, lambda name, _: name)
 
 
-def _placed(error: KotobaError, index: int) -> KotobaError:
+def _with_index(error: KotobaError, index: int) -> KotobaError:
     """Add ``index`` to an operation's error, and make its paths relative to the request."""
     error.extra["index"] = index
     if isinstance(error, InvalidRequest):

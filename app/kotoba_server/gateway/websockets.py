@@ -17,7 +17,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.access import Access
 from kotoba_server.gateway.origin_checks import OriginChecks
-from kotoba_server.gateway.problems import ClientGone, Unauthorized, problem_answer
+from kotoba_server.gateway.problems import ClientGone, Unauthorized, problem_response
 
 __all__ = ["close_reason", "serve_socket"]
 
@@ -31,14 +31,14 @@ REASON_BYTES_MAX: Final = 123
 
 
 async def serve_socket(
-    app: ASGIApp, browsers: OriginChecks, access: Access, scope: Scope, receive: Receive, send: Send
+    app: ASGIApp, origins: OriginChecks, access: Access, scope: Scope, receive: Receive, send: Send
 ) -> None:
     """Let ``app`` serve the socket for as long as its key is valid."""
     connect = await receive()
-    may_answer = "websocket.http.response" in scope.get("extensions", {})
-    socket = _Socket(connect, receive, send, may_answer=may_answer)
+    can_respond = "websocket.http.response" in scope.get("extensions", {})
+    socket = _Socket(connect, receive, send, can_respond=can_respond)
     try:
-        browsers.check(scope)
+        origins.check(scope)
         if access.lacks_key(scope):
             key = await socket.first_message()
             scope = {**scope, "headers": [*scope["headers"], (b"authorization", b"Bearer " + key)]}
@@ -73,11 +73,13 @@ def close_reason(text: str) -> str:
 class _Socket:
     """Wraps a WebSocket whose handshake may be completed before the application sees it."""
 
-    def __init__(self, connect: Message, receive: Receive, send: Send, *, may_answer: bool) -> None:
+    def __init__(
+        self, connect: Message, receive: Receive, send: Send, *, can_respond: bool
+    ) -> None:
         self._connect: Message | None = connect
         self._receive = receive
         self._send = send
-        self._may_answer = may_answer
+        self._can_respond = can_respond
         """True if the ASGI server can reject the handshake with an HTTP response."""
         self._accepted = False
         self._closed = False
@@ -104,7 +106,9 @@ class _Socket:
             async with asyncio.timeout(FIRST_MESSAGE_S):
                 message = await self._receive()
         except TimeoutError:
-            raise Unauthorized('The first message must be {"key": "…"}, and come soon') from None
+            raise Unauthorized(
+                'Timed out waiting for the first message, which must be {"key": "…"}'
+            ) from None
         if message["type"] != "websocket.receive":
             raise ClientGone
         text = message.get("text") or ""
@@ -122,8 +126,8 @@ class _Socket:
         if self._closed:
             return
         self._closed = True
-        if not self._accepted and self._may_answer:
-            status, headers, body = problem_answer(error)
+        if not self._accepted and self._can_respond:
+            status, headers, body = problem_response(error)
             start = {"type": "websocket.http.response.start", "status": status, "headers": headers}
             await self._send(start)
             await self._send({"type": "websocket.http.response.body", "body": body})

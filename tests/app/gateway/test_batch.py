@@ -28,7 +28,7 @@ from kotoba_server.gateway.batch import (
 )
 from kotoba_server.gateway.bodies import OPERATIONS_PER_SLICE
 from kotoba_server.gateway.main import create_app
-from kotoba_server.gateway.rendering import batch_answer
+from kotoba_server.gateway.rendering import batch_response
 from kotoba_server.gateway.schemas.operations import BatchCreateNode
 from kotoba_server.gateway.schemas.values import LIMITS
 from kotoba_server.gateway.transactions import read_transaction
@@ -190,7 +190,7 @@ async def test_large_batches_leave_others_their_turn() -> None:
     """So does the search for their lines, and the writing of their answer."""
     done = OperationResult(digest_of("a"), digest_of("a'"), 1, TIMESTAMP, True)
     results: list[OperationResult | KotobaError] = [done] * 5_000
-    answer = await while_others_run(batch_answer([*results, NotFound("gone")], 0, alone()))
+    answer = await while_others_run(batch_response([*results, NotFound("gone")], 0, alone()))
     document = json.loads(answer.body)
     assert (document["succeeded"], document["failed"]) == (5_000, 1)
     assert document["results"][4_999]["cid"] == cid_text(digest_of("a"))
@@ -355,11 +355,11 @@ async def test_a_repeated_key_spoils_the_whole_document(client: httpx.AsyncClien
     body = b'{"operations": [{"op": "create_node", "properties": {"a": 1, "a": 2}}]}'
     answer = await client.post(BATCH, content=body, headers={"content-type": "application/json"})
     assert answer.status_code == 422
-    assert "'a' stands twice" in answer.json()["detail"]
+    assert "'a' appears twice" in answer.json()["detail"]
 
 
 def test_a_repeated_key_is_found_among_very_many() -> None:
     """Of so many, comparing each with each other would not end."""
     keys = ", ".join(f'"{n}": 1' for n in range(200_000))
-    with pytest.raises(InvalidRequest, match="'199999' stands twice"):
+    with pytest.raises(InvalidRequest, match="'199999' appears twice"):
         refuse_repeated_keys(f'{{{keys}, "199999": 1}}'.encode())

@@ -57,8 +57,8 @@ TEXTS: list[tuple[str, bytes, str]] = [
     ("a list", b"[]", "object"),
     ("null", b"null", "object"),
     ("a string", b'"create_node"', "object"),
-    ("a key twice", b'{"op": "create_node", "properties": {"a": 1, "a": 2}}', "'a' stands twice"),
-    ("op twice", b'{"op": "create_node", "op": "create_node"}', "'op' stands twice"),
+    ("a key twice", b'{"op": "create_node", "properties": {"a": 1, "a": 2}}', "'a' appears twice"),
+    ("op twice", b'{"op": "create_node", "op": "create_node"}', "'op' appears twice"),
     ("NaN", b'{"op": "create_node", "properties": {"a": NaN}}', "finite"),
     ("infinity", b'{"op": "create_node", "properties": {"a": -Infinity}}', "finite"),
     ("a float without end", b'{"op": "create_node", "properties": {"a": 1e999}}', "finite"),
@@ -213,7 +213,7 @@ async def test_a_query_that_repeats_a_key_is_refused(client: httpx.AsyncClient) 
     problem = check_problem(
         await client.post(QUERY, content=body, headers=JSON), 422, "invalid_request"
     )
-    assert "'limit' stands twice" in problem["detail"]
+    assert "'limit' appears twice" in problem["detail"]
 
 
 PARAMETERS: list[tuple[str, str, str]] = [

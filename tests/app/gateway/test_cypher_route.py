@@ -14,7 +14,7 @@ from cluster_core.cypher.statements import CypherResult
 from cluster_core.errors import TooLarge
 from kotoba_server.audit import AUDIT_LOG
 from kotoba_server.gateway import nested_json
-from kotoba_server.gateway.cypher_results import cypher_answer
+from kotoba_server.gateway.cypher_results import cypher_response
 from kotoba_server.gateway.main import Gateway, create_app
 from kotoba_server.gateway.schemas.cypher import DEPTH_MAX, CypherAnswer
 from kotoba_server.gateway.schemas.values import CID_EXAMPLE
@@ -54,7 +54,7 @@ async def test_the_answer_comes_in_lines_on_request(client: httpx.AsyncClient) -
         ("[NaN]", "not finite"),
         ('{"/": {"float": "1"}}', "parameters.a"),
         ('{"/": {"node": {}}}', "is no parameter"),
-        ('{"b": 1, "b": 2}', "stands twice"),
+        ('{"b": 1, "b": 2}', "appears twice"),
         ("[" * (DEPTH_MAX + 1) + "]" * (DEPTH_MAX + 1), "nested"),
     ],
 )
@@ -120,4 +120,4 @@ async def test_an_answer_is_written_in_pauses_and_has_an_end(
     result = CypherResult(columns=["a"], rows=[[doubled]], access="read", timestamp=1)
     monkeypatch.setattr(nested_json, "ANSWER_BYTES_MAX", 200_000)
     with pytest.raises(TooLarge, match="was executed"):
-        await while_others_run(cypher_answer(result, gateway.time_slice(), as_lines=False))
+        await while_others_run(cypher_response(result, gateway.time_slice(), as_lines=False))

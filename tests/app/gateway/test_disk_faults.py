@@ -79,7 +79,7 @@ async def test_no_answer_says_where_a_broken_disk_is(
         engines[0]._db = BrokenStore(engines[0]._db, says)  # type: ignore[assignment]
         told = await answers(client, update)
     assert "the write may have been executed" in told
-    assert "disk of this node" in told
+    assert "disk of this server" in told
     assert str(tmp_path) not in told
     assert str(tmp_path) in caplog.text
 

@@ -127,12 +127,12 @@ async def test_changes_can_be_narrowed(gateway: Gateway, database: FakeDatabase)
 @pytest.mark.parametrize(
     ("query", "reason"),
     [
-        ("types=NodeExploded", "types: 'NodeExploded' is no type of event"),
-        ("types=", "types: names nothing"),
+        ("types=NodeExploded", "types: 'NodeExploded' is not an event type"),
+        ("types=", "types: must not be empty"),
         ("partitions=64", "partitions: must be less than 64"),
-        ("partitions=a", "partitions: 'a' is no partition"),
+        ("partitions=a", "partitions: 'a' is not a partition number"),
         ("kind=x", "kind: is not known here"),
-        ("include=history", "include: 'history' cannot be included, only entity"),
+        ("include=history", "include: 'history' cannot be included; only entity can"),
         (
             "since=yesterday",
             'since must be "<milliseconds>.<counter, 5 digits>" or an RFC 3339 time with an offset',

@@ -162,7 +162,7 @@ async def test_what_has_changed_is_never_shown_as_it_was(node: Node) -> None:
     await execute(UpdateNode(ada, {"n": 2}))
     assert b'"n":2' in await line.get(path)
     assert not node.tasks
-    assert b"is no node" in await line.get(f"/v1/nodes/{cid_text(edge)}")
+    assert b"is not a node" in await line.get(f"/v1/nodes/{cid_text(edge)}")
     await execute(DeleteNode(ada, detach=True))
     assert status_of(await line.get(path)) == 404
 

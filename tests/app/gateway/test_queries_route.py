@@ -42,7 +42,7 @@ from cluster_core.scan.results import (
 from kotoba_server.gateway import bodies, rendering
 from kotoba_server.gateway.bodies import OPERATIONS_PER_SLICE
 from kotoba_server.gateway.main import create_app
-from kotoba_server.gateway.rendering import query_answer
+from kotoba_server.gateway.rendering import query_response
 from kotoba_server.gateway.schemas.queries import QUERY_REQUEST
 from tests.app.asgi import while_others_run
 from tests.app.fake_database import (
@@ -308,7 +308,7 @@ async def test_a_large_graph_leaves_others_their_turn() -> None:
     database.rows = [GraphRow(nodes=[vertex("alice")] * 2_500, edges=[KNOWS] * 2_500)]
     result = await database.execute_query(FindNodes())
     await while_others_run(
-        query_answer(result, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock())), turns_min=20
+        query_response(result, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock())), turns_min=20
     )
 
 
@@ -318,7 +318,7 @@ async def test_rows_that_are_many_or_large_leave_others_their_turn(rows: list[Ve
     database.rows = list(rows)
     result = await database.execute_query(FindNodes())
     answer = await while_others_run(
-        query_answer(result, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock()))
+        query_response(result, TimeSlice(OPERATIONS_PER_SLICE, asyncio.Lock()))
     )
     document = json.loads(answer.body)
     assert len(document["rows"]) == len(rows)

@@ -59,8 +59,8 @@ class Authenticator:
             return identity
         if identity is not None:
             raise Unauthorized(
-                "This cluster has no API keys yet, and other machines reach this node: make the "
-                "first key at a node that listens on 127.0.0.1"
+                "This cluster has no API keys yet, and other machines can reach this "
+                "server. Create the first key at a server that listens on 127.0.0.1"
             )
         if digest is None:
             raise Unauthorized("An API key is needed: Authorization: Bearer <key>")

@@ -113,7 +113,7 @@ class KeyUsage(NamedTuple):
 
 
 def _limited(name: str, limit: int, retry_after_s: int) -> RateLimited:
-    error = RateLimited(f"This API key is at a limit of this node: {limit} ({name})")
+    error = RateLimited(f"This API key has reached a limit of this server: {limit} ({name})")
     error.extra.update(limit=limit, name=name)
     error.retry_after_s = max(1, retry_after_s)
     return error

@@ -171,7 +171,7 @@ class RouteTable:
             if of == method and pattern.match(path):
                 return need
         if any(route.matches(scope)[0] is Match.FULL for route in self._routes):
-            raise Forbidden("It is not set who may use this route")
+            raise Forbidden("No role is configured for this route")
         if scope["type"] == "http" and method != "GET":
             reading = self._search({**scope, "method": "GET"})
             if reading is OPEN:  # the methods of a public path are public too
@@ -182,7 +182,7 @@ class RouteTable:
 def require_role(identity: ApiKey, need: Need) -> None:
     if need.role is not None and _RANK[identity.role] < _RANK[need.role]:
         raise Forbidden(
-            f"This needs an API key of the role {need.role}; yours is a {identity.role}"
+            f"This request requires the role {need.role}; your API key has the role {identity.role}"
         )
 
 

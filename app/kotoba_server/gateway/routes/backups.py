@@ -10,7 +10,7 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Response
 from cluster_core.common.hlc import format_timestamp
 from cluster_core.errors import NotFound
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
-from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.requests import time_of
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import backups
@@ -32,10 +32,10 @@ _Name = Annotated[str, Path(examples=["audit"])]
 
 @router.post(
     "/v1/backups",
-    summary="Make a backup, once or again and again",
+    summary="Start or schedule a backup",
     response_model=backups.BackupJob,
     status_code=202,
-    response_description="It is decided: the new backup is the first of `backups`.",
+    response_description="Accepted. The new backup is the first in `backups`.",
     responses=problems(*_BODY, "already_exists", "target_failed", *_UNAVAILABLE),
 )
 async def back_up(
@@ -57,12 +57,12 @@ async def back_up(
         full_every_s=request.full_every_s,
         share=request.share,
     )
-    return as_response(json_answer(msgspec.to_builtins(job), status=202))
+    return to_fastapi(json_response(msgspec.to_builtins(job), status=202))
 
 
 @router.get(
     "/v1/backups",
-    summary="The jobs of backups",
+    summary="List backup jobs",
     response_model=backups.BackupJobsAnswer,
     responses=problems("invalid_request", *_UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
@@ -72,12 +72,12 @@ async def get_backup_jobs(database: ServedDatabase) -> Response:
     progress.
     """
     jobs = msgspec.to_builtins(await database.backup_jobs())
-    return as_response(json_answer({"jobs": jobs, "targets": database.config.backup.targets}))
+    return to_fastapi(json_response({"jobs": jobs, "targets": database.config.backup.targets}))
 
 
 @router.delete(
     "/v1/backups/{id}",
-    summary="Stop a job of backups",
+    summary="Stop a backup job",
     response_model=backups.BackupJob,
     responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
@@ -86,24 +86,24 @@ async def stop_backup_job(
     id: Annotated[str, Path(examples=["5f0c9a1e"])], database: ServedDatabase
 ) -> Response:
     """Ends the job's schedule, its pin and any running backup. The files in the target remain."""
-    return as_response(json_answer(msgspec.to_builtins(await database.stop_backup_job(id))))
+    return to_fastapi(json_response(msgspec.to_builtins(await database.stop_backup_job(id))))
 
 
 @router.get(
     "/v1/pins",
-    summary="The pins",
+    summary="List pins",
     response_model=backups.PinsAnswer,
     responses=problems("invalid_request", *_UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_pins(database: ServedDatabase) -> Response:
     """History is kept from the oldest pin onwards, regardless of the retention period."""
-    return as_response(json_answer({"pins": msgspec.to_builtins(await database.pins())}))
+    return to_fastapi(json_response({"pins": msgspec.to_builtins(await database.pins())}))
 
 
 @router.get(
     "/v1/pins/{name}",
-    summary="One pin",
+    summary="Get a pin",
     response_model=Pin,
     responses=problems("invalid_request", "not_found", *_UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
@@ -112,13 +112,13 @@ async def get_pin(name: _Name, database: ServedDatabase) -> Response:
     """Returns 404 once the pin has ended."""
     found = next((pin for pin in await database.pins() if pin.name == name), None)
     if found is None:
-        raise NotFound(f"there is no pin {name[:64]}")
-    return as_response(json_answer(msgspec.to_builtins(found)))
+        raise NotFound(f"There is no pin {name[:64]}")
+    return to_fastapi(json_response(msgspec.to_builtins(found)))
 
 
 @router.put(
     "/v1/pins/{name}",
-    summary="Keep history from a time on",
+    summary="Pin history from a timestamp onwards",
     response_model=Pin,
     responses=problems(*_BODY, "history_collected", *_UNAVAILABLE),
 )
@@ -134,7 +134,7 @@ async def put_pin(
     """
     timestamp = time_of(request.timestamp, "timestamp")
     pin = await database.put_pin(name, timestamp, lease_s=request.lease_s)
-    return as_response(json_answer(msgspec.to_builtins(pin)))
+    return to_fastapi(json_response(msgspec.to_builtins(pin)))
 
 
 @router.delete(
@@ -146,7 +146,7 @@ async def put_pin(
 )
 async def remove_pin(name: _Name, database: ServedDatabase) -> Response:
     """If the pin belongs to a backup job, the job's next backup is a full one."""
-    return as_response(json_answer(msgspec.to_builtins(await database.remove_pin(name))))
+    return to_fastapi(json_response(msgspec.to_builtins(await database.remove_pin(name))))
 
 
 def _header(description: str) -> dict[str, object]:
@@ -155,17 +155,17 @@ def _header(description: str) -> dict[str, object]:
 
 @router.get(
     "/v1/archive",
-    summary="A page of a partition, as backups have them",
+    summary="Read a backup segment of a partition",
     response_class=Response,
     responses={
         200: {
-            "description": "A CAR archive, compressed; it may have no rows, and not be the last.",
+            "description": "A compressed CAR archive. An empty segment need not be the last.",
             "content": {_PAGE: {"schema": {"type": "string", "format": "binary"}}},
             "headers": {
                 "Kotoba-Cluster": _header("The id of the cluster."),
-                "Kotoba-Closed": _header("Nothing up to this time changes in any partition."),
-                "Kotoba-Upto": _header("The `upto` of this page."),
-                "Kotoba-Cursor": _header("Of the next page; the last one has none."),
+                "Kotoba-Closed": _header("No partition changes at or before this timestamp."),
+                "Kotoba-Upto": _header("The `upto` of this segment."),
+                "Kotoba-Cursor": _header("Cursor of the next segment; absent on the last."),
             },
         },
         **problems("invalid_request", "not_found", "history_collected", "unavailable", "internal"),

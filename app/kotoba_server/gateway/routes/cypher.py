@@ -9,7 +9,7 @@ from fastapi import APIRouter, Body, Depends, Header, Request, Response
 
 from kotoba_server.gateway.dependencies import handlers_of
 from kotoba_server.gateway.paths import CYPHER_PATH
-from kotoba_server.gateway.rendering import as_response
+from kotoba_server.gateway.rendering import to_fastapi
 from kotoba_server.gateway.route_classes import RawRoute
 from kotoba_server.gateway.routes.operations import IdempotencyKey
 from kotoba_server.gateway.schemas.cypher import EXAMPLES, CypherAnswer, CypherRequest
@@ -29,7 +29,9 @@ class _CypherInputs:
     idempotency_key: IdempotencyKey = None
     kotoba_session: Annotated[
         Omissible[TimestampText],
-        Header(alias="Kotoba-Session", description="A timestamp that the answer must include."),
+        Header(
+            alias="Kotoba-Session", description="The read sees all writes up to this timestamp."
+        ),
     ] = None
 
 
@@ -67,4 +69,4 @@ async def execute_cypher(request: Request) -> Response:
     With `Accept: application/x-ndjson` the response has one line for the columns, one for each row,
     and one for the summary.
     """
-    return as_response(await handlers_of(request).cypher(request.scope, request.receive))
+    return to_fastapi(await handlers_of(request).cypher(request.scope, request.receive))

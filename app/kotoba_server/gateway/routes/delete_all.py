@@ -13,7 +13,7 @@ from kotoba_server.gateway.dependencies import ServedDatabase, given_once
 from kotoba_server.gateway.entity_reads import timeout_of
 from kotoba_server.gateway.ports import Database
 from kotoba_server.gateway.problems import invalid
-from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.schemas.delete_all import Cleared, ClearingParameters
 from kotoba_server.gateway.schemas.problems import problems
 
@@ -21,7 +21,7 @@ __all__ = ["router"]
 
 router: Final = APIRouter(tags=["writing"], dependencies=[Depends(given_once)])
 
-_DONE: Final = "What this step deleted. Without a `cursor` all is done."
+_DONE: Final = "What this step deleted. No `cursor` means that the deletion is complete."
 _PROBLEMS: Final = problems(
     "invalid_request",
     "history_collected",
@@ -83,4 +83,4 @@ async def _step(
         limit=parameters.limit,
         timeout_ms=timeout_of(parameters.timeout_ms, database.config.limits),
     )
-    return as_response(json_answer(msgspec.to_builtins(step)))
+    return to_fastapi(json_response(msgspec.to_builtins(step)))

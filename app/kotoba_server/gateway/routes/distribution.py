@@ -8,7 +8,7 @@ import msgspec
 from fastapi import APIRouter, Depends, Response
 
 from kotoba_server.gateway.dependencies import ServedDatabase, no_parameters
-from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.schemas import distribution
 from kotoba_server.gateway.schemas.problems import problems
 
@@ -19,7 +19,7 @@ router: Final = APIRouter(tags=["cluster"])
 
 @router.get(
     "/v1/distribution",
-    summary="Who has how much",
+    summary="Replicas and leaders per server",
     response_model=distribution.Distribution,
     responses=problems("invalid_request", "unavailable", "internal"),
     dependencies=[Depends(no_parameters)],
@@ -28,4 +28,4 @@ async def get_distribution(database: ServedDatabase) -> Response:
     """The number of replicas and leaders on each server, and their balance, as this server sees
     them.
     """
-    return as_response(json_answer(msgspec.to_builtins(await database.get_distribution_stats())))
+    return to_fastapi(json_response(msgspec.to_builtins(await database.get_distribution_stats())))

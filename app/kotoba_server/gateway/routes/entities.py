@@ -25,9 +25,9 @@ from kotoba_server.gateway.entity_reads import read, read_blocks, read_entity
 from kotoba_server.gateway.paths import NODE_PREFIX
 from kotoba_server.gateway.problems import HttpResponse
 from kotoba_server.gateway.rendering import (
-    archive_answer,
-    as_response,
-    query_answer,
+    archive_response,
+    query_response,
+    to_fastapi,
 )
 from kotoba_server.gateway.requests import headers_of, session_of, while_connected
 from kotoba_server.gateway.route_classes import RawRoute, json_route
@@ -68,7 +68,7 @@ _ENTITY_HEADERS: Final[dict[str, Any]] = {
     "Kotoba-Session": {"schema": {"type": "string"}, "description": "The time of the read."},
     "Kotoba-Consistency": {
         "schema": {"type": "string"},
-        "description": "What was given: strong, read_your_writes, eventual or as_of.",
+        "description": "The consistency served: strong, read_your_writes, eventual or as_of.",
     },
 }
 _NOT_MODIFIED: Final = {"description": "`If-None-Match` lists the current `ETag`."}
@@ -97,7 +97,7 @@ class _NodeInputs:
 )
 async def get_node(request: Request) -> Response:
     """Returns the current version of the node. Given the CID of a version, returns that version."""
-    return as_response(await handlers_of(request).node(request.scope, request.receive))
+    return to_fastapi(await handlers_of(request).node(request.scope, request.receive))
 
 
 @router.get("/v1/edges/{cid}", summary="Read an edge", response_model=Edge, responses=_ENTITY)
@@ -111,8 +111,8 @@ async def get_edge(
     """Returns the current version of the edge. Without `source_cid`, every partition is
     searched.
     """
-    answer = await read_entity(database, entities.Edge, cid, parameters, session)
-    return as_response(unless_cached(answer, request.scope))
+    response = await read_entity(database, entities.Edge, cid, parameters, session)
+    return to_fastapi(unless_cached(response, request.scope))
 
 
 @router.get(
@@ -136,8 +136,8 @@ async def get_node_edges(
         limit=parameters.limit,
         cursor=parameters.cursor,
     )
-    return as_response(
-        await query_answer(await read(database, query, parameters, session), time_slice)
+    return to_fastapi(
+        await query_response(await read(database, query, parameters, session), time_slice)
     )
 
 
@@ -159,8 +159,8 @@ async def get_node_history(
     result = await read(database, query, parameters, session)
     kept = (row.entity for row in result.rows if isinstance(row, VersionRow))
     if any(isinstance(entity, entities.Edge) for entity in kept):
-        raise NotFound(f"{cid} is no node", cid=cid)
-    return as_response(await query_answer(result, time_slice))
+        raise NotFound(f"{cid} is not a node", cid=cid)
+    return to_fastapi(await query_response(result, time_slice))
 
 
 @router.get(
@@ -171,7 +171,7 @@ async def get_node_history(
         **problems("invalid_request", "not_found", "unavailable", "timeout", "internal"),
         304: _NOT_MODIFIED,
         200: {
-            "description": "The bytes whose sha2-256 the CID is.",
+            "description": "The block. The CID contains its sha2-256.",
             "content": {
                 "application/vnd.ipld.dag-cbor": {"schema": {"type": "string", "format": "binary"}}
             },
@@ -202,7 +202,7 @@ async def get_block(
         (b"cache-control", b"private, max-age=31536000, immutable"),
         (b"etag", b'"%b"' % cid.encode()),
     ]
-    return as_response(unless_cached(HttpResponse(200, headers, block), request.scope))
+    return to_fastapi(unless_cached(HttpResponse(200, headers, block), request.scope))
 
 
 @router.post(
@@ -221,13 +221,13 @@ async def get_block(
             "internal",
         ),
         200: {
-            "description": "A CAR archive, version 1, of the blocks that there are, in the order "
-            "asked for. Each is a root of it.",
+            "description": "A CAR archive (version 1) of the blocks that exist, in request order."
+            " Each block is a root.",
             "headers": {
                 "Kotoba-Truncated": {
                     "schema": {"type": "string"},
-                    "description": "`bytes`: there was no room for what comes after the last "
-                    "block; ask for the rest.",
+                    "description": "`bytes`: the size limit was reached. Request the blocks after "
+                    "the last one again.",
                 }
             },
             "content": {
@@ -245,5 +245,5 @@ async def get_blocks(request: Request, blocks: BlocksRequest, database: ServedDa
     reading = read_blocks(database, await blocks.to_plan(), session, blocks.timeout_ms)
     found = await while_connected(request.receive, reading)
     if not found.blocks:
-        raise NotFound("There is none of these blocks")
-    return as_response(archive_answer(found.blocks, truncated=found.truncated))
+        raise NotFound("None of these blocks exists")
+    return to_fastapi(archive_response(found.blocks, truncated=found.truncated))

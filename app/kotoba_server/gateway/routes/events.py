@@ -184,7 +184,7 @@ def _names(given: Mapping[str, str], parameter: str) -> frozenset[str] | None:
         return None
     names = frozenset(name for name in given[parameter].split(",") if name)
     if not names:
-        raise invalid(parameter, "names nothing")
+        raise invalid(parameter, "must not be empty")
     return names
 
 
@@ -192,7 +192,7 @@ def _types(given: Mapping[str, str]) -> frozenset[str] | None:
     types = _names(given, "types")
     for name in sorted(types or ()):
         if name not in _KNOWN:
-            raise invalid("types", f"{name[:40]!r} is no type of event")
+            raise invalid("types", f"{name[:40]!r} is not an event type")
     return types
 
 
@@ -200,7 +200,7 @@ def _includes_entities(given: Mapping[str, str]) -> bool:
     included = _names(given, "include")
     for name in sorted(included or ()):
         if name != "entity":
-            raise invalid("include", f"{name[:40]!r} cannot be included, only entity")
+            raise invalid("include", f"{name[:40]!r} cannot be included; only entity can")
     return included is not None
 
 
@@ -210,7 +210,7 @@ def _partitions(given: Mapping[str, str], partition_count: int) -> frozenset[int
         return None
     for number in sorted(numbers):
         if not (number.isascii() and number.isdigit() and len(number) <= 4):
-            raise invalid("partitions", f"{number[:40]!r} is no partition")
+            raise invalid("partitions", f"{number[:40]!r} is not a partition number")
         if int(number) >= partition_count:
             raise invalid("partitions", f"must be less than {partition_count}")
     return frozenset(map(int, numbers))

@@ -13,9 +13,9 @@ from kotoba_server.gateway.dependencies import (
     no_parameters,
 )
 from kotoba_server.gateway.rendering import (
-    as_response,
     index_json,
-    json_answer,
+    json_response,
+    to_fastapi,
 )
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import indexes as schemas
@@ -36,9 +36,9 @@ _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "int
     summary="Declare an index",
     response_model=Index,
     status_code=201,
-    response_description="It is declared, and is being built.",
+    response_description="The index is declared and is being built.",
     responses={
-        200: {"model": Index, "description": "It was declared before."},
+        200: {"model": Index, "description": "The index already exists."},
         **problems(
             "invalid_request",
             "too_large",
@@ -62,19 +62,19 @@ async def declare_index(
     declared, is_new = await database.declare_index(
         index.label, *index.names(), unique=index.unique
     )
-    return as_response(json_answer(index_json(declared), status=201 if is_new else 200))
+    return to_fastapi(json_response(index_json(declared), status=201 if is_new else 200))
 
 
 @router.get(
     "/v1/indexes",
-    summary="The declared indexes",
+    summary="List indexes",
     response_model=IndexesAnswer,
     responses=problems("invalid_request", *_UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_indexes(database: ServedDatabase) -> Response:
     indexes = await database.indexes()
-    return as_response(json_answer({"indexes": [index_json(index) for index in indexes]}))
+    return to_fastapi(json_response({"indexes": [index_json(index) for index in indexes]}))
 
 
 @router.delete(
@@ -96,7 +96,7 @@ async def drop_index(
     """
     wanted, names = _names(request)
     index = await database.drop_index(wanted, *names, unique=parameters.unique)
-    return as_response(json_answer(index_json(index)))
+    return to_fastapi(json_response(index_json(index)))
 
 
 def _names(request: Request) -> tuple[str, list[str]]:
@@ -109,7 +109,7 @@ def _names(request: Request) -> tuple[str, list[str]]:
         label, names = parts
         return _name(label), [_name(name) for name in names.split(b",")]
     except ValueError:
-        raise NotFound("An index has a path of two names: its label and its property") from None
+        raise NotFound("The path of an index must be /v1/indexes/{label}/{property}") from None
 
 
 def _name(written: bytes) -> str:

@@ -13,9 +13,9 @@ from kotoba_server.gateway.dependencies import (
     no_parameters,
 )
 from kotoba_server.gateway.rendering import (
-    as_response,
-    json_answer,
+    json_response,
     key_json,
+    to_fastapi,
 )
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import keys as schemas
@@ -32,10 +32,10 @@ _UNAVAILABLE: Final = ("no_leader", "unavailable", "overloaded", "timeout", "int
 
 @router.post(
     "/v1/keys",
-    summary="Make an API key",
+    summary="Create an API key",
     response_model=schemas.CreatedKey,
     status_code=201,
-    response_description="`key` is shown this once.",
+    response_description="`key` is shown only this once.",
     responses=problems(
         "invalid_request", "too_large", "unsupported_media_type", "storage_full", *_UNAVAILABLE
     ),
@@ -58,12 +58,12 @@ async def create_key(
         digest_of(secret),
         expires_at=None if expires is None else parse_timestamp(expires, where="expires_at"),
     )
-    return as_response(json_answer({**key_json(key), "key": secret}, status=201))
+    return to_fastapi(json_response({**key_json(key), "key": secret}, status=201))
 
 
 @router.get(
     "/v1/keys",
-    summary="The API keys",
+    summary="List API keys",
     response_model=schemas.KeysAnswer,
     responses=problems("invalid_request", *_UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
@@ -71,7 +71,7 @@ async def create_key(
 async def get_keys(database: ServedDatabase) -> Response:
     """Lists all keys that have not been revoked, including expired ones."""
     keys = await database.keys()
-    return as_response(json_answer({"keys": [key_json(key) for key in keys]}))
+    return to_fastapi(json_response({"keys": [key_json(key) for key in keys]}))
 
 
 @router.delete(
@@ -88,4 +88,4 @@ async def revoke_key(
 
     The last `admin` key that does not expire cannot be revoked (422).
     """
-    return as_response(json_answer(key_json(await database.revoke_key(id))))
+    return to_fastapi(json_response(key_json(await database.revoke_key(id))))

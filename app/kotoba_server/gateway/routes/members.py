@@ -9,7 +9,7 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Response
 
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
 from kotoba_server.gateway.problems import invalid
-from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import members as schemas
 from kotoba_server.gateway.schemas.problems import problems
@@ -28,7 +28,7 @@ _Name = Annotated[str, Path(examples=["node3"], description="Its name, or its `m
 
 @router.get(
     "/v1/members",
-    summary="The members",
+    summary="List members",
     response_model=schemas.MembersAnswer,
     responses=problems("invalid_request", "unavailable", "internal"),
     dependencies=[Depends(given_once)],
@@ -38,15 +38,15 @@ async def get_members(
 ) -> Response:
     """Lists the members known to this server. Works even without a leader."""
     members = await database.members(removed=parameters.removed)
-    return as_response(json_answer(msgspec.to_builtins(members)))
+    return to_fastapi(json_response(msgspec.to_builtins(members)))
 
 
 @router.delete(
     "/v1/members/{node_id}",
-    summary="Let a member go",
+    summary="Remove a member",
     response_model=schemas.ListedMember,
     status_code=202,
-    response_description="It is decided; it leaves the list when it is done.",
+    response_description="Accepted. The member leaves the list when its removal is complete.",
     responses=problems("invalid_request", "not_found", "storage_full", *_UNAVAILABLE),
     dependencies=[Depends(given_once)],
 )
@@ -61,12 +61,12 @@ async def remove_member(
     an empty data folder and `--peers` of any member, it joins as a new member.
     """
     member = await database.remove_member(node_id, force=parameters.force)
-    return as_response(json_answer(msgspec.to_builtins(member), status=202))
+    return to_fastapi(json_response(msgspec.to_builtins(member), status=202))
 
 
 @router.patch(
     "/v1/members/{node_id}",
-    summary="Keep or change a member",
+    summary="Change a member, or cancel its removal",
     response_model=schemas.ListedMember,
     responses=problems("invalid_request", "not_found", "already_exists", *_BODY, *_UNAVAILABLE),
 )
@@ -89,25 +89,25 @@ async def change_member(
     elif change == schemas.MemberChange(state=change.state):
         member = await database.keep_member(node_id)
     else:
-        raise invalid("state", "goes without the others: what it takes back is one decision")
-    return as_response(json_answer(msgspec.to_builtins(member)))
+        raise invalid("state", "cannot be combined with other fields")
+    return to_fastapi(json_response(msgspec.to_builtins(member)))
 
 
 @router.get(
     "/v1/rebalance",
-    summary="What moves",
+    summary="Get the rebalancing status",
     response_model=schemas.Rebalancing,
     responses=problems("invalid_request", *_UNAVAILABLE),
     dependencies=[Depends(no_parameters)],
 )
 async def get_rebalancing(database: ServedDatabase) -> Response:
     """Shows the replica moves in progress, their sources and targets, and the remaining work."""
-    return as_response(json_answer(msgspec.to_builtins(await database.rebalancing())))
+    return to_fastapi(json_response(msgspec.to_builtins(await database.rebalancing())))
 
 
 @router.post(
     "/v1/rebalance",
-    summary="Pause the moving, or say where leaders stand",
+    summary="Pause rebalancing, or set the leader zones",
     response_model=schemas.Rebalancing,
     responses=problems("invalid_request", *_BODY, *_UNAVAILABLE),
 )
@@ -120,4 +120,4 @@ async def change_rebalancing(
     status = await database.change_rebalancing(
         paused=change.paused, leader_zones=change.leader_zones
     )
-    return as_response(json_answer(msgspec.to_builtins(status)))
+    return to_fastapi(json_response(msgspec.to_builtins(status)))

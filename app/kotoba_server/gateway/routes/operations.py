@@ -9,7 +9,7 @@ from fastapi import APIRouter, Body, Depends, Header, Query, Request, Response
 
 from kotoba_server.gateway.dependencies import handlers_of
 from kotoba_server.gateway.paths import BATCH_PATH, OPERATIONS_PATH
-from kotoba_server.gateway.rendering import as_response
+from kotoba_server.gateway.rendering import to_fastapi
 from kotoba_server.gateway.route_classes import RawRoute
 from kotoba_server.gateway.schemas import operations
 from kotoba_server.gateway.schemas.operations import (
@@ -34,7 +34,7 @@ IdempotencyKey = Annotated[
         min_length=1,
         max_length=256,
         json_schema_extra={"pattern": "^[ -~]+$"},
-        description="Makes a retry safe: the same key gives the first answer and writes nothing.",
+        description="Makes retries safe: a repeated key returns the first response, with no write.",
     ),
 ]
 IfMatch = Annotated[
@@ -49,7 +49,7 @@ SeenSession = Annotated[
     Omissible[TimestampText],
     Header(
         alias="Kotoba-Session",
-        description="The latest timestamp that you were given: that of the answer is not below it.",
+        description="The latest timestamp that you received. The response's is never earlier.",
     ),
 ]
 
@@ -57,8 +57,8 @@ _HEADERS: Final[dict[str, Any]] = {
     "ETag": {"schema": {"type": "string"}, "description": '`"<version>"`'},
     "Kotoba-Session": {
         "schema": {"type": "string"},
-        "description": "The timestamp of this write, or that of the request where it is later: a "
-        "reader that sends it sees the write.",
+        "description": "The timestamp of this write, or the request's if that is later. A read "
+        "that sends it sees the write.",
     },
 }
 _DONE: Final[dict[str, Any]] = {
@@ -66,8 +66,8 @@ _DONE: Final[dict[str, Any]] = {
     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/OperationAnswer"}}},
 }
 _REDIRECT: Final[dict[str, Any]] = {
-    "description": "`not_leader`: another node leads the partition. Not executed.",
-    "headers": {"Location": {"schema": {"type": "string"}, "description": "At the leader."}},
+    "description": "`not_leader`: another server leads the partition. Not executed.",
+    "headers": {"Location": {"schema": {"type": "string"}, "description": "The leader's URL."}},
     "content": {"application/problem+json": {"schema": {"$ref": "#/components/schemas/Problem"}}},
 }
 _NDJSON: Final[dict[str, Any]] = {
@@ -136,7 +136,7 @@ async def execute_operation(request: Request) -> Response:
     operation was not executed. After 504 the outcome is unknown: retry with the same
     `Idempotency-Key`.
     """
-    return as_response(await handlers_of(request).operation(request.scope, request.receive))
+    return to_fastapi(await handlers_of(request).operation(request.scope, request.receive))
 
 
 @dataclass
@@ -151,7 +151,7 @@ class _BatchInputs:
 
 @router.post(
     BATCH_PATH,
-    summary="Execute many operations, each for itself",
+    summary="Execute a batch of independent operations",
     response_model=BatchAnswer,
     response_description="One result for each operation, in order.",
     openapi_extra=_NDJSON,
@@ -174,4 +174,4 @@ async def execute_batch(request: Request) -> Response:
     operation that refers to a failed one fails with `dependency_failed`. In NDJSON, send one
     operation a line.
     """
-    return as_response(await handlers_of(request).batch(request.scope, request.receive))
+    return to_fastapi(await handlers_of(request).batch(request.scope, request.receive))

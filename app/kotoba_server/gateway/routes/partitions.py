@@ -11,7 +11,7 @@ from pydantic import BaseModel, ConfigDict
 from cluster_core.graph.cid import parse_cid
 from kotoba_server.gateway.dependencies import ServedDatabase, given_once, no_parameters
 from kotoba_server.gateway.problems import invalid
-from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import problems
@@ -34,19 +34,19 @@ class KeyParameters(BaseModel):
 
 @router.get(
     "/v1/partitions",
-    summary="All partitions",
+    summary="List partitions",
     response_model=schemas.PartitionsAnswer,
     responses=_PROBLEMS,
     dependencies=[Depends(no_parameters)],
 )
 async def get_partitions(database: ServedDatabase) -> Response:
     partitions = await database.partitions()
-    return as_response(json_answer({"partitions": msgspec.to_builtins(partitions)}))
+    return to_fastapi(json_response({"partitions": msgspec.to_builtins(partitions)}))
 
 
 @router.get(
     "/v1/partitions/of",
-    summary="The partition of a CID",
+    summary="Find the partition of a CID",
     response_model=schemas.PartitionOfKey,
     responses=_PROBLEMS,
     dependencies=[Depends(given_once)],
@@ -63,12 +63,12 @@ async def get_partition_of(
         **msgspec.to_builtins(partition),
         "nodes": [replica.node_id for replica in partition.replicas],
     }
-    return as_response(json_answer(document))
+    return to_fastapi(json_response(document))
 
 
 @router.get(
     "/v1/partitions/{partition}",
-    summary="One partition",
+    summary="Get a partition",
     response_model=schemas.Partition,
     responses=_PROBLEMS,
     dependencies=[Depends(no_parameters)],
@@ -78,14 +78,14 @@ async def get_partition(
     database: ServedDatabase,
 ) -> Response:
     status = await database.partition(int(partition))
-    return as_response(json_answer(msgspec.to_builtins(status)))
+    return to_fastapi(json_response(msgspec.to_builtins(status)))
 
 
 @router.post(
     "/v1/partitions/{partition}/leader",
-    summary="Choose a leader",
+    summary="Transfer the leadership of a partition",
     response_model=schemas.Partition,
-    response_description="It leads.",
+    response_description="The server is now the leader.",
     responses=problems(
         "invalid_request",
         "not_found",
@@ -108,6 +108,6 @@ async def transfer_leadership(
     progress is lost.
     """
     if not schemas.PARTITION_NUMBER.fullmatch(partition):
-        raise invalid("path.partition", "is not the number of a partition")
+        raise invalid("path.partition", "is not a partition number")
     status = await database.transfer_leadership(int(partition), request.node_id)
-    return as_response(json_answer(msgspec.to_builtins(status)))
+    return to_fastapi(json_response(msgspec.to_builtins(status)))

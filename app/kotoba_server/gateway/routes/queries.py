@@ -10,7 +10,7 @@ from fastapi import APIRouter, Body, Depends, Header, Request, Response
 from kotoba_server.gateway.data_handlers import QUERY_BYTES_MAX, times_of
 from kotoba_server.gateway.dependencies import ServedDatabase, handlers_of
 from kotoba_server.gateway.paths import QUERY_PATH
-from kotoba_server.gateway.rendering import as_response, plan_answer
+from kotoba_server.gateway.rendering import plan_response, to_fastapi
 from kotoba_server.gateway.requests import (
     headers_of,
 )
@@ -33,15 +33,17 @@ class _QueryInputs:
     query: Annotated[QueryRequest, Body(openapi_examples=queries.EXAMPLES)]
     kotoba_session: Annotated[
         Omissible[TimestampText],
-        Header(alias="Kotoba-Session", description="A timestamp that the answer must include."),
+        Header(
+            alias="Kotoba-Session", description="The read sees all writes up to this timestamp."
+        ),
     ] = None
 
 
 @fast_router.post(
     QUERY_PATH,
-    summary="Ask the graph",
+    summary="Run a JSON query",
     response_model=QueryAnswer,
-    response_description="The rows, and what they cost.",
+    response_description="The rows and the query's statistics.",
     responses=problems(
         "invalid_request",
         "not_found",
@@ -64,7 +66,7 @@ async def execute_query(request: Request) -> Response:
     Every query has limits. If one cuts the result short, the response has `truncated` set and
     `bound` names the limit.
     """
-    return as_response(await handlers_of(request).query(request.scope, request.receive))
+    return to_fastapi(await handlers_of(request).query(request.scope, request.receive))
 
 
 @router.post(
@@ -90,4 +92,4 @@ async def explain_query(
     """
     times = times_of(query, headers_of(request.scope), database.config.limits)
     plan = await database.explain_query(await query.to_plan(), as_of=times.as_of)
-    return as_response(plan_answer(plan))
+    return to_fastapi(plan_response(plan))

@@ -11,7 +11,7 @@ from cluster_core.common.hlc import parse_timestamp
 from cluster_core.common.status import RestoreStatus
 from cluster_core.jobs.ingest.restores import INITIAL_PATTERN
 from kotoba_server.gateway.dependencies import ServedBodies, ServedDatabase, no_parameters
-from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.requests import (
     headers_of,
     media_type_of,
@@ -40,21 +40,21 @@ _ALWAYS: Final = (
 _BODY: Final = ("too_large", "unsupported_media_type", "storage_full")
 
 _Initial = Annotated[
-    str, Path(pattern=INITIAL_PATTERN, description="What you call this load.", examples=["first"])
+    str, Path(pattern=INITIAL_PATTERN, description="Your name for this load.", examples=["first"])
 ]
 _StartedLoad = Annotated[
     str,
     Path(
         json_schema_extra={"pattern": INITIAL_PATTERN},
-        description="What you call this load.",
+        description="Your name for this load.",
         examples=["first"],
     ),
 ]
 """The database compares this name with that of the running load, so it is not validated here."""
 
 
-def _answer(status: RestoreStatus, code: int = 202) -> Response:
-    return as_response(json_answer(msgspec.to_builtins(status), status=code))
+def _respond(status: RestoreStatus, code: int = 202) -> Response:
+    return to_fastapi(json_response(msgspec.to_builtins(status), status=code))
 
 
 @router.post(
@@ -79,24 +79,24 @@ async def restore(
         with_keys=request.with_keys,
         forget_keys=request.forget_keys,
     )
-    return _answer(status)
+    return _respond(status)
 
 
 @router.get(
     "/v1/restore",
-    summary="How far the restore is",
+    summary="Get the restore status",
     response_model=schemas.Restore,
     responses=problems(*_ALWAYS),
     dependencies=[Depends(no_parameters)],
 )
 async def get_restore(database: ServedDatabase) -> Response:
     """Returns 404 if there has never been a restore."""
-    return _answer(await database.restoring(), 200)
+    return _respond(await database.restoring(), 200)
 
 
 @router.delete(
     "/v1/restore",
-    summary="Give the restore up",
+    summary="Abort the restore",
     response_model=schemas.Restore,
     status_code=202,
     responses=problems(*_ALWAYS),
@@ -104,12 +104,12 @@ async def get_restore(database: ServedDatabase) -> Response:
 )
 async def give_up_restore(database: ServedDatabase) -> Response:
     """Deletes the data restored so far and opens the cluster empty."""
-    return _answer(await database.give_up_restore())
+    return _respond(await database.give_up_restore())
 
 
 @router.post(
     "/v1/restore/insist",
-    summary="Let the restore go on all the same",
+    summary="Force the restore to continue",
     response_model=schemas.Restore,
     status_code=202,
     responses=problems(*_BODY, *_ALWAYS),
@@ -121,12 +121,12 @@ async def insist_on_restore(
     """Overrides one obstacle. In state `damaged`, damaged segments are skipped. In `differs`, the
     cluster opens with the data that it has. In `waiting`, idempotency records are discarded.
     """
-    return _answer(await database.insist_on_restore(request.state))
+    return _respond(await database.insist_on_restore(request.state))
 
 
 @router.put(
     "/v1/loads/{initial}",
-    summary="Begin a first load",
+    summary="Begin a bulk load",
     response_model=schemas.Restore,
     status_code=202,
     responses=problems("already_exists", *_ALWAYS),
@@ -134,12 +134,12 @@ async def insist_on_restore(
 )
 async def begin_load(initial: _Initial, database: ServedDatabase) -> Response:
     """Used by `kotoba import --bulk`. Monitor or abort the load like any restore."""
-    return _answer(await database.begin_load(initial))
+    return _respond(await database.begin_load(initial))
 
 
 @router.put(
     "/v1/loads/{initial}/pages",
-    summary="Send a page of a first load",
+    summary="Send a segment of a bulk load",
     response_model=schemas.LoadedPage,
     responses=problems("conflict", *_BODY, *_ALWAYS),
     openapi_extra={
@@ -162,12 +162,12 @@ async def load_page(
     parameters_of(request.scope["query_string"], NoParameters)
     segment = await bodies.read(request.scope, request.receive, headers)
     await bodies.turn(segment)
-    return as_response(json_answer({"rows": await database.load_page(initial, segment)}))
+    return to_fastapi(json_response({"rows": await database.load_page(initial, segment)}))
 
 
 @router.post(
     "/v1/loads/{initial}/finish",
-    summary="End a first load",
+    summary="Finish a bulk load",
     response_model=schemas.Restore,
     status_code=202,
     responses=problems(*_BODY, *_ALWAYS),
@@ -178,4 +178,4 @@ async def finish_load(
     database: ServedDatabase,
 ) -> Response:
     """The cluster indexes and verifies the loaded data, and opens if its checksum equals `sum`."""
-    return _answer(await database.finish_load(initial, int(end.sum, 16)))
+    return _respond(await database.finish_load(initial, int(end.sum, 16)))

@@ -10,7 +10,7 @@ from fastapi import APIRouter, Body, Depends, Request, Response
 from cluster_core.common.status import FollowStatus
 from kotoba_server.gateway.dependencies import ServedBodies, ServedDatabase, no_parameters
 from kotoba_server.gateway.problems import HttpResponse
-from kotoba_server.gateway.rendering import as_response, json_answer
+from kotoba_server.gateway.rendering import json_response, to_fastapi
 from kotoba_server.gateway.requests import headers_of, media_type_of, parameters_of
 from kotoba_server.gateway.route_classes import json_route
 from kotoba_server.gateway.schemas import standby
@@ -42,13 +42,13 @@ async def _ignored_body(request: Request, bodies: ServedBodies) -> None:
     await bodies.read(request.scope, request.receive, headers_of(request.scope), BODY_BYTES_MAX)
 
 
-def _answer(status: FollowStatus, code: int = 202) -> Response:
-    return as_response(json_answer(msgspec.to_builtins(status), status=code))
+def _respond(status: FollowStatus, code: int = 202) -> Response:
+    return to_fastapi(json_response(msgspec.to_builtins(status), status=code))
 
 
 @router.post(
     "/v1/follow",
-    summary="Follow another cluster",
+    summary="Become a standby of another cluster",
     response_model=standby.Follow,
     status_code=202,
     responses=problems("already_exists", *_BODY, *_ALWAYS),
@@ -63,24 +63,24 @@ async def follow(
     It serves reads once the copy is complete, and refuses writes. The primary's API keys become
     valid here too.
     """
-    return _answer(await database.follow(request.source))
+    return _respond(await database.follow(request.source))
 
 
 @router.get(
     "/v1/follow",
-    summary="How far the following is",
+    summary="Get the standby status",
     response_model=standby.Follow,
     responses=problems("not_found", *_ALWAYS),
     dependencies=[Depends(no_parameters)],
 )
 async def get_follow(database: ServedDatabase) -> Response:
     """Returns 404 if this cluster has never had a primary or a standby."""
-    return _answer(await database.following(), 200)
+    return _respond(await database.following(), 200)
 
 
 @router.post(
     "/v1/follow/switch",
-    summary="Change places with the source",
+    summary="Switch over from the primary",
     response_model=standby.Follow,
     status_code=202,
     responses=problems("too_large", *_ALWAYS),
@@ -90,12 +90,12 @@ async def switch(database: ServedDatabase) -> Response:
     """No data is lost: the primary stops accepting writes, this cluster applies the remaining
     changes and opens, and the old primary becomes its standby.
     """
-    return _answer(await database.switch())
+    return _respond(await database.switch())
 
 
 @router.post(
     "/v1/follow/promote",
-    summary="Open without the source",
+    summary="Promote this standby without the primary",
     response_model=standby.Follow,
     status_code=202,
     responses=problems("too_large", *_ALWAYS),
@@ -105,12 +105,12 @@ async def promote(database: ServedDatabase) -> Response:
     """Writes that the primary made after `applied` are missing here. The old primary is fenced as
     soon as it can be reached, unless replication was stopped first.
     """
-    return _answer(await database.promote())
+    return _respond(await database.promote())
 
 
 @router.post(
     "/v1/follow/stop",
-    summary="Stop following",
+    summary="Stop replicating",
     response_model=standby.Follow,
     status_code=202,
     responses=problems("too_large", *_ALWAYS),
@@ -120,12 +120,12 @@ async def stop_following(database: ServedDatabase) -> Response:
     """A standby keeps its data and stays read-only. On a primary, this cancels a switchover that
     has not yet handed over.
     """
-    return _answer(await database.stop_following())
+    return _respond(await database.stop_following())
 
 
 @router.delete(
     "/v1/follow",
-    summary="Stop following, and empty this cluster",
+    summary="Stop replicating and empty this cluster",
     response_model=standby.Follow,
     status_code=202,
     responses=problems(*_ALWAYS),
@@ -135,12 +135,12 @@ async def empty_follower(database: ServedDatabase) -> Response:
     """Allowed only on a standby, or on a cluster fenced by a promotion. The cluster opens empty and
     can become a standby again.
     """
-    return _answer(await database.stop_following(empty=True))
+    return _respond(await database.stop_following(empty=True))
 
 
 @router.post(
     FOLLOWERS_PATH,
-    summary="What a cluster asks that follows this one",
+    summary="Serve a request from a standby cluster",
     response_class=Response,
     responses={200: _BYTES, **problems("not_found", "history_collected", *_BODY, *_ALWAYS)},
     openapi_extra={"requestBody": {"required": True, **_BYTES}},
@@ -154,4 +154,4 @@ async def answer_follower(
     message = await bodies.read(request.scope, request.receive, headers, BODY_BYTES_MAX)
     media_type_of(headers, (media_type,))
     reply = await database.answer_follower(message)
-    return as_response(HttpResponse(200, [(b"content-type", media_type)], reply))
+    return to_fastapi(HttpResponse(200, [(b"content-type", media_type)], reply))

@@ -11,9 +11,9 @@ from prometheus_client import CONTENT_TYPE_LATEST
 
 from cluster_core.errors import KotobaError
 from kotoba_server.gateway.dependencies import ServedDatabase, ServedMetrics, no_parameters
-from kotoba_server.gateway.metrics import Seen
+from kotoba_server.gateway.metrics import DatabaseState
 from kotoba_server.gateway.problems import HttpResponse
-from kotoba_server.gateway.rendering import NO_STORE, as_response, json_answer
+from kotoba_server.gateway.rendering import NO_STORE, json_response, to_fastapi
 from kotoba_server.gateway.schemas import status as schemas
 from kotoba_server.gateway.schemas.problems import problems
 
@@ -28,20 +28,20 @@ router: Final = APIRouter(tags=["cluster"], dependencies=[Depends(no_parameters)
 
 @router.get(
     "/v1/status",
-    summary="The cluster as this node sees it",
+    summary="The cluster as this server sees it",
     response_model=schemas.ClusterStatus,
     responses=problems("invalid_request", "unavailable", "internal"),
 )
 async def get_status(database: ServedDatabase, request: Request) -> Response:
     status = msgspec.to_builtins(await database.get_status())
-    return as_response(json_answer({**status, "cautions": list(request.app.state.cautions())}))
+    return to_fastapi(json_response({**status, "cautions": list(request.app.state.cautions())}))
 
 
 @router.get(
     "/v1/health",
     summary="The health of the cluster",
     response_model=schemas.Health,
-    responses={503: {"model": schemas.Health, "description": "This node cannot serve."}},
+    responses={503: {"model": schemas.Health, "description": "This server cannot serve."}},
 )
 async def get_health(database: ServedDatabase) -> Response:
     """Reports the cluster's problems. The status code is 503 only if this server cannot serve."""
@@ -54,16 +54,16 @@ async def get_health(database: ServedDatabase) -> Response:
     return _unless_unavailable(document, available=health.can_serve)
 
 
-@router.get("/livez", summary="This process lives", response_model=schemas.Live)
+@router.get("/livez", summary="Liveness probe", response_model=schemas.Live)
 async def get_live() -> Response:
-    return as_response(json_answer({"is_live": True}))
+    return to_fastapi(json_response({"is_live": True}))
 
 
 @router.get(
     "/readyz",
-    summary="This node can serve",
+    summary="Readiness probe",
     response_model=schemas.Ready,
-    responses={503: {"model": schemas.Ready, "description": "Not (yet); `missing` says why."}},
+    responses={503: {"model": schemas.Ready, "description": "Not ready; `missing` says why."}},
 )
 async def get_ready(database: ServedDatabase) -> Response:
     """A server is ready if it has joined, its disk works, and it can reach the leaders of most
@@ -75,29 +75,29 @@ async def get_ready(database: ServedDatabase) -> Response:
 
 def _unless_unavailable(document: object, *, available: bool) -> Response:
     if available:
-        return as_response(json_answer(document))
-    return as_response(json_answer(document, RETRY_AFTER, status=503))
+        return to_fastapi(json_response(document))
+    return to_fastapi(json_response(document, RETRY_AFTER, status=503))
 
 
 @router.get(
     "/metrics",
-    summary="Counts for Prometheus",
+    summary="Prometheus metrics",
     response_class=Response,
     responses={200: {"content": {"text/plain": {"schema": {"type": "string"}}}}},
 )
 async def get_metrics(database: ServedDatabase, metrics: ServedMetrics) -> Response:
-    text = metrics.text(await _seen(database))
+    text = metrics.text(await _database_state(database))
     headers = [
         (b"content-type", CONTENT_TYPE_LATEST.encode()),
         (b"content-length", b"%d" % len(text)),
         NO_STORE,
     ]
-    return as_response(HttpResponse(200, headers, text))
+    return to_fastapi(HttpResponse(200, headers, text))
 
 
 @router.get(
     "/metrics/targets",
-    summary="Who has metrics",
+    summary="Prometheus scrape targets",
     response_model=list[schemas.ScrapeTargets],
     responses=problems("unavailable", "internal"),
 )
@@ -107,12 +107,12 @@ async def get_scrape_targets(database: ServedDatabase) -> Response:
     """
     members = (await database.members()).members
     targets = [member.address for member in members if member.state != "lost"]
-    return as_response(json_answer([{"targets": targets}]))
+    return to_fastapi(json_response([{"targets": targets}]))
 
 
-async def _seen(database: ServedDatabase) -> Seen:
+async def _database_state(database: ServedDatabase) -> DatabaseState:
     """Collect what is available. A server that cannot report its state still has request counts."""
-    return Seen(
+    return DatabaseState(
         is_ready=(ready := await _or_none(database.readiness())) is not None and ready.is_ready,
         health=await _or_none(database.check_health()),
         status=await _or_none(database.get_status()),

@@ -9,7 +9,7 @@ from fastapi import APIRouter, Body, Depends, Query, Request, Response
 
 from kotoba_server.gateway.dependencies import handlers_of
 from kotoba_server.gateway.paths import TRANSACTIONS_PATH
-from kotoba_server.gateway.rendering import as_response
+from kotoba_server.gateway.rendering import to_fastapi
 from kotoba_server.gateway.route_classes import RawRoute
 from kotoba_server.gateway.routes.operations import IdempotencyKey, SeenSession
 from kotoba_server.gateway.schemas import operations
@@ -70,4 +70,4 @@ async def execute_transaction(request: Request) -> Response:
     compared with the version before the transaction. An `update_node` with `if_version` and no
     changes makes the transaction conditional on an entity that it only reads.
     """
-    return as_response(await handlers_of(request).transaction(request.scope, request.receive))
+    return to_fastapi(await handlers_of(request).transaction(request.scope, request.receive))
