@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import Field, TypeAdapter
+from pydantic import Field
 
 from cluster_core.jobs.archive.targets import TARGET_BYTES_MAX
 from cluster_core.jobs.backup.jobs import EVERY_S_MAX
@@ -24,9 +24,7 @@ from kotoba_server.gateway.schemas.values import (
 
 __all__ = [
     "BACKUP_EXAMPLES",
-    "BACKUP_REQUEST",
     "PIN_EXAMPLES",
-    "PIN_REQUEST",
     "ArchiveParameters",
     "Backup",
     "BackupJob",
@@ -73,8 +71,6 @@ class BackupRequest(RequestModel):
         ),
     ] = None
 
-
-BACKUP_REQUEST: Final[TypeAdapter[BackupRequest]] = TypeAdapter(BackupRequest)
 
 BACKUP_EXAMPLES: Final[dict[str, Any]] = {
     "once": {"value": {"target": "s3://backups/graph"}},
@@ -136,8 +132,6 @@ class PinRequest(RequestModel):
         ),
     ] = None
 
-
-PIN_REQUEST: Final[TypeAdapter[PinRequest]] = TypeAdapter(PinRequest)
 
 PIN_EXAMPLES: Final[dict[str, Any]] = {"from now on, for a week": {"value": {"lease_s": 604_800}}}
 

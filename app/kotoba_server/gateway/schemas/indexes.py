@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
+from pydantic import BaseModel, ConfigDict, Field
 
 from kotoba_server.gateway.problems import invalid
 from kotoba_server.gateway.schemas.values import (
@@ -17,7 +17,7 @@ from kotoba_server.gateway.schemas.values import (
     TimestampText,
 )
 
-__all__ = ["EXAMPLES", "INDEX_REQUEST", "DropParameters", "Index", "IndexRequest", "IndexesAnswer"]
+__all__ = ["EXAMPLES", "DropParameters", "Index", "IndexRequest", "IndexesAnswer"]
 
 
 class IndexRequest(RequestModel):
@@ -56,9 +56,6 @@ class DropParameters(BaseModel):
             description="Drop the unique index instead of the non-unique one on the same property."
         ),
     ] = False
-
-
-INDEX_REQUEST: Final[TypeAdapter[IndexRequest]] = TypeAdapter(IndexRequest)
 
 
 class Index(AnswerModel):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import Field, TypeAdapter
+from pydantic import Field
 from typing_extensions import TypeAliasType
 
 from cluster_core.catalog.api_keys import KEY_NAME_PATTERN
@@ -19,7 +19,6 @@ from kotoba_server.gateway.schemas.values import (
 
 __all__ = [
     "EXAMPLES",
-    "KEY_REQUEST",
     "CreatedKey",
     "Key",
     "KeyRequest",
@@ -47,9 +46,6 @@ class KeyRequest(RequestModel):
         PastTimeText | None,
         Field(description="RFC 3339 or a timestamp. Null means that the key never expires."),
     ] = None
-
-
-KEY_REQUEST: Final[TypeAdapter[KeyRequest]] = TypeAdapter(KeyRequest)
 
 
 class Key(AnswerModel):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import Field, TypeAdapter
+from pydantic import Field
 
 from cluster_core.common.types import VIRTUAL_NODES_MAX, ZONE_PATTERN
 from kotoba_server.gateway.schemas.reads import NoParameters
@@ -13,8 +13,6 @@ from kotoba_server.gateway.schemas.values import AnswerModel, RequestModel
 
 __all__ = [
     "CHANGES",
-    "MEMBER_CHANGE",
-    "REBALANCING_CHANGE",
     "ListedMember",
     "MemberChange",
     "MembersAnswer",
@@ -109,8 +107,6 @@ class MemberChange(RequestModel):
     given_up: Annotated[bool | None, Field(description=_GIVEN_UP)] = None
 
 
-MEMBER_CHANGE: Final[TypeAdapter[MemberChange]] = TypeAdapter(MemberChange)
-
 CHANGES: Final[dict[str, Any]] = {
     "cancel a removal": {"value": {"state": "active"}},
     "set the zone": {"value": {"zone": "eu/1"}},
@@ -177,6 +173,3 @@ class RebalancingChange(RequestModel):
     leader_zones: Annotated[
         list[str] | None, Field(description="Zones or regions, in order of preference.")
     ] = None
-
-
-REBALANCING_CHANGE: Final[TypeAdapter[RebalancingChange]] = TypeAdapter(RebalancingChange)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
+from pydantic import BaseModel, ConfigDict, Field
 
 from cluster_core.common.types import Digest
 from cluster_core.graph.cid import parse_cid
@@ -29,7 +29,6 @@ from kotoba_server.gateway.schemas.values import (
 )
 
 __all__ = [
-    "BLOCKS_REQUEST",
     "BlockParameters",
     "BlocksRequest",
     "EdgeParameters",
@@ -119,9 +118,6 @@ class BlocksRequest(RequestModel):
 
 def _source(place: int, cid: str | None) -> Digest | None:
     return None if cid is None else parse_cid(cid, f"source_cids.{place}")
-
-
-BLOCKS_REQUEST: Final[TypeAdapter[BlocksRequest]] = TypeAdapter(BlocksRequest)
 
 
 class HistoryParameters(ReadParameters):

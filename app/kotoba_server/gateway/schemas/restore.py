@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final
 
-from pydantic import Field, TypeAdapter
+from pydantic import Field
 
 from cluster_core.common.status import Obstacle, RestoreState
 from kotoba_server.gateway.schemas.values import (
@@ -18,11 +18,8 @@ from kotoba_server.gateway.schemas.values import (
 __all__ = [
     "END_EXAMPLES",
     "EXAMPLES",
-    "INSISTENCE",
     "INSISTENCE_EXAMPLES",
-    "LOAD_END",
     "PAGE_TYPE",
-    "RESTORE_REQUEST",
     "Insistence",
     "LoadEnd",
     "LoadedPage",
@@ -67,16 +64,10 @@ class RestoreRequest(RequestModel):
     ] = False
 
 
-RESTORE_REQUEST: Final[TypeAdapter[RestoreRequest]] = TypeAdapter(RestoreRequest)
-
-
 class Insistence(RequestModel):
     """Forces a blocked restore to continue."""
 
     state: Annotated[Obstacle, Field(description="The blocked state to override.")]
-
-
-INSISTENCE: Final[TypeAdapter[Insistence]] = TypeAdapter(Insistence)
 
 
 class LoadEnd(RequestModel):
@@ -91,9 +82,6 @@ class LoadEnd(RequestModel):
             "2^256.",
         ),
     ]
-
-
-LOAD_END: Final[TypeAdapter[LoadEnd]] = TypeAdapter(LoadEnd)
 
 
 class LoadedPage(AnswerModel):

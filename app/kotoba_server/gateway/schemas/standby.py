@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Final
 
-from pydantic import Field, TypeAdapter
+from pydantic import Field
 
 from cluster_core.common.status import FollowState
 from kotoba_server.gateway.schemas.values import AnswerModel, RequestModel, TimestampText
 
-__all__ = ["EXAMPLES", "FOLLOW_REQUEST", "Follow", "FollowRequest"]
+__all__ = ["EXAMPLES", "Follow", "FollowRequest"]
 
 
 class FollowRequest(RequestModel):
@@ -23,9 +23,6 @@ class FollowRequest(RequestModel):
             "`--primary-addresses`.",
         ),
     ]
-
-
-FOLLOW_REQUEST: Final[TypeAdapter[FollowRequest]] = TypeAdapter(FollowRequest)
 
 
 class Follow(AnswerModel):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, Final, Literal
 
-from pydantic import Field, TypeAdapter
+from pydantic import Field
 from typing_extensions import TypeAliasType
 
 from kotoba_server.gateway.schemas.standby import Follow
@@ -18,7 +18,6 @@ from kotoba_server.gateway.schemas.values import (
 )
 
 __all__ = [
-    "LEADER_REQUEST",
     "PARTITION_NUMBER",
     "ClusterStatus",
     "Health",
@@ -214,8 +213,6 @@ class LeaderRequest(RequestModel):
 
     node_id: Annotated[str, Field(examples=["node2"])]
 
-
-LEADER_REQUEST: Final[TypeAdapter[LeaderRequest]] = TypeAdapter(LeaderRequest)
 
 PARTITION_NUMBER: Final = re.compile("[0-9]{1,4}")
 
