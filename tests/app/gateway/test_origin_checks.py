@@ -12,7 +12,7 @@ import pytest
 
 from cluster_core.graph.cid import cid_text
 from kotoba_server.gateway.main import Gateway, create_api
-from kotoba_server.gateway.origin_checks import REMEMBERED_MAX, OriginChecks
+from kotoba_server.gateway.origin_checks import CACHED_MAX, OriginChecks
 from tests.app.asgi import http_scope, send_http
 from tests.app.fake_database import FakeDatabase, digest_of
 
@@ -92,9 +92,9 @@ def test_what_is_remembered_has_a_bound() -> None:
     browsers = OriginChecks(())
     assert not browsers.is_foreign({"headers": [(b"host", b"a" * 60_000 + b".localhost")]})
     assert not browsers._known
-    for port in range(2 * REMEMBERED_MAX):
+    for port in range(2 * CACHED_MAX):
         assert not browsers.is_foreign({"headers": [(b"host", b"localhost:%d" % port)]})
-    assert len(browsers._known) == REMEMBERED_MAX
+    assert len(browsers._known) == CACHED_MAX
 
 
 @pytest.mark.parametrize("path", ["/docs", "/redoc"])
