@@ -234,12 +234,12 @@ class Raft:
         return self.role is Role.LEADER
 
     @property
-    def is_at_rest(self) -> bool:
+    def is_quiescent(self) -> bool:
         """True on the leader of a quiescent group, which sends no heartbeats of its own.
 
         The host sends coalesced heartbeats for all such groups instead.
         """
-        return self.role is Role.LEADER and self._leadership.is_at_rest
+        return self.role is Role.LEADER and self._leadership.is_quiescent
 
     @property
     def committed_in_term(self) -> bool:
@@ -594,8 +594,8 @@ class Raft:
         batches.
         """
         if self.role is Role.LEADER:
-            self._leadership.speak()
-        return self._outbox.hand_out(
+            self._leadership.send_due()
+        return self._outbox.take_ready(
             term=self.term,
             vote=self.vote,
             role=self.role,
@@ -614,7 +614,7 @@ class Raft:
         if message.source == self.replica:
             if type(message) is not VoteReply:
                 return
-        elif message.source not in self._peers and isinstance(message, _ANSWERS):
+        elif message.source not in self._peers and isinstance(message, _RESPONSES):
             return
         if message.term > self.term:
             if not self._admit_higher_term(message):
@@ -683,7 +683,7 @@ class Raft:
 
     def _become_pre_candidate(self) -> None:
         self._enter(Role.PRE_CANDIDATE, self.term, NOBODY)
-        self._outbox.rehearse(self._other_voters(), self.term + 1, self._last)
+        self._outbox.request_pre_votes(self._other_voters(), self.term + 1, self._last)
         self._count_vote(self.replica, True)
 
     def _become_candidate(self, *, transfer: bool) -> None:
@@ -836,4 +836,4 @@ _STEPS: Final[dict[type, Callable[[Raft, Any], None]]] = {
     SnapshotOffer: Raft._on_snapshot_offer,
 }
 
-_ANSWERS: Final = (AppendReply, HeartbeatReply, VoteReply)
+_RESPONSES: Final = (AppendReply, HeartbeatReply, VoteReply)

@@ -34,7 +34,7 @@ Quiescence
     groups, and reports the followers that respond (:meth:`Raft.tick`). A group quiesces once every
     reachable member has acknowledged a heartbeat with the final commit index and level.
 
-Appends and heartbeats are built by :meth:`Leadership.speak`, once per Ready, so everything since
+Appends and heartbeats are built by :meth:`Leadership.send_due`, once per Ready, so everything since
 the previous Ready is batched for each peer.
 """
 
@@ -84,6 +84,8 @@ class Leadership:
     """
 
     __slots__ = (
+        "_announced",
+        "_announced_round",
         "_config",
         "_configurations",
         "_heartbeat_elapsed",
@@ -91,13 +93,11 @@ class Leadership:
         "_outbox",
         "_peers",
         "_quorum_elapsed",
-        "_said",
-        "_said_round",
         "_transfer_elapsed",
         "append_due",
         "commit_untold",
         "heartbeat_due",
-        "is_at_rest",
+        "is_quiescent",
         "reads",
         "resigned",
         "term",
@@ -136,18 +136,18 @@ class Leadership:
         """Ticks since the quorum was checked."""
         self._heartbeat_elapsed = 0
         self._transfer_elapsed = 0
-        self.is_at_rest = False
+        self.is_quiescent = False
         """The group is quiescent, as of the last tick at which heartbeats were due."""
-        self._said = (0, 0)
-        """Commit index and level in the heartbeats since round ``_said_round``."""
-        self._said_round = 0
+        self._announced = (0, 0)
+        """Commit index and level in the heartbeats since round ``_announced_round``."""
+        self._announced_round = 0
 
     def begin(self, term: int) -> None:
         """Start leading ``term``: reset all progress and append the no-op entry."""
         log = self._log
         self.term = term
-        self.resigned = self.is_at_rest = False
-        self._said = (0, 0)
+        self.resigned = self.is_quiescent = False
+        self._announced = (0, 0)
         self._quorum_elapsed = self._heartbeat_elapsed = 0
         self._peers.reset(log.last_index + 1)
         self._peers.own.acked(log.persisted)
@@ -191,7 +191,7 @@ class Leadership:
         index = self._log.last_index + 1
         self._log.append(Entry(self.term, index, data, kind))
         self.append_due = True
-        self.is_at_rest = False
+        self.is_quiescent = False
         return index
 
     # -- The clock (D §6.2, §3.10) ---------------------------------------------------------------
@@ -202,8 +202,8 @@ class Leadership:
         is_due = self._heartbeat_elapsed >= self._config.heartbeat_ticks
         if is_due:
             self._heartbeat_elapsed = 0
-            self.is_at_rest = self._has_said_all(following, absent)
-        if self.is_at_rest:
+            self.is_quiescent = self._may_quiesce(following, absent)
+        if self.is_quiescent:
             for replica in following:
                 peer = self._peers.find(replica)
                 if peer is not None:
@@ -220,14 +220,12 @@ class Leadership:
                 self.abort_transfer(self.transferee)
                 if self.resigned:
                     return
-        if is_due and not self.is_at_rest:
+        if is_due and not self.is_quiescent:
             self.heartbeat_due = bool(self._peers.others)
             for peer in self._peers.others:
                 peer.beat()
 
-    def _has_said_all(
-        self, following: Collection[ReplicaId], absent: Collection[ReplicaId]
-    ) -> bool:
+    def _may_quiesce(self, following: Collection[ReplicaId], absent: Collection[ReplicaId]) -> bool:
         """True if the group may quiesce.
 
         The whole log must be committed. The reachable members must form a quorum, and each must
@@ -241,20 +239,20 @@ class Leadership:
         votes = dict.fromkeys((self._outbox.replica, *following), True)
         if self._peers.configuration.vote_result(votes) is not VoteResult.WON:
             return False
-        said = self._log.committed, self._level()
-        if said != self._said:
-            self._said, self._said_round = said, self.reads.mark()
+        announced = self._log.committed, self._level()
+        if announced != self._announced:
+            self._announced, self._announced_round = announced, self.reads.mark()
         last_index = self._log.last_index
         return self._log.committed == last_index and all(
             peer.state is ProgressState.REPLICATE
             and peer.match == last_index
-            and peer.round_acked >= self._said_round
+            and peer.round_acked >= self._announced_round
             for peer in present
         )
 
     # -- Log replication: sending (§5.3, D §10.2) ------------------------------------------------
 
-    def speak(self) -> None:
+    def send_due(self) -> None:
         """Build the Appends and heartbeats that became due since the last Ready."""
         round_begins = False
         if self.reads.waiting and self.has_committed:
@@ -467,7 +465,7 @@ class Leadership:
         index = self._log.last_index + 1
         entry = Entry(self.term, index, encode_configuration(configuration), CONFIGURATION)
         self._log.append(entry)
-        self.is_at_rest = False
+        self.is_quiescent = False
         self._configurations.append((entry,))
         self._peers.take(self._configurations.latest, index + 1)
         self.append_due = True

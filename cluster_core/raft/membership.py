@@ -108,7 +108,7 @@ def left(joint: Configuration) -> Configuration:
     return Configuration(joint.voters, (), joint.learners)
 
 
-class _Later(msgspec.Struct, frozen=True):
+class _Unapplied(msgspec.Struct, frozen=True):
     """An unapplied configuration, with the index and term of its entry."""
 
     index: int
@@ -127,7 +127,7 @@ class ConfigurationLog:
 
     def __init__(self, applied: Configuration) -> None:
         self.applied = applied
-        self._later: list[_Later] = []
+        self._later: list[_Unapplied] = []
 
     @property
     def latest(self) -> Configuration:
@@ -156,7 +156,7 @@ class ConfigurationLog:
         """Record the configurations among the appended ``entries``, skipping known ones."""
         newest = self.latest_index
         self._later += [
-            _Later(entry.index, entry.term, decode_configuration(entry.data))
+            _Unapplied(entry.index, entry.term, decode_configuration(entry.data))
             for entry in entries
             if entry.kind == CONFIGURATION and entry.index > newest
         ]

@@ -74,7 +74,9 @@ class Outbox:
 
     # -- Elections (§5.2) ------------------------------------------------------------------------
 
-    def rehearse(self, voters: Iterable[ReplicaId], term: int, last: tuple[int, int]) -> None:
+    def request_pre_votes(
+        self, voters: Iterable[ReplicaId], term: int, last: tuple[int, int]
+    ) -> None:
         """Send pre-vote requests for ``term``, at once. ``last`` is the last index and term."""
         self.messages += [
             Vote(self.group, self.replica, voter, term, *last, True) for voter in voters
@@ -154,7 +156,7 @@ class Outbox:
             or term != self._handed_term
         )
 
-    def hand_out(
+    def take_ready(
         self,
         *,
         term: int,

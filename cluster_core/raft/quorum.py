@@ -48,7 +48,7 @@ class Configuration:
         ):
             raise ValueError("members are sorted, and each is there once")
         if 0 in self.members or set(self.learners) & set(self.voters):
-            raise ValueError("0 means nobody, and a voter is no learner")
+            raise ValueError("replica id 0 is reserved, and a voter cannot also be a learner")
 
     @classmethod
     def of(cls, voters: Iterable[ReplicaId], learners: Iterable[ReplicaId] = ()) -> Configuration:

@@ -15,11 +15,11 @@ class Refusal(Enum):
     TOO_MANY_UNCOMMITTED = "too many bytes wait to be committed"
 
     # Membership changes only:
-    TERM_TOO_YOUNG = "nothing of this term is committed yet"
+    TERM_TOO_YOUNG = "no entry of this term is committed yet"
     CHANGE_PENDING = "another change is under way"
     IMPOSSIBLE = "the change does not fit the configuration"
     NOT_CAUGHT_UP = "a learner that is to be promoted lacks too much of the log"
-    QUORUM_LOST = "those that are left and answer are no quorum"
+    QUORUM_LOST = "the remaining live voters would not form a quorum"
 
 
 class ProposalRefused(Exception):

@@ -57,19 +57,19 @@ PEERS_PER_S: Final = 10
 ANSWER_TIMEOUT_S: Final = 1.0
 
 
-class _Asked(msgspec.Struct, array_like=True, frozen=True):
+class _ClockRequest(msgspec.Struct, array_like=True, frozen=True):
     """A clock request. ``ahead_ms`` is the sender's offset if that is excessive, otherwise 0."""
 
     ahead_ms: int
 
 
-class _Told(msgspec.Struct, array_like=True, frozen=True):
+class _ClockResponse(msgspec.Struct, array_like=True, frozen=True):
     wall_ms: int
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode_asked = msgspec.msgpack.Decoder(_Asked).decode
-_decode_told = msgspec.msgpack.Decoder(_Told).decode
+_decode_request = msgspec.msgpack.Decoder(_ClockRequest).decode
+_decode_response = msgspec.msgpack.Decoder(_ClockResponse).decode
 
 
 class Reading(NamedTuple):
@@ -193,20 +193,20 @@ class ClockSkewMonitor:
 
     async def _ask(self, peer: NodeId, reading: Reading) -> int | None:
         """A lower bound on the local clock's lead over ``peer``; None without a response."""
-        body = _encode(_Asked(self._own_ahead_ms))
+        body = _encode(_ClockRequest(self._own_ahead_ms))
         try:
             answer = await self._rpc.request(peer, "clock", body, deadline=within(ANSWER_TIMEOUT_S))
-            return reading.wall_ms - _decode_told(answer).wall_ms
+            return reading.wall_ms - _decode_response(answer).wall_ms
         except (KotobaError, *UNREADABLE):
             return None
 
     async def _serve(self, peer: NodeId, body: bytes) -> bytes:
-        ahead_ms = _decode_asked(body).ahead_ms
+        ahead_ms = _decode_request(body).ahead_ms
         if ahead_ms:
             self._peers[peer] = ahead_ms
         else:
             self._peers.pop(peer, None)
-        return _encode(_Told(self._wall.read().wall_ms))
+        return _encode(_ClockResponse(self._wall.read().wall_ms))
 
     def _judge(self, reading: Reading, offsets: list[int]) -> None:
         """Trust or reject ``reading``, given its offsets from the peers."""
@@ -236,8 +236,8 @@ class ClockSkewMonitor:
         before, self._strayed_ms = self._strayed_ms, ahead_ms if ahead_ms > AHEAD_MS_MAX else 0
         if self._strayed_ms and not before:
             log.warning(
-                "the timestamps of this node are %.0f s ahead of the nodes' clocks, by a clock "
-                "that was wrong or a faulty peer: nodes that are not as far refuse them until then",
+                "the timestamps of this server are %.0f s ahead of the cluster's clocks, because "
+                "of a wrong clock or a faulty peer; other servers reject them until they catch up",
                 ahead_ms / 1000,
             )
 
@@ -247,11 +247,11 @@ class ClockSkewMonitor:
             return
         if ahead_ms:
             log.warning(
-                "the clock of this node is %.1f s ahead of its peers': it leads nothing until it "
-                "is set right",
+                "the clock of this server is %.1f s ahead of its peers'; it leads nothing until "
+                "the clock is corrected",
                 ahead_ms / 1000,
             )
         else:
-            log.info("the clock of this node agrees with its peers' again")
+            log.info("the clock of this server agrees with its peers' again")
         for peer in sorted(self._rpc.peers):
-            self._rpc.tell(peer, "clock", _encode(_Asked(ahead_ms)))
+            self._rpc.tell(peer, "clock", _encode(_ClockRequest(ahead_ms)))

@@ -45,7 +45,7 @@ from cluster_core.replication.mode import Mode
 from cluster_core.replication.replica import Replica
 from cluster_core.replication.rpc import PeerRpc
 
-__all__ = ["NOTHING_CLOSED", "ClosedTimestamps", "Point", "Said"]
+__all__ = ["NOTHING_CLOSED", "Announcement", "ClosedTimestamps", "Point"]
 
 GATHER_S: Final = 0.002
 """Timestamps closed within this time share a frame, since one peer's responses come together."""
@@ -66,7 +66,7 @@ NOTHING_CLOSED: Final = Point(0, 0)
 _OPEN: Final = Mode()
 
 
-class _Promise(NamedTuple):
+class _Candidate(NamedTuple):
     """A point that becomes closed once it is acknowledged and applied."""
 
     replica: Replica
@@ -79,11 +79,11 @@ class _Promise(NamedTuple):
         return self.replica.evaluation is self.evaluation
 
 
-Said = tuple[GroupId, Timestamp, int]
+Announcement = tuple[GroupId, Timestamp, int]
 """An announcement: group, closed timestamp and log index."""
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(list[Said]).decode
+_decode = msgspec.msgpack.Decoder(list[Announcement]).decode
 
 
 class ClosedTimestamps:
@@ -136,11 +136,11 @@ class ClosedTimestamps:
     # Closing, on the leader.
 
     def close_led(
-        self, acknowledged: Callable[[Replica], Timestamp | None], resting: Timestamp
+        self, acknowledged: Callable[[Replica], Timestamp | None], quiescent: Timestamp
     ) -> None:
         """Close the current time, or start to, in each group that this server leads.
 
-        ``acknowledged`` returns a leader's Q, or None if a ReadIndex round is needed. ``resting``
+        ``acknowledged`` returns a leader's Q, or None if a ReadIndex round is needed. ``quiescent``
         is the Q of all quiescent groups.
         """
         for replica in self._host.replicas.values():
@@ -149,8 +149,8 @@ class ClosedTimestamps:
                 continue
             mode = _OPEN if replica.group == META_GROUP else evaluation.mode
             if replica.sleeps:
-                if not mode.turn or mode.closes(resting):
-                    self.learn(replica.group, Point(resting, replica.applied))
+                if not mode.turn or mode.closes(quiescent):
+                    self.learn(replica.group, Point(quiescent, replica.applied))
                 continue
             if not replica.is_leader:
                 continue  # a deposed leader keeps its evaluation until the next flush
@@ -160,50 +160,50 @@ class ClosedTimestamps:
                 timestamp = min(timestamp, lowest - 1)
             if not mode.closes(timestamp):
                 continue
-            promise = _Promise(replica, evaluation, Point(timestamp, replica.raft.last_index))
+            candidate = _Candidate(replica, evaluation, Point(timestamp, replica.raft.last_index))
             if passed is None:
-                replica.read_barrier().add_done_callback(partial(self._acknowledged, promise))
-            elif replica.applied >= promise.point.last_index:
-                self.learn(replica.group, promise.point)
+                replica.read_barrier().add_done_callback(partial(self._acknowledged, candidate))
+            elif replica.applied >= candidate.point.last_index:
+                self.learn(replica.group, candidate.point)
             else:
-                self._wait_for_index(promise)
+                self._wait_for_index(candidate)
 
-    def _acknowledged(self, promise: _Promise, confirmed: asyncio.Future[int]) -> None:
-        if not confirmed.cancelled() and not confirmed.exception() and promise.stands:
-            self._wait_for_index(promise)
+    def _acknowledged(self, candidate: _Candidate, confirmed: asyncio.Future[int]) -> None:
+        if not confirmed.cancelled() and not confirmed.exception() and candidate.stands:
+            self._wait_for_index(candidate)
 
-    def _wait_for_index(self, promise: _Promise) -> None:
-        reached = promise.replica.reached_while_leading(promise.point.last_index)
-        reached.add_done_callback(partial(self._reached, promise))
+    def _wait_for_index(self, candidate: _Candidate) -> None:
+        reached = candidate.replica.reached_while_leading(candidate.point.last_index)
+        reached.add_done_callback(partial(self._reached, candidate))
 
-    def _reached(self, promise: _Promise, reached: asyncio.Future[int]) -> None:
-        if not reached.cancelled() and not reached.exception() and promise.stands:
-            self._complete(promise)
+    def _reached(self, candidate: _Candidate, reached: asyncio.Future[int]) -> None:
+        if not reached.cancelled() and not reached.exception() and candidate.stands:
+            self._complete(candidate)
 
-    def _complete(self, promise: _Promise) -> None:
+    def _complete(self, candidate: _Candidate) -> None:
         """Record a point that closed between two ticks, and schedule its announcement."""
-        replica = promise.replica
-        self.learn(replica.group, promise.point)
+        replica = candidate.replica
+        self.learn(replica.group, candidate.point)
         if not self._outgoing:
             asyncio.get_running_loop().call_later(GATHER_S, self._tell)
-        self._outgoing[replica] = promise.point
+        self._outgoing[replica] = candidate.point
 
     def _tell(self) -> None:
         outgoing, self._outgoing = self._outgoing, {}
         for peer in sorted(self._rpc.peers):
-            said = [
+            announcements = [
                 (replica.group, point.timestamp, point.last_index)
                 for replica, point in outgoing.items()
                 if peer in replica.members.values()
             ]
-            if said:
-                self.tell(peer, said)
+            if announcements:
+                self.tell(peer, announcements)
 
-    def tell(self, peer: NodeId, closed: list[Said]) -> None:
+    def tell(self, peer: NodeId, closed: list[Announcement]) -> None:
         """Announce closed timestamps outside a coalesced heartbeat."""
         self._rpc.tell(peer, "closed", _encode(closed))
 
-    def of_led(self) -> list[Said]:
+    def of_led(self) -> list[Announcement]:
         """The closed timestamps of the groups that this server leads.
 
         They go to every peer, since one without a replica may read remotely or run a changefeed.
@@ -218,7 +218,7 @@ class ClosedTimestamps:
     def _serve_closed(self, peer: NodeId, request_id: int, body: bytes) -> None:
         self.hear(_decode(body))
 
-    def hear(self, closed: list[Said]) -> None:
+    def hear(self, closed: list[Announcement]) -> None:
         """Record a peer's announcement."""
         latest = self._clock.latest
         for group, timestamp, index in closed:

@@ -93,7 +93,7 @@ class ConfirmedLeaders:
 
         This runs several times per read round, so it examines only groups with recent activity.
         """
-        for group in self._host.take_stirred():
+        for group in self._host.take_changed_groups():
             if _see(self._host.replicas.get(group)) != self._seen.get(group):
                 self._renew()
                 break

@@ -85,7 +85,7 @@ class _Verdict(msgspec.Struct, array_like=True, frozen=True):
     index: int
 
 
-class _Reading(msgspec.Struct, frozen=True):
+class _Checkpoint(msgspec.Struct, frozen=True):
     """A checkpoint that waits to be hashed."""
 
     replica: Replica
@@ -126,7 +126,7 @@ class ConsistencyChecker:
         self._publish = publish
         self._due: dict[GroupId, float] = {}
         """The time of the next check, for each group that this server leads."""
-        self._readings: deque[_Reading] = deque()
+        self._readings: deque[_Checkpoint] = deque()
         self._waiting: asyncio.Future[None] | None = None
         self._own: dict[GroupId, int] = {}
         """The last checkpoint that each local replica has hashed."""
@@ -169,9 +169,9 @@ class ConsistencyChecker:
                     try:
                         self._look()
                     except KotobaError as error:
-                        log.debug("comparing, next time: %s", error.detail)
+                        log.debug("the consistency check is retried later: %s", error.detail)
                     except Exception:
-                        report_failure(log, "comparing failed")
+                        report_failure(log, "the consistency check failed")
         finally:
             tasks = sorted(self._tasks, key=lambda task: task.get_name())
             for task in tasks:
@@ -196,7 +196,7 @@ class ConsistencyChecker:
             return
         self._begin_comparisons(asyncio.get_running_loop().time())
         for group in sorted(self._distrusted):
-            self._see_to(group)
+            self._advance_quarantine(group)
         self._tell()
 
     # Checkpoints.
@@ -232,7 +232,7 @@ class ConsistencyChecker:
         replica.comparing = True
         prefix = keys.group_prefix(replica.group)
         scan = self._engine.scan(DATA, prefix, keys.after(prefix))
-        self._readings.append(_Reading(replica, index, replica.horizon, scan))
+        self._readings.append(_Checkpoint(replica, index, replica.horizon, scan))
         if self._waiting is not None and not self._waiting.done():
             self._waiting.set_result(None)
 
@@ -256,7 +256,7 @@ class ConsistencyChecker:
             self.compared += 1
             await self._report(reading, digest)
 
-    async def _read(self, reading: _Reading) -> bytes:
+    async def _read(self, reading: _Checkpoint) -> bytes:
         """Hash the retained state. Raises if the scan or the replica fails."""
         replica, of_all = reading.replica, sha256()
         keeps = RetainedVersionFilter(self._engine, replica.group, reading.horizon)
@@ -273,7 +273,7 @@ class ConsistencyChecker:
                 work = 0.0
         return of_all.digest()
 
-    async def _report(self, reading: _Reading, digest: bytes) -> None:
+    async def _report(self, reading: _Checkpoint, digest: bytes) -> None:
         """Send the digest to the current leader, if there is one, in up to ``ASK_TRIES`` tries."""
         replica = reading.replica
         self._own[replica.group] = reading.index
@@ -302,7 +302,7 @@ class ConsistencyChecker:
     def _note(self, peer: NodeId, report: _Report) -> None:
         replica = self._host.replicas.get(report.group)
         if replica is None or not replica.is_leader:
-            raise NoLeader("this node does not lead that group")
+            raise NoLeader("this server does not lead that group")
         if replica.members.get(report.replica) != peer:
             raise Refused(f"{peer} does not have that replica")
         index, digests = self._digests.get(report.group, (0, {}))
@@ -322,17 +322,17 @@ class ConsistencyChecker:
             if configuration.vote_result(agree) is VoteResult.WON:
                 for other in sorted(agree):
                     if not agree[other]:
-                        self._convict(replica, _Verdict(replica.group, other, index))
+                        self._declare_diverged(replica, _Verdict(replica.group, other, index))
                 return
         if all(voter in digests for voter in replica.raft.voters):
             log.error("the replicas of %s differ, and no quorum agrees", title_of(replica.group))
 
-    def _convict(self, replica: Replica, verdict: _Verdict) -> None:
+    def _declare_diverged(self, replica: Replica, verdict: _Verdict) -> None:
         name = f"verdict on {verdict.group}/{verdict.replica}"
         if not any(task.get_name() == name for task in self._tasks):
-            spawn(self._tell_of(replica, verdict), self._tasks, name=name)
+            spawn(self._send_verdict(replica, verdict), self._tasks, name=name)
 
-    async def _tell_of(self, replica: Replica, verdict: _Verdict) -> None:
+    async def _send_verdict(self, replica: Replica, verdict: _Verdict) -> None:
         node = replica.members.get(verdict.replica)
         for _ in range(ASK_TRIES):
             try:
@@ -377,14 +377,14 @@ class ConsistencyChecker:
         if group in self._distrusted:
             return
         log.error(
-            "the replica of %s here differs from the others, and is made anew", title_of(group)
+            "the local replica of %s differs from the others and will be rebuilt", title_of(group)
         )
         self._own.pop(group, None)
         self._distrusted.add(group)
-        self._see_to(group)
+        self._advance_quarantine(group)
         self._tell()
 
-    def _see_to(self, group: GroupId) -> None:
+    def _advance_quarantine(self, group: GroupId) -> None:
         """Advance a quarantine by one step: transfer leadership, withdraw, request a snapshot."""
         if not self._is_marked(group):
             self._distrusted.discard(group)  # it was replaced
@@ -393,14 +393,14 @@ class ConsistencyChecker:
         if replica is None:
             return
         if replica.is_leader:
-            self._hand_over(replica)
+            self._transfer_leadership(replica)
         elif not replica.raft.distrusted:
             self._withdraw(replica)
         elif replica.leader is not None:
             body = _encode((group, replica.id))
             self._rpc.tell(replica.leader, "compare.rebuild", body)
 
-    def _hand_over(self, replica: Replica) -> None:
+    def _transfer_leadership(self, replica: Replica) -> None:
         """Transfer leadership to a voter with another digest, or else step down."""
         _, digests = self._digests.get(replica.group, (0, {}))
         own = digests.get(replica.id)
@@ -424,7 +424,7 @@ class ConsistencyChecker:
         group, target = msgspec.msgpack.decode(body, type=tuple[GroupId, ReplicaId])
         replica = self._host.replicas.get(group)
         if replica is None or not replica.is_leader or replica.members.get(target) != peer:
-            raise NoLeader("this node does not lead that group")
+            raise NoLeader("this server does not lead that group")
         self._rebuild(replica, target)
         return b""
 

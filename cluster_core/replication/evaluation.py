@@ -336,10 +336,10 @@ class Draft:
 
     def write(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
         """Write a version of ``user_key``. An empty value is a tombstone."""
-        self._foresee(user_key, value, timestamp)
+        self._add_to_overlay(user_key, value, timestamp)
         self._puts += (keys.versioned(user_key, timestamp), value)
 
-    def _foresee(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
+    def _add_to_overlay(self, user_key: bytes, value: bytes, timestamp: Timestamp) -> None:
         self._evaluation._add_version(user_key, timestamp, value, self.index)
         self.versions.append(user_key)
         if timestamp < self.oldest:  # noqa: PLR1730 (no call for each write)
@@ -457,7 +457,7 @@ class Draft:
         assert intent.transaction not in self._prepared, "it is not applied yet"
         self._carried_out.append((intent.transaction, commit))
         for user_key, value in intent.writes:
-            self._foresee(user_key, value, commit)
+            self._add_to_overlay(user_key, value, commit)
 
     def move_horizon(self, horizon: Timestamp) -> None:
         """Raise the GC threshold. Versions visible only below ``horizon`` may then be collected."""

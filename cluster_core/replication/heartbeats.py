@@ -32,7 +32,7 @@ import msgspec
 from cluster_core.common.hlc import TIMESTAMP_MAX, HybridClock
 from cluster_core.common.types import NodeId, ReplicaId, Timestamp
 from cluster_core.errors import ClockCeiling
-from cluster_core.replication.closed_timestamps import ClosedTimestamps, Said
+from cluster_core.replication.closed_timestamps import Announcement, ClosedTimestamps
 from cluster_core.replication.confirmed_leaders import ConfirmedLeaders, Here
 from cluster_core.replication.host import ReplicationHost
 from cluster_core.replication.replica import Replica
@@ -59,7 +59,7 @@ class _Beat(msgspec.Struct, array_like=True, frozen=True):
     clock: Timestamp
     version: int
     known: int
-    closed: list[Said]
+    closed: list[Announcement]
     table: list[Here] | None = None
 
 
@@ -95,12 +95,12 @@ class CoalescedHeartbeats:
         self._number = first_number
         self._asked = asked
         self._heard = heard
-        self._words: dict[NodeId, _Beat] = {}
+        self._last_beats: dict[NodeId, _Beat] = {}
         """The last beat of each peer."""
         self._sent: dict[NodeId, int] = {}
         """The number of the last beat to each peer."""
-        self._of_late: dict[NodeId, Timestamp] | None = None
-        """The cached result of :meth:`_lately`, or None."""
+        self._cached_clocks: dict[NodeId, Timestamp] | None = None
+        """The cached result of :meth:`_recent_clocks`, or None."""
         self._steady: dict[NodeId, int] = {}
         """The recently heard peers and their table versions, as of the last tick. Quiescent
         replicas rely on this, and wake when it changes.
@@ -113,9 +113,9 @@ class CoalescedHeartbeats:
 
     def on_peer_down(self, peer: NodeId) -> None:
         """Forget the last beat of ``peer``."""
-        self._words.pop(peer, None)
+        self._last_beats.pop(peer, None)
         self._sent.pop(peer, None)
-        self._of_late = None
+        self._cached_clocks = None
 
     # The leader's view of its followers.
 
@@ -134,16 +134,16 @@ class CoalescedHeartbeats:
                     following.append(other)
         return following, absent
 
-    def _lately(self) -> dict[NodeId, Timestamp]:
+    def _recent_clocks(self) -> dict[NodeId, Timestamp]:
         """The clocks of the peers that acknowledged a recent beat and whose table is known."""
-        if self._of_late is None:
-            self._of_late = {
-                peer: word.clock
-                for peer, word in self._words.items()
-                if word.version == self._leaders.known_version(peer)
-                and self._number - word.heard <= 2 * self._ticks_to(peer) + 2
+        if self._cached_clocks is None:
+            self._cached_clocks = {
+                peer: last.clock
+                for peer, last in self._last_beats.items()
+                if last.version == self._leaders.known_version(peer)
+                and self._number - last.heard <= 2 * self._ticks_to(peer) + 2
             }
-        return self._of_late
+        return self._cached_clocks
 
     def acknowledged(self, replica: Replica) -> Timestamp | None:
         """A timestamp that a quorum had passed while in no later term than the leader ``replica``.
@@ -151,16 +151,16 @@ class CoalescedHeartbeats:
         Returns None if no quorum was heard recently.
         """
         clocks = {replica.id: self._promised}
-        lately, term = self._lately(), replica.raft.term
+        lately, term = self._recent_clocks(), replica.raft.term
         for other, node in replica.members.items():
             here = self._leaders.at(node, replica.group) if node in lately else None
             if here is not None and here.replica == other and here.term <= term:
                 clocks[other] = lately[node]
         return replica.raft.configuration.committed(lambda voter: clocks.get(voter, 0)) or None
 
-    def _passed_by_all(self) -> Timestamp:
+    def _quiescent_acknowledged(self) -> Timestamp:
         """:meth:`acknowledged` for all quiescent groups, whose live voters were heard recently."""
-        clocks = (clock for peer, clock in self._lately().items() if self._is_near(peer))
+        clocks = (clock for peer, clock in self._recent_clocks().items() if self._is_near(peer))
         return min(self._promised, *clocks, TIMESTAMP_MAX)
 
     @property
@@ -173,37 +173,37 @@ class CoalescedHeartbeats:
     def _tick(self) -> None:
         with suppress(ClockCeiling):
             self._clock.now()  # otherwise the clock stands still while nothing is written
-        self._look_around()
-        self._closed.close_led(self.acknowledged, self._passed_by_all())
+        self._check_peers()
+        self._closed.close_led(self.acknowledged, self._quiescent_acknowledged())
         if not self._clock.is_covered(self._clock.latest):
             return  # a beat would promise more than the durable ceiling
         self._number += 1
-        self._of_late = None
+        self._cached_clocks = None
         self._asked(self._number)
         version, closed = self._leaders.look(), self._closed.of_led()
         for peer in sorted(self._rpc.peers):
             if self._number - self._sent.get(peer, 0) >= self._ticks_to(peer):
                 self._sent[peer] = self._number
-                self._say(peer, version, closed)
+                self._send_beat(peer, version, closed)
 
-    def _look_around(self) -> None:
+    def _check_peers(self) -> None:
         known_version = self._leaders.known_version
-        steady = {peer: known_version(peer) for peer in self._lately()}
+        steady = {peer: known_version(peer) for peer in self._recent_clocks()}
         if steady != self._steady:
             self._steady = steady
             self._host.wake_all()
 
-    def _say(
+    def _send_beat(
         self,
         peer: NodeId,
         version: int,
-        closed: list[Said],
+        closed: list[Announcement],
     ) -> None:
-        if peer not in self._lately():
+        if peer not in self._recent_clocks():
             # The peer may run an older release without coalesced heartbeats.
             self._closed.tell(peer, closed)
-        word = self._words.get(peer)
-        heard, known = (0, 0) if word is None else (word.number, word.known)
+        last = self._last_beats.get(peer)
+        heard, known = (0, 0) if last is None else (last.number, last.known)
         beat = _Beat(
             self._number,
             heard,
@@ -242,8 +242,8 @@ class CoalescedHeartbeats:
             return  # drop the remains of a broken stream, as for Raft messages
         beat = _decode(body)
         self._leaders.learn(peer, beat.version, beat.table)
-        self._words[peer] = beat
-        self._of_late = None
+        self._last_beats[peer] = beat
+        self._cached_clocks = None
         if beat.version == self._leaders.known_version(peer):
             self._hear_leaders(peer)
         self._closed.hear(beat.closed)

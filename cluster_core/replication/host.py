@@ -158,7 +158,7 @@ class ReplicationHost:
         self._on_leader = on_leader
         self._on_storage_failed = on_storage_failed
         self._dirty: list[Replica] = []
-        self._stirred: set[GroupId] = set()
+        self._changed_groups: set[GroupId] = set()
         self._scheduled = False
         self._unsynced = _Unsynced()
         self._written = False
@@ -196,7 +196,7 @@ class ReplicationHost:
         initial_cluster: Configuration,
     ) -> None:
         """Start the local replica of ``group`` from its state in the engine."""
-        assert self.find(group) is None, "a node has one replica of a group"
+        assert self.find(group) is None, "a server has one replica of a group"
         self._take_in(self._replica(group, replica, members, initial_cluster))
 
     def _replica(
@@ -233,7 +233,7 @@ class ReplicationHost:
     def _note_joined(self, replica: Replica) -> None:
         if replica.has_joined:
             self.replicas[replica.group] = self.joining.pop(replica.group)
-            self._stirred.add(replica.group)
+            self._changed_groups.add(replica.group)
 
     def remove(self, replica: Replica) -> None:
         """Drop a replica that left its group. The caller deletes its keys in this turn."""
@@ -250,7 +250,7 @@ class ReplicationHost:
 
     def _close(self, replica: Replica, error: KotobaError) -> None:
         replica.close(error)
-        self._stirred.add(replica.group)
+        self._changed_groups.add(replica.group)
 
     def _retire(self, replica: Replica) -> None:
         """Exclude ``replica`` from all further flushes."""
@@ -331,12 +331,12 @@ class ReplicationHost:
         """The local replica of ``group``, whether or not it may serve requests."""
         return self.replicas.get(group) or self.joining.get(group) or self._withdrawn.get(group)
 
-    def take_stirred(self) -> set[GroupId]:
+    def take_changed_groups(self) -> set[GroupId]:
         """The groups whose replica was added, removed, flushed or marked since the last call.
 
         Nothing else can change a term, a role or a configuration.
         """
-        stirred, self._stirred = self._stirred, set()
+        stirred, self._changed_groups = self._changed_groups, set()
         for replica in self._dirty:
             stirred.add(replica.group)
         return stirred
@@ -518,7 +518,7 @@ class ReplicationHost:
         for need in ready.snapshots:
             self.on_snapshot_needed(replica, need)
         replica.finish_turn(ready)
-        self._stirred.add(replica.group)
+        self._changed_groups.add(replica.group)
         if self._full:
             replica.room = self._room_of(replica)  # its voters may have changed
         if self.joining and replica.group in self.joining:
@@ -686,7 +686,7 @@ class ReplicationHost:
                 replica.raft.tick()
             if replica.raft.has_ready():
                 self.mark(replica)
-            elif replica.raft.is_at_rest:
+            elif replica.raft.is_quiescent:
                 replica.sleeps = replica.is_idle and replica.evaluation is not None
         if self._clock.wanted_ceiling() is not None:
             self._schedule()
@@ -747,7 +747,7 @@ class ReplicationHost:
         else:
             log.error("%s failed", what, exc_info=error)
             self.on_crash(error)
-            self._fail_storage(StorageFailed(f"a bug of ours in {what}", private=repr(error)))
+            self._fail_storage(StorageFailed(f"an internal error in {what}", private=repr(error)))
 
     # Leadership.
 

@@ -130,15 +130,15 @@ class LogStore:
         batch.delete_range(
             RAFT, keys.log_entry(group, self._before + 1), keys.log_entry(group, index + 1)
         )
-        self._begin_behind(batch, index, head & _TERM_MASK, size)
+        self._start_after(batch, index, head & _TERM_MASK, size)
 
     def replace(self, batch: Batch, index: int, term: int) -> None:
         """Replace the log by an empty one that starts after the last entry of a snapshot."""
         batch.delete_range(RAFT, keys.log_entry(self._group, 0), self._end)
-        self._begin_behind(batch, index, term, 0)
+        self._start_after(batch, index, term, 0)
         self._last, self._last_bytes = index, 0
 
-    def _begin_behind(self, batch: Batch, index: int, term: int, size: int) -> None:
+    def _start_after(self, batch: Batch, index: int, term: int, size: int) -> None:
         batch.put(RAFT, keys.log_start(self._group), _START.pack(index, term, size))
         self._before, self._before_term, self._before_bytes = index, term, size
 

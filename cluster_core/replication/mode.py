@@ -90,10 +90,10 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
         assert self.name != "open"
         if self.name == "restoring":
             why = "the cluster is being restored, and opens when that is done: kotoba restore"
-            return Unavailable(f"{why} --watch shows how far it is", mode=self.name)
+            return Unavailable(f"{why} --watch shows the progress", mode=self.name)
         if self.name == "fenced":
             return ReadOnly("this cluster was fenced, and takes no writes", mode=self.name)
-        why = f"this cluster follows {self.source or 'another'}, and takes no writes"
+        why = f"this cluster is a standby of {self.source or 'another'}, and takes no writes"
         return ReadOnly(why, mode=self.name, source=self.source)
 
     def kept(self, seen: Timestamp, who: str) -> Timestamp:
@@ -105,8 +105,8 @@ class Mode(msgspec.Struct, array_like=True, frozen=True):
         for since, until in self.gaps:
             if since < seen < until:
                 raise HistoryLost(
-                    f"the cluster went on from {rfc3339(since)}, and what {who} has seen after "
-                    "that is not in it: begin anew"
+                    f"the cluster resumed from {rfc3339(since)}, and what {who} has seen after "
+                    "that is lost; start again"
                 )
             if seen == since:
                 seen = until

@@ -149,12 +149,12 @@ class RetainedVersionFilter:
         self._engine = engine
         self._group = group
         self._horizon = horizon
-        self._sieve = VersionFilter(horizon)
+        self._filter = VersionFilter(horizon)
 
     def __call__(self, key: bytes, value: bytes) -> bool:
         table = key[2:3]
         if table in VERSIONED:
-            kept = self._sieve.keeps(key, value)
+            kept = self._filter.keeps(key, value)
             return kept and (table != keys.ENTITY or self._is_pointed_to(key, value))
         if table in _BY_TIME:
             timestamp: Timestamp = _U64.unpack_from(key, 3)[0]
@@ -202,7 +202,7 @@ class GcPass:
                 prefix = keys.table_prefix(self._group, table)
                 batch.delete_range(DATA, prefix, prefix + _U64.pack(self.horizon + 1))
         elif self._tables:
-            self._sift(batch, self._tables[0])
+            self._collect_table(batch, self._tables[0])
         else:
             batch.put(RAFT, keys.collected(self._group), _U64.pack(self.horizon))
             self._engine.write(batch)
@@ -211,9 +211,9 @@ class GcPass:
             self._engine.write(batch)
         return True
 
-    def _sift(self, batch: Batch, table: bytes) -> None:
+    def _collect_table(self, batch: Batch, table: bytes) -> None:
         prefix = keys.table_prefix(self._group, table)
-        sieve = VersionFilter(self.horizon, self._done)
+        retained = VersionFilter(self.horizon, self._done)
         self._above = (b"", frozenset())
         tombstone = b""  # deleted only after the versions below it
         begin = self._position
@@ -221,37 +221,37 @@ class GcPass:
         while pairs := scan.fetch():
             for key, value in pairs:
                 if tombstone and key[:-8] != tombstone[:-8]:
-                    self._give_up(batch, table, tombstone, b"")
+                    self._delete(batch, table, tombstone, b"")
                     tombstone = b""
                 if not value:
                     self._tombstone = key
-                newest_below = sieve.done != key[:-8]
-                if not sieve.keeps(key, value):
+                newest_below = retained.done != key[:-8]
+                if not retained.keeps(key, value):
                     if newest_below:
                         tombstone = key
                     else:
-                        self._give_up(batch, table, key, value)
+                        self._delete(batch, table, key, value)
                 self._position = key + _AFTER_VERSION
             self.looked_at += len(pairs)
             if self.looked_at >= STEP_PAIRS and (tombstone != begin or len(batch)):
-                self._done = sieve.done
+                self._done = retained.done
                 if tombstone:  # older versions may remain, so resume at the tombstone
                     self._position, self._done = tombstone, b""
                 return
         if tombstone:
-            self._give_up(batch, table, tombstone, b"")
+            self._delete(batch, table, tombstone, b"")
         self._tables.pop(0)
         self._position = self._done = b""
 
-    def _give_up(self, batch: Batch, table: bytes, key: bytes, value: bytes) -> None:
+    def _delete(self, batch: Batch, table: bytes, key: bytes, value: bytes) -> None:
         batch.delete(DATA, key)
         self.collected += 1
         if table == keys.ENTITY and value and not is_first_version(value):  # it has a pointer
             version = record_version(keys.entity_id(key), value)
-            if not self._came_again(key, version):
+            if not self._was_recreated(key, version):
                 batch.delete(DATA, keys.version(self._group, version))
 
-    def _came_again(self, key: bytes, version: Digest) -> bool:
+    def _was_recreated(self, key: bytes, version: Digest) -> bool:
         """True if the entity has the same version again after its tombstone.
 
         Recreating a deleted entity by key and repeating its updates yields the same CIDs.
@@ -299,9 +299,13 @@ class MvccGarbageCollector:
                     self._advance(replica)
                     await self._collect(replica)
                 except KotobaError as error:
-                    log.debug("group %d, next time: %s", replica.group, error.detail)
+                    log.debug(
+                        "garbage collection in group %d is retried later: %s",
+                        replica.group,
+                        error.detail,
+                    )
                 except Exception:
-                    report_failure(log, "collecting in group %d failed", replica.group)
+                    report_failure(log, "garbage collection in group %d failed", replica.group)
 
     def _advance(self, replica: Replica) -> None:
         """On the leader, propose a higher GC threshold if the gain is worth a log entry."""

@@ -253,11 +253,11 @@ class Replica:
                 self._fail_durable_waiters()
                 self._leading_waiters.fail(lost)
         elif self.evaluation is None and raft.committed_in_term and self.applied == raft.last_index:
-            self._bury_proposals()
+            self._fail_stale_proposals()
             self.evaluation = Evaluation(self._engine, self.group, self.intents.all())
             self._role_waiters.tell(None)
 
-    def _bury_proposals(self) -> None:
+    def _fail_stale_proposals(self) -> None:
         """Fail the remaining proposals: the whole log is applied, so they will never commit."""
         for _, future, _ in self._proposals.values():
             if not future.done():
@@ -273,16 +273,16 @@ class Replica:
         """
         evaluation = self.evaluation
         if evaluation is None:
-            raise NoLeader(f"this node does not lead group {self.group}")
+            raise NoLeader(f"this server does not lead group {self.group}")
         refusal = self.raft.refusal()
         if refusal is Refusal.TOO_MANY_UNCOMMITTED:
             raise Overloaded("too many writes of this partition are in flight")
         if refusal is not None:
             raise NoLeader("the leadership of this partition is moving")
-        self.require_whole(evaluation)
+        self.require_untorn(evaluation)
         return evaluation.begin(self.raft.last_index + 1)
 
-    def require_whole(self, evaluation: Evaluation) -> None:
+    def require_untorn(self, evaluation: Evaluation) -> None:
         """If ``evaluation`` is torn, step down to discard it, and raise NoLeader.
 
         The next leader starts from the applied state.
@@ -291,7 +291,7 @@ class Replica:
             log.error("a write to %s failed half-way; it gets another leader", title_of(self.group))
             self.raft.step_down()
             self._mark(self)
-            raise NoLeader("the leader of this partition begins anew; ask again")
+            raise NoLeader("the leader of this partition stepped down; try again")
 
     def require_open(self) -> None:
         """Admit a client write. Writes that resolve transactions or keep promises skip this.
@@ -303,17 +303,17 @@ class Replica:
             raise evaluation.mode.refusal()
         if self.holds_writes:
             raise NoLeader(
-                "this cluster was down, and waits some seconds to hear whether its "
-                "follower was promoted"
+                "this cluster has restarted, and waits a few seconds to learn whether its "
+                "standby was promoted"
             )
         self.require_room()
 
     def require_room(self) -> None:
         """Raise StorageFull, or NoLeader while leadership moves to a server with disk space."""
         if self.room == "nowhere":
-            raise StorageFull("the disks of this partition's nodes are full")
+            raise StorageFull("the disks of this partition's servers are full")
         if self.room == "elsewhere":
-            raise NoLeader("the leadership of this partition moves to a node with room")
+            raise NoLeader("the leadership of this partition is moving to a server with disk space")
 
     def propose(self, draft: Draft, deadline: float) -> asyncio.Future[Timestamp]:
         """Propose a command from :meth:`draft`.
@@ -356,7 +356,7 @@ class Replica:
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self.failed is not None or not self.is_leader:
             future.set_exception(
-                self.failed or NoLeader(f"this node does not lead group {self.group}")
+                self.failed or NoLeader(f"this server does not lead group {self.group}")
             )
             return future
         self._readers.append(future)

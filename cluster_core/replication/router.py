@@ -207,4 +207,4 @@ async def _confirmed(replica: Replica, evaluation: Evaluation | None, index: int
     await replica.holds.passed(replica.applied_timestamp)
     if evaluation is None or replica.evaluation is not evaluation:
         raise NoLeader("leadership was lost; ask again")
-    replica.require_whole(evaluation)
+    replica.require_untorn(evaluation)

@@ -34,7 +34,7 @@ from cluster_core.errors import (
 )
 from cluster_core.raft.messages import Message
 
-__all__ = ["PeerRpc", "PromptHandler", "RequestHandler", "decoded", "read_answer"]
+__all__ = ["InlineHandler", "PeerRpc", "RequestHandler", "decoded", "read_answer"]
 
 log = logging.getLogger("kotoba.mesh")
 
@@ -82,7 +82,7 @@ _decode_bytes = msgspec.msgpack.Decoder(bytes).decode
 _decode_fields = msgspec.msgpack.Decoder(dict[str, Any]).decode
 
 RequestHandler = Callable[[NodeId, bytes], Awaitable[bytes]]
-PromptHandler = Callable[[NodeId, int, bytes], None]
+InlineHandler = Callable[[NodeId, int, bytes], None]
 """A synchronous handler. It gets the request id, and calls ``reply`` or ``reply_error``."""
 
 _Answer = TypeVar("_Answer")
@@ -93,7 +93,7 @@ def decoded(answer: bytes, decode: Callable[[bytes], _Answer]) -> _Answer:
     try:
         return decode(answer)
     except UNREADABLE:
-        raise OutcomeUnknown("the answer of a peer cannot be read") from None
+        raise OutcomeUnknown("the response of a peer cannot be read") from None
 
 
 def read_answer(
@@ -135,7 +135,7 @@ class PeerRpc:
         self._timeless: set[str] = set()
         self._serving: dict[tuple[NodeId, int], asyncio.Task[None]] = {}
         """The cancellable requests that are being served."""
-        self._prompt: dict[str, PromptHandler] = {}
+        self._prompt: dict[str, InlineHandler] = {}
         self.last_request = first_request
         self._pending: dict[int, tuple[NodeId, asyncio.Future[bytes], float]] = {}
         self._expiring: asyncio.TimerHandle | None = None
@@ -164,7 +164,7 @@ class PeerRpc:
             self._timeless.add(method)
 
     def handle_at_once(
-        self, method: str, handler: PromptHandler, *, timeless: bool = False
+        self, method: str, handler: InlineHandler, *, timeless: bool = False
     ) -> None:
         """Register a handler that runs without a task, before any later frame is processed."""
         assert method not in self._prompt, method
@@ -239,7 +239,7 @@ class PeerRpc:
         for key in late:
             _, future, _ = self._pending.pop(key)
             if not future.done():
-                future.set_exception(OutcomeUnknown("no answer in time"))
+                future.set_exception(OutcomeUnknown("no response in time"))
         self._expiring = loop.call_later(EXPIRE_EVERY_S, self._expire) if self._pending else None
 
     def forget(self, request_id: int) -> None:
@@ -312,7 +312,7 @@ class PeerRpc:
             self._expiring.cancel()
         for _, future, _ in self._pending.values():
             if not future.done():
-                future.set_exception(OutcomeUnknown("this node is stopping"))
+                future.set_exception(OutcomeUnknown("this server is stopping"))
         self._pending.clear()
         self._up.clear()  # later requests fail with NoLeader
 
@@ -346,7 +346,7 @@ class PeerRpc:
             else:
                 pending[1].set_exception(error_from_fields(_decode_fields(frame.body)))
         except UNREADABLE:
-            pending[1].set_exception(OutcomeUnknown(f"the answer of {peer} cannot be read"))
+            pending[1].set_exception(OutcomeUnknown(f"the response of {peer} cannot be read"))
 
     def _start(self, peer: NodeId, request_id: int, request: Request) -> None:
         prompt = self._prompt.get(request.method)

@@ -7,7 +7,7 @@ from typing import Any, Final, Generic, TypeVar
 
 __all__ = ["Waiters", "unheeded"]
 
-TIDY_MIN: Final = 64
+PRUNE_MIN: Final = 64
 
 _Told = TypeVar("_Told")
 
@@ -23,7 +23,7 @@ class Waiters(Generic[_Told]):
 
     def __init__(self) -> None:
         self._waiting: list[tuple[int, asyncio.Future[_Told]]] = []
-        self._bound = TIDY_MIN
+        self._bound = PRUNE_MIN
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -36,7 +36,7 @@ class Waiters(Generic[_Told]):
     def add(self, at: int, future: asyncio.Future[_Told]) -> None:
         if len(self._waiting) >= self._bound:
             self._waiting = [one for one in self._waiting if not one[1].done()]
-            self._bound = max(TIDY_MIN, 2 * len(self._waiting))
+            self._bound = max(PRUNE_MIN, 2 * len(self._waiting))
         self._waiting.append((at, future))
 
     def tell(self, told: _Told, *, up_to: int = 0) -> None:

@@ -55,7 +55,7 @@ That takes 16 bytes per edge, where objects would take 112.
 """
 
 
-class _Kept:
+class _CacheEntry:
     """A cached record, or the edges with ``labels``, valid for reads at or above ``since``."""
 
     __slots__ = ("labels", "record", "runs", "since", "size")
@@ -87,18 +87,18 @@ class RecordCache:
         """Adjacency entries read from the engine. Readers use it to decide when to yield."""
         self._engine = engine
         self._bytes_max = bytes_max
-        self._kept: OrderedDict[bytes, _Kept] = OrderedDict()
+        self._kept: OrderedDict[bytes, _CacheEntry] = OrderedDict()
         """Keyed by generation, table and id."""
         self._lives: dict[GroupId, bytes] = {}
-        self._lives_begun = 0
+        self._last_generation = 0
 
     def begin(self, group: GroupId) -> None:
         """Start a new generation for ``group``, which makes its old entries unreachable.
 
         They age out in LRU order, because searching for them would stall the server.
         """
-        self._lives_begun += 1
-        self._lives[group] = self._lives_begun.to_bytes(6, "big")
+        self._last_generation += 1
+        self._lives[group] = self._last_generation.to_bytes(6, "big")
 
     def forget(self, group: GroupId, written: Iterable[bytes]) -> None:
         """Invalidate keys, with or without timestamps, that are written in this event-loop turn."""
@@ -126,7 +126,7 @@ class RecordCache:
         if kept is None and self._bytes_max:
             found = newest(self._engine, key)
             if found is not None and 0 < len(found[1]) <= RECORD_BYTES_MAX:
-                self._keep(place, _Kept(found[0], found[1]))
+                self._keep(place, _CacheEntry(found[0], found[1]))
             if found is None or found[0] <= timestamp:
                 return found
         return read_at(self._engine, key, timestamp)
@@ -159,7 +159,7 @@ class RecordCache:
                 return None
         return kept.runs if kept.labels == labels else _with_labels(kept.runs, labels)
 
-    def _read_edges(self, prefix: bytes, labels: Labels) -> _Kept:
+    def _read_edges(self, prefix: bytes, labels: Labels) -> _CacheEntry:
         pairs: list[tuple[bytes, bytes]] = []
         for label in labels:
             begin, end = span_of(prefix, label)
@@ -168,10 +168,10 @@ class RecordCache:
                 self.pairs_read += len(fetched)
                 pairs += fetched
                 if len(pairs) > PAIRS_MAX:
-                    return _Kept(_NEVER, b"", labels)
-        return _Kept(_last_written(pairs), b"", labels, _newest_runs(pairs))
+                    return _CacheEntry(_NEVER, b"", labels)
+        return _CacheEntry(_last_written(pairs), b"", labels, _newest_runs(pairs))
 
-    def _keep(self, place: bytes, kept: _Kept) -> None:
+    def _keep(self, place: bytes, kept: _CacheEntry) -> None:
         if place in self._kept:
             self.size -= self._kept.pop(place).size
         self._kept[place] = kept
@@ -186,7 +186,7 @@ def span_of(prefix: bytes, label: bytes) -> tuple[bytes, bytes]:
     return begin, begin[:-1] + b"\1" if label else begin + b"\xff"  # no label has this byte
 
 
-def _serves(kept: _Kept, timestamp: Timestamp) -> bool:
+def _serves(kept: _CacheEntry, timestamp: Timestamp) -> bool:
     return kept.since <= timestamp
 
 

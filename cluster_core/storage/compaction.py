@@ -54,7 +54,7 @@ class IdleCompaction:
     """
 
     def __init__(self, families: Sequence[Rdict]) -> None:
-        self.are_tables_coming = False
+        self.is_ingestion_expected = False
         self._families = families
         self._deleted: list[dict[bytes, _Range]] = [{} for _ in families]
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="tidying")
@@ -64,7 +64,7 @@ class IdleCompaction:
         self._began_at = -_PAUSE_S
 
     @property
-    def is_at_work(self) -> bool:
+    def is_running(self) -> bool:
         return self._work is not None and not self._work.done()
 
     def deleted(self, family: int, begin: bytes, end: bytes) -> None:
@@ -72,16 +72,16 @@ class IdleCompaction:
         ranges, table = self._deleted[family], begin[:_TABLE]
         ranges[table] = _span((ranges.get(table, (begin, end)), (begin, end)))
 
-    def make_way(self, room_bytes: int) -> None:
+    def prepare_ingestion(self, room_bytes: int) -> None:
         """Start compacting the deleted ranges of DATA if SST files are about to be ingested."""
-        if self.are_tables_coming and not self.is_at_work:
-            self.are_tables_coming = False
+        if self.is_ingestion_expected and not self.is_running:
+            self.is_ingestion_expected = False
             if ranges := self._take(DATA, room_bytes):
-                self._work = self._thread.submit(self._tidy, {DATA: ranges})
+                self._work = self._thread.submit(self._flush_and_compact, {DATA: ranges})
 
     def drop_spent(self) -> None:
         """Start dropping the files of GATHERED if all their keys are deleted. Needs no space."""
-        if not self.is_at_work and _is_spent(self._families[GATHERED]):
+        if not self.is_running and _is_spent(self._families[GATHERED]):
             self._work = self._thread.submit(_drop, self._families[GATHERED])
 
     def look(self, now: float, log_bytes: int, room_bytes: int) -> None:
@@ -90,7 +90,7 @@ class IdleCompaction:
         ``log_bytes`` is the size of the write-ahead log, ``room_bytes`` the disk space available.
         """
         grown, self._log_bytes = log_bytes - self._log_bytes, log_bytes
-        if not 0 <= grown < _QUIET_BYTES or self.is_at_work:
+        if not 0 <= grown < _QUIET_BYTES or self.is_running:
             return
         if now - self._began_at < max(_PAUSE_S, _PAUSE_FACTOR * self._took_s):
             return
@@ -100,7 +100,7 @@ class IdleCompaction:
         if log_bytes < _LOG_BYTES and not any(due.values()):
             return
         self._began_at = now
-        self._work = self._thread.submit(self._tidy, due)
+        self._work = self._thread.submit(self._flush_and_compact, due)
 
     def _take(self, family: int, room_bytes: int) -> list[_Range]:
         """Take the ranges that fit in ``room_bytes``. The others stay pending."""
@@ -122,14 +122,14 @@ class IdleCompaction:
         """Wait for the work in progress."""
         self._thread.shutdown(wait=True)
 
-    def _tidy(self, due: dict[int, list[_Range]]) -> None:
+    def _flush_and_compact(self, due: dict[int, list[_Range]]) -> None:
         began = monotonic()
         with suppress(Exception):  # the next write reports a broken or full disk
             for rdict in self._families:
                 rdict.flush()
             for family, ranges in due.items():
                 for begin, end in ranges:
-                    self._families[family].compact_range(begin, end, _beside())
+                    self._families[family].compact_range(begin, end, _compact_options())
         self._took_s = monotonic() - began
 
 
@@ -149,10 +149,10 @@ def _is_spent(family: Rdict) -> bool:
 def _drop(family: Rdict) -> None:
     with suppress(Exception):
         family.flush()
-        family.compact_range(None, None, _beside())
+        family.compact_range(None, None, _compact_options())
 
 
-def _beside() -> CompactOptions:
+def _compact_options() -> CompactOptions:
     options = CompactOptions()
     options.set_exclusive_manual_compaction(False)  # automatic compactions must continue
     # Otherwise a file that is only moved down a level keeps its tombstones.

@@ -273,7 +273,7 @@ class MemoryEngine:
         """
         self._check_open()
         keep = 0 if random is None else random.randrange(0, len(self._journal) + 1)
-        self._leave("the node has crashed", keep=keep)
+        self._leave("the server has crashed", keep=keep)
         return self.disk
 
     def _leave(self, reason: str, *, keep: int) -> None:
@@ -298,7 +298,7 @@ class MemoryEngine:
             raise StorageFull("no space was left on the disk")
         if self._state == "failed":
             raise StorageFailed(
-                "an earlier write failed; restart the node when its disk is well again"
+                "an earlier write failed; restart the server once its disk is repaired"
             )
 
     def _check_fault(self, size: int) -> None:

@@ -104,7 +104,7 @@ class RocksBatch:
         # A handle keeps the folder locked, and a refused batch may live on in a traceback.
         batch.set_default_column_family(None)
         if family == GATHERED:
-            self._compaction.are_tables_coming = True
+            self._compaction.is_ingestion_expected = True
 
     def delete(self, family: int, key: bytes) -> None:
         self._delete(key, self._handles[family])
@@ -317,16 +317,16 @@ class RocksEngine:
         except StorageDamaged as error:
             self._note_damage(error.detail)
             return
-        if compaction.are_tables_coming and self.state == "ok":
-            compaction.make_way(self._room_to_merge())
+        if compaction.is_ingestion_expected and self.state == "ok":
+            compaction.prepare_ingestion(self._compaction_room())
         if now - self._looked_at >= LOOK_EVERY_S:
             self._looked_at = now
             if free_bytes(self._path) >= _SOME_BYTES:  # even if a restore has filled the disk
                 compaction.drop_spent()
             if self.state == "ok":
-                compaction.look(now, _log_bytes(self._path), self._room_to_merge())
+                compaction.look(now, _log_bytes(self._path), self._compaction_room())
 
-    def _room_to_merge(self) -> int:
+    def _compaction_room(self) -> int:
         return free_bytes(self._path) - self.reserve_bytes
 
     def flush(self) -> None:
@@ -353,7 +353,7 @@ class RocksEngine:
         if db is None:
             return
         self._thread.close()
-        if self._compaction.is_at_work:  # it may take long, and the memtables are in the log
+        if self._compaction.is_running:  # it may take long, and the memtables are in the log
             db.cancel_all_background(True)
         self._compaction.close()
         self._scrubber.close(flush=self._state == "ok")
@@ -418,11 +418,11 @@ class RocksEngine:
         if self._damage is not None:
             raise StorageDamaged(self._damage, private=self._path)
         if self._state == "full":
-            raise StorageFull("no space was left on the disk of this node", private=self._path)
+            raise StorageFull("no space was left on the disk of this server", private=self._path)
         if self._state == "failed":
             raise StorageFailed(
-                "the store takes no more writes, for an earlier one failed; restart the node when "
-                "its disk is well again",
+                "the store accepts no writes because an earlier one failed; restart the server "
+                "once its disk is repaired",
                 private=self._path,
             )
         if self._db is None:
@@ -436,7 +436,7 @@ class RocksEngine:
             return self._note_damage(damage)
         if is_out_of_space(text):
             self._state = "full"
-            return StorageFull("no space is left on the disk of this node", private=self._path)
+            return StorageFull("no space is left on the disk of this server", private=self._path)
         self._state = "failed"
         return StorageFailed("a write failed", private=f"{self._path}: {text}")
 

@@ -157,7 +157,7 @@ def _open_failure(text: str, folder: str) -> KotobaError:
         return StorageFailed("another process uses the data folder", private=folder)
     if is_out_of_space(text):
         return StorageFull(
-            "no space is left on the disk of this node to open the store", private=folder
+            "no space is left on the disk of this server to open the store", private=folder
         )
     if (damage := damage_of(text, folder, reading=True)) is not None:
         return StorageDamaged(damage, private=folder)

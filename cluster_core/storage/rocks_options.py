@@ -92,7 +92,7 @@ def _family_options(cache: Cache, write_buffer_bytes: int, block_bytes: int) -> 
 
 def _raft_options(cache: Cache, write_buffer_bytes: int) -> Options:
     options = _family_options(cache, write_buffer_bytes, _RAFT_BLOCK_BYTES)
-    _compress_in_haste(options)  # logs are compacted repeatedly and then dropped
+    _use_fast_compression(options)  # logs are compacted repeatedly and then dropped
     return options
 
 
@@ -109,11 +109,11 @@ def _data_options(cache: Cache, write_buffer_bytes: int) -> Options:
 
 def table_options() -> Options:
     options = _data_options(Cache(0), WRITE_BUFFER_BYTES_MAX)
-    _compress_in_haste(options)
+    _use_fast_compression(options)
     return options
 
 
-def _compress_in_haste(options: Options) -> None:
+def _use_fast_compression(options: Options) -> None:
     """Use zstd level 1.
 
     Higher levels waste time on digests and on restore entries, which are already compressed. The

@@ -49,7 +49,7 @@ class RocksSstWriter:
         try:
             yield
         except Exception as error:
-            why = "a table file cannot be written: look at the disk of this node"
+            why = "an SST file cannot be written; check the disk of this server"
             raise StorageFailed(why, private=f"{self._path}: {error}") from error
 
 

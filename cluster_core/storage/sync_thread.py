@@ -15,30 +15,30 @@ from threading import Thread
 __all__ = ["SyncThread"]
 
 
-_Asked = tuple[Callable[[], None], asyncio.Future[None]]
+_Call = tuple[Callable[[], None], asyncio.Future[None]]
 
 
 class SyncThread:
     """Runs sync calls on one thread, in submission order."""
 
     def __init__(self) -> None:
-        self._asked: SimpleQueue[_Asked | None] = SimpleQueue()
+        self._queue: SimpleQueue[_Call | None] = SimpleQueue()
         self._thread = Thread(target=self._serve, name="wal-sync", daemon=True)
         self._thread.start()
 
     def run(self, sync: Callable[[], None]) -> asyncio.Future[None]:
         """Queue ``sync``. The future completes when it returns, or fails with its exception."""
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._asked.put((sync, done))
+        self._queue.put((sync, done))
         return done
 
     def close(self) -> None:
         """Wait for all queued calls, then stop the thread."""
-        self._asked.put(None)
+        self._queue.put(None)
         self._thread.join()
 
     def _serve(self) -> None:
-        for sync, done in iter(self._asked.get, None):
+        for sync, done in iter(self._queue.get, None):
             failure = None
             try:
                 sync()

@@ -285,29 +285,29 @@ class Feed:
         elif subscription.behind >= published:
             subscription.join()  # in the same turn as the comparison
         else:
-            await self._hand_over(subscription, subscription.behind, published)
+            await self._deliver_batch(subscription, subscription.behind, published)
 
-    async def _hand_over(
+    async def _deliver_batch(
         self, subscription: Subscription, behind: Timestamp, upto: Timestamp
     ) -> None:
         """Deliver the next batch of changes after ``behind``."""
         await subscription.room()
         changes, reached = await self.gather(behind, upto)
         if reached == behind:
-            await self._hand_over_timestamp(subscription, behind + 1)
+            await self._deliver_timestamp(subscription, behind + 1)
             return
         for begin in range(0, len(changes), SLICE_CHANGES):
             await self._give(subscription, changes[begin : begin + SLICE_CHANGES])
         if subscription.open:  # otherwise it got only some of them
             subscription.catch_up([], reached)
 
-    async def _hand_over_timestamp(self, subscription: Subscription, timestamp: Timestamp) -> None:
+    async def _deliver_timestamp(self, subscription: Subscription, timestamp: Timestamp) -> None:
         """Deliver all changes of one timestamp, partition by partition."""
         for group in self._groups:
             after = b""
             while subscription.open:
                 read = partial(self._read_piece, group, timestamp, after)
-                piece = await _patiently(subscription, read)
+                piece = await _retry_while_open(subscription, read)
                 await self._give(subscription, [_change(*one) for one in piece])
                 if len(piece) < SLICE_CHANGES:
                     break
@@ -322,7 +322,9 @@ class Feed:
             await subscription.room()
             piece = wanted
             if subscription.entities:
-                piece = await _patiently(subscription, partial(self._versions.add_to, wanted))
+                piece = await _retry_while_open(
+                    subscription, partial(self._versions.add_to, wanted)
+                )
             subscription.catch_up(piece)
             wanted = wanted[len(piece) :]
         await asyncio.sleep(0)
@@ -428,7 +430,7 @@ class Feed:
         )
 
 
-async def _patiently(subscription: Subscription, read: Callable[[], Awaitable[T]]) -> T:
+async def _retry_while_open(subscription: Subscription, read: Callable[[], Awaitable[T]]) -> T:
     """Retry ``read`` while the subscription is open, since a partial delivery cannot restart."""
     while True:
         try:

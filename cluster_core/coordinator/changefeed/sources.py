@@ -42,7 +42,7 @@ class Sources:
         for node in self._router.tables[group].nodes:
             if node in peers:
                 return node
-        raise NoLeader(f"no node with partition {group - 1} is in reach")
+        raise NoLeader(f"no server with partition {group - 1} is reachable")
 
     def closed_index(self, group: GroupId) -> int:
         """The index that a remote replica must have applied to cover the closed timestamp."""

@@ -44,10 +44,14 @@ class PointReads:
     """Serves the point-read fast path from the local replicas."""
 
     def __init__(
-        self, host: ReplicationHost, moments: ReadIndexBatcher, expiry: Expiry, partition_count: int
+        self,
+        host: ReplicationHost,
+        read_indexes: ReadIndexBatcher,
+        expiry: Expiry,
+        partition_count: int,
     ) -> None:
         self._host = host
-        self._moments = moments
+        self._read_indexes = read_indexes
         self._expiry = expiry
         self._partition_count = partition_count
 
@@ -56,8 +60,8 @@ class PointReads:
         replica = self._host.replicas.get(group_of(partition_of(digest, self._partition_count)))
         if replica is None or replica.intents:
             return False
-        moment = self._expiry.watch(self._moments.of(replica.group), deadline)
-        moment.add_done_callback(partial(self._confirmed, replica, digest, deadline, tell))
+        read_index = self._expiry.watch(self._read_indexes.of(replica.group), deadline)
+        read_index.add_done_callback(partial(self._confirmed, replica, digest, deadline, tell))
         return True
 
     def _confirmed(
@@ -71,17 +75,17 @@ class PointReads:
         if asked.exception() is not None:
             tell(None, 0)
             return
-        moment = asked.result()
-        if replica.applied >= moment.index:
-            tell(self._stored(replica, digest, moment.timestamp), moment.timestamp)
+        read_index = asked.result()
+        if replica.applied >= read_index.index:
+            tell(self._stored(replica, digest, read_index.timestamp), read_index.timestamp)
             return
 
         def reached(applied: asyncio.Future[Any]) -> None:
             has_failed = applied.exception() is not None
-            found = None if has_failed else self._stored(replica, digest, moment.timestamp)
-            tell(found, moment.timestamp)
+            found = None if has_failed else self._stored(replica, digest, read_index.timestamp)
+            tell(found, read_index.timestamp)
 
-        self._expiry.watch(replica.reached(moment.index), deadline).add_done_callback(reached)
+        self._expiry.watch(replica.reached(read_index.index), deadline).add_done_callback(reached)
 
     def _stored(self, replica: Replica, digest: Digest, at: Timestamp) -> Stored | None:
         if replica.intents or replica.failed is not None or replica.mode.name != "open":

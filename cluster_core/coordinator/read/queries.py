@@ -84,7 +84,7 @@ class Queries:
     ) -> QueryResult:
         """Run a query on a snapshot with the requested :class:`Freshness`."""
         query, sought = (
-            await self._sought(asked, deadline)
+            await self._resolve_keys(asked, deadline)
             if isinstance(asked, KeyedQuery)
             else (asked, NOTHING_SOUGHT)
         )
@@ -94,12 +94,12 @@ class Queries:
             self._require_kept(session, "this session")
         is_plain = as_of is None and not sought and self._mode().name != "following"
         if isinstance(query, Get) and len(query.cids) == 1 and is_plain and not query.exact:
-            found = await self._get_at_home(query.cids[0], freshness, deadline)
+            found = await self._get_vertex(query.cids[0], freshness, deadline)
             if found is not None:
                 return found
         bound = self._limits.inflight_reads_max
         if self._inflight >= bound:
-            detail = f"{bound} queries are in flight at this node (inflight_reads_max)"
+            detail = f"{bound} queries are in flight on this server (inflight_reads_max)"
             raise Overloaded(detail, limit=bound, name="inflight_reads_max")
         self._inflight += 1
         try:
@@ -111,7 +111,7 @@ class Queries:
         """Try the point-read fast path (``point_reads.py``)."""
         return self._mode().name == "open" and self._reads.prompt.read(digest, deadline, tell)
 
-    async def _sought(
+    async def _resolve_keys(
         self, asked: KeyedQuery, deadline: float
     ) -> tuple[Query, Mapping[Digest, KeyLookup]]:
         """The query, and the unique keys that its placeholder digests stand for."""
@@ -161,14 +161,18 @@ class Queries:
             else:
                 if await self._reads.stands(snapshot, deadline):
                     if not (point.skip_intents and result.cursor and self._has_snapshot()):
-                        return self._as_given(result, point, complete, given, freshness)
+                        return self._with_consistency(result, point, complete, given, freshness)
                     freshness = self._in_pages(freshness)
 
     async def explain(
         self, asked: Query | KeyedQuery, as_of: Timestamp | None, deadline: float
     ) -> Explanation:
         """The plan of a query at ``as_of``, or at the present."""
-        query = (await self._sought(asked, deadline))[0] if isinstance(asked, KeyedQuery) else asked
+        query = (
+            (await self._resolve_keys(asked, deadline))[0]
+            if isinstance(asked, KeyedQuery)
+            else asked
+        )
         check_query(query, self._limits)
         pinned = cursor_timestamp(query) if as_of is None else as_of
         known = self._reads.indexes()
@@ -193,11 +197,11 @@ class Queries:
         """A snapshot and its consistency: a follower read if possible, otherwise a strong one."""
         partitions = range(self._reads.partition_count)
         while self._mode().name == "following":
-            if (followed := self._followed(freshness, pinned)) is not None:
+            if (followed := self._standby_point(freshness, pinned)) is not None:
                 return Snapshot(followed), "follower" if pinned is None else "as_of"
             if not self._router.may_try_again(deadline):
                 raise Unavailable(
-                    "this cluster follows another, and has not come as far as the read asks for; "
+                    "this standby cluster has not yet reached the time that the read needs; "
                     "kotoba standby status shows its lag"
                 )
             await asyncio.sleep(RETRY_DELAY_S)
@@ -213,7 +217,7 @@ class Queries:
                 return Snapshot(closed), freshness.consistency
         return await self._reads.snapshot(deadline), "strong"
 
-    def _followed(self, freshness: Freshness, pinned: Timestamp | None) -> ReadPoint | None:
+    def _standby_point(self, freshness: Freshness, pinned: Timestamp | None) -> ReadPoint | None:
         """The read point on a standby, where only closed times are complete; None if too old."""
         partitions = range(self._reads.partition_count)
         if pinned is not None:
@@ -253,7 +257,7 @@ class Queries:
                 return 0
         return self._follower_reads.complete_here()
 
-    def _as_given(
+    def _with_consistency(
         self,
         result: QueryResult,
         point: ReadPoint,
@@ -281,7 +285,7 @@ class Queries:
             result, statistics=statistics, asked_session=freshness.session or 0
         )
 
-    async def _get_at_home(
+    async def _get_vertex(
         self, digest: Digest, freshness: Freshness, deadline: float
     ) -> QueryResult | None:
         """Read one vertex, confirming only its own partition. This is the most frequent read.

@@ -47,7 +47,7 @@ readers do not need.
 ASK_OTHERS_S: Final = 0.05
 """After this long, a round also queries the other servers."""
 
-FLOOR_PATIENCE_S: Final = 0.005
+FLOOR_TIMEOUT_S: Final = 0.005
 """The longest that a leader delays its response to reach its read floor. It rarely waits, and then
 only for in-flight entries to commit.
 """
@@ -60,14 +60,14 @@ class ReadIndex(msgspec.Struct, array_like=True, frozen=True):
     timestamp: Timestamp
 
 
-class _Question(msgspec.Struct, array_like=True, frozen=True):
+class _Request(msgspec.Struct, array_like=True, frozen=True):
     """A ReadIndex request. ``known`` is the reader's version of the peer's replica table."""
 
     known: int
     groups: list[GroupId]
 
 
-class _Answer(msgspec.Struct, array_like=True, frozen=True):
+class _Response(msgspec.Struct, array_like=True, frozen=True):
     """A ReadIndex response. ``moments`` covers the groups that the server leads and can serve."""
 
     version: int
@@ -76,8 +76,8 @@ class _Answer(msgspec.Struct, array_like=True, frozen=True):
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode_question = msgspec.msgpack.Decoder(_Question).decode
-_decode_answer = msgspec.msgpack.Decoder(_Answer).decode
+_decode_request = msgspec.msgpack.Decoder(_Request).decode
+_decode_response = msgspec.msgpack.Decoder(_Response).decode
 
 _Readers = dict[GroupId, list[asyncio.Future[ReadIndex]]]
 
@@ -97,7 +97,7 @@ class _Round:
         self.readers = readers
         self.others = others
         self.asked: set[NodeId] = set()
-        self.answers: dict[NodeId, _Answer] = {}
+        self.answers: dict[NodeId, _Response] = {}
 
 
 class ReadIndexBatcher:
@@ -170,8 +170,8 @@ class ReadIndexBatcher:
     def _ask(self, round_: _Round, peers: frozenset[NodeId]) -> None:
         groups = sorted(round_.readers)
         for peer in sorted(peers):
-            question = _Question(self._leaders.known_version(peer), groups)
-            answer = self._rpc.ask(peer, "moments", _encode(question), deadline=within(PATIENCE_S))
+            request = _Request(self._leaders.known_version(peer), groups)
+            answer = self._rpc.ask(peer, "moments", _encode(request), deadline=within(PATIENCE_S))
             round_.asked.add(peer)
             answer.add_done_callback(partial(self._answered, round_, peer))
 
@@ -182,9 +182,9 @@ class ReadIndexBatcher:
             self._ask(round_, others)
 
     def _answered(self, round_: _Round, peer: NodeId, answer: asyncio.Future[bytes]) -> None:
-        self._take(round_, peer, read_answer(answer, _decode_answer))
+        self._take(round_, peer, read_answer(answer, _decode_response))
 
-    def _take(self, round_: _Round, node: NodeId, answer: _Answer | None) -> None:
+    def _take(self, round_: _Round, node: NodeId, answer: _Response | None) -> None:
         """Record the response of ``node``, or its failure if ``answer`` is None."""
         round_.asked.discard(node)
         if answer is not None:
@@ -231,10 +231,10 @@ class ReadIndexBatcher:
     # The queried server.
 
     def _serve(self, peer: NodeId, request_id: int, body: bytes) -> None:
-        question = _decode_question(body)
+        request = _decode_request(body)
 
-        def reply(answer: _Answer) -> None:
-            table = self._leaders.table_of(answer.version, question.known)
+        def reply(answer: _Response) -> None:
+            table = self._leaders.table_of(answer.version, request.known)
             if table is not None:
                 answer = msgspec.structs.replace(answer, table=table)
             self._rpc.reply(peer, request_id, _encode(answer))
@@ -244,9 +244,9 @@ class ReadIndexBatcher:
                     # The reader's replica may be waiting for this commit index.
                     self._host.tell_commit(replica)
 
-        self._answer(question.groups, reply)
+        self._answer(request.groups, reply)
 
-    def _answer(self, groups: list[GroupId], give: Callable[[_Answer], None]) -> None:
+    def _answer(self, groups: list[GroupId], give: Callable[[_Response], None]) -> None:
         """Pass the response to ``give``, at once unless a read floor or a hold delays it."""
         led = self._led(groups)
         if all(replica.has_reached_read_floor for replica in led):
@@ -256,9 +256,9 @@ class ReadIndexBatcher:
                 return
         spawn(self._answer_later(groups, give), self._tasks)
 
-    async def _answer_later(self, groups: list[GroupId], give: Callable[[_Answer], None]) -> None:
+    async def _answer_later(self, groups: list[GroupId], give: Callable[[_Response], None]) -> None:
         with suppress(TimeoutError):
-            async with asyncio.timeout(FLOOR_PATIENCE_S):
+            async with asyncio.timeout(FLOOR_TIMEOUT_S):
                 floors = [replica.read_floor_reached() for replica in self._led(groups)]
                 await asyncio.gather(*floors, return_exceptions=True)
         answer = self._answer_of(
@@ -279,12 +279,12 @@ class ReadIndexBatcher:
             and replica.failed is None
         ]
 
-    def _answer_of(self, led: list[Replica]) -> _Answer:
+    def _answer_of(self, led: list[Replica]) -> _Response:
         """Build the response in one event-loop turn."""
         moments = {
             replica.group: ReadIndex(replica.applied, replica.applied_timestamp) for replica in led
         }
-        return _Answer(self._leaders.look(), moments)
+        return _Response(self._leaders.look(), moments)
 
 
 def _decides_with_leader(replica: Replica) -> bool:
@@ -301,5 +301,5 @@ def _fail(readers: _Readers, error: KotobaError) -> None:
     readers.clear()
 
 
-def _newest(answer: _Answer) -> Timestamp:
+def _newest(answer: _Response) -> Timestamp:
     return max((moment.timestamp for moment in answer.moments.values()), default=0)

@@ -57,11 +57,11 @@ log = logging.getLogger("kotoba.reads")
 ELSEWHERE_S: Final = 0.3
 """The timeout of a forwarded point read: a little over two intercontinental round trips."""
 
-_PASSING: Final = (NoLeader, OutcomeUnknown, ClockCeiling)
+_TRANSIENT: Final = (NoLeader, OutcomeUnknown, ClockCeiling)
 """Transient errors, after which obtaining a read point is retried."""
 
 
-class _Asked(msgspec.Struct, array_like=True, frozen=True):
+class _EntityRequest(msgspec.Struct, array_like=True, frozen=True):
     """A point read, forwarded by a server that has no replica of the partition."""
 
     digest: Digest
@@ -77,7 +77,7 @@ class _Found(msgspec.Struct, array_like=True, frozen=True):
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode_asked = msgspec.msgpack.Decoder(_Asked).decode
+_decode_request = msgspec.msgpack.Decoder(_EntityRequest).decode
 _decode_found = msgspec.msgpack.Decoder(_Found | None).decode
 
 
@@ -105,9 +105,9 @@ class Reads:
         self._router = router
         self._clock = clock
         self._config = config
-        self._moments = ReadIndexBatcher(router, leaders)
+        self._read_indexes = ReadIndexBatcher(router, leaders)
         self._expiry = Expiry(_unconfirmed)
-        self.prompt = PointReads(router.host, self._moments, self._expiry, partition_count)
+        self.prompt = PointReads(router.host, self._read_indexes, self._expiry, partition_count)
         self.rounds = SnapshotRounds(router, leaders, clock, partition_count)
         router.rpc.handle("query", self._serve_query, cancellable=True)
         router.rpc.handle("entity", self._serve_entity, cancellable=True)
@@ -117,7 +117,7 @@ class Reads:
 
     async def close(self) -> None:
         await self.rounds.close()
-        await self._moments.close()
+        await self._read_indexes.close()
 
     # Read points.
 
@@ -126,12 +126,12 @@ class Reads:
         group = group_of(partition)
         while True:
             try:
-                moment = await self._expiry.watch(self._moments.of(group), deadline)
+                moment = await self._expiry.watch(self._read_indexes.of(group), deadline)
                 replica = self._router.host.replicas.get(group)
                 if replica is not None and replica.applied < moment.index:
                     await self._expiry.watch(replica.reached(moment.index), deadline)
                 return ReadPoint(moment.timestamp, {partition: moment.index})
-            except _PASSING as error:
+            except _TRANSIENT as error:
                 await self._pause_after(error, deadline)
 
     async def snapshot(self, deadline: float) -> Snapshot:
@@ -156,7 +156,7 @@ class Reads:
             try:
                 await self._wait_for_clock(timestamp, deadline)
                 return await self.rounds.at(timestamp, deadline)
-            except _PASSING as error:
+            except _TRANSIENT as error:
                 await self._pause_after(error, deadline)
 
     async def _pause_after(self, error: KotobaError, deadline: float) -> None:
@@ -197,7 +197,7 @@ class Reads:
         voters. But it may reach fewer peers than this one does, and wait in vain.
         """
         deadline = min(deadline, within(ELSEWHERE_S))
-        node, body = self._node_with(partition), _encode(_Asked(digest, left_ms(deadline)))
+        node, body = self._node_with(partition), _encode(_EntityRequest(digest, left_ms(deadline)))
         try:
             answer = await self._router.rpc.request(node, "entity", body, deadline=deadline)
             found: _Found | None = decoded(answer, _decode_found)
@@ -207,7 +207,7 @@ class Reads:
         return found
 
     async def _serve_entity(self, peer: NodeId, body: bytes) -> bytes:
-        asked = _decode_asked(body)
+        asked = _decode_request(body)
         partition = partition_of(asked.digest, self.partition_count)
         return _encode(await self._entity_here(partition, asked.digest, in_ms(asked.timeout_ms)))
 
@@ -265,7 +265,7 @@ class Reads:
             ready_at = loop.time() + (ahead_ms + 1) / 1000
             await asyncio.sleep(min(ready_at, deadline) - loop.time())
             if loop.time() >= deadline:
-                raise OutcomeUnknown("as_of is ahead of this node's clock; try again")
+                raise OutcomeUnknown("as_of is ahead of this server's clock; try again")
 
     # The QueryHost interface (scan/host.py).
 
@@ -322,7 +322,7 @@ class Reads:
             replica.mode.name == "following"
             and timestamp > self._closed.of(replica.group).timestamp
         ):
-            raise NoLeader(f"partition {partition} follows, and has not come so far; ask again")
+            raise NoLeader(f"standby partition {partition} has not reached that time; try again")
         if timestamp < replica.kept_since:
             raise HistoryCollected(
                 f"{format_timestamp(timestamp)} is older than what is kept",

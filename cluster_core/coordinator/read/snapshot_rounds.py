@@ -99,7 +99,7 @@ LEAD_MAX: Final = 500 << COUNTER_BITS
 """The most that T may lead the local wall time in order to pass a fast peer's clock."""
 
 
-class _Question(msgspec.Struct, array_like=True, frozen=True):
+class _Request(msgspec.Struct, array_like=True, frozen=True):
     """A round 1 request. With ``hold_ms`` 0, nothing is held or refused.
 
     ``known`` is the reader's version of the peer's replica table.
@@ -111,7 +111,7 @@ class _Question(msgspec.Struct, array_like=True, frozen=True):
     known: int
 
 
-class _Answer(msgspec.Struct, array_like=True, frozen=True):
+class _Response(msgspec.Struct, array_like=True, frozen=True):
     """A round 1 response. A ``clock`` above the requested timestamp is a refusal.
 
     ``indexes`` are the last log indexes of the led partitions, in replica table order.
@@ -129,8 +129,8 @@ class _Release(msgspec.Struct, array_like=True, frozen=True):
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode_question = msgspec.msgpack.Decoder(_Question).decode
-_decode_answer = msgspec.msgpack.Decoder(_Answer).decode
+_decode_request = msgspec.msgpack.Decoder(_Request).decode
+_decode_response = msgspec.msgpack.Decoder(_Response).decode
 _decode_release = msgspec.msgpack.Decoder(_Release).decode
 _CEILING: Final = "the clock waits for its ceiling to be on disk"
 
@@ -161,7 +161,7 @@ class _Round:
         self.timestamp = timestamp
         self.asked: set[NodeId] = set()
         """The servers that have not responded yet."""
-        self.answers: dict[NodeId, _Answer] = {}
+        self.answers: dict[NodeId, _Response] = {}
         self.late = False
         """True if the round timed out, because its holds are expiring."""
         self.done: asyncio.Future[_Verdict] = asyncio.get_running_loop().create_future()
@@ -285,7 +285,7 @@ class SnapshotRounds:
             return Snapshot(point)
         timestamp = self._clock.beyond(self._margin(), self._lead)
         round_, verdict = await self._ask(timestamp, self._hold_s)
-        self._quiet = self._quiet + 1 if self._finds_the_same(round_) else 0
+        self._quiet = self._quiet + 1 if self._logs_unchanged(round_) else 0
         self._refusals = 0
         self._lead -= self._lead >> 3
         self._hold_s = max(HOLD_S, 0.9 * self._hold_s)
@@ -298,13 +298,13 @@ class SnapshotRounds:
         round_, verdict = await self._ask(timestamp, 0.0, self._hold_s)
         if self._clock.latest > timestamp:  # no server refuses, but each response carries a clock
             raise _Refused(self._clock.latest)
-        if not self._finds_the_same(round_):
+        if not self._logs_unchanged(round_):
             return None
         self._quiet = QUIET_ROUNDS
         self._lead -= self._lead >> 3
         return self._point(round_, verdict)
 
-    def _finds_the_same(self, round_: _Round) -> bool:
+    def _logs_unchanged(self, round_: _Round) -> bool:
         """True if the logs are unchanged since the previous round. Records them for the next."""
         before = self._logs
         self._logs = {
@@ -339,8 +339,8 @@ class SnapshotRounds:
         # of the request would let it write above T before it holds anything.
         for peer in sorted(self._to_ask()):
             known = self._leaders.known_version(peer)
-            question = _Question(round_.number, timestamp, int(hold_s * 1000), known)
-            answer = self._rpc.ask(peer, "snapshot", _encode(question), deadline=within(PATIENCE_S))
+            request = _Request(round_.number, timestamp, int(hold_s * 1000), known)
+            answer = self._rpc.ask(peer, "snapshot", _encode(request), deadline=within(PATIENCE_S))
             round_.asked.add(peer)
             answer.add_done_callback(partial(self._answered, round_, peer))
         own = self._answer_here((self._router.node_id, round_.number), timestamp, hold_s)
@@ -363,7 +363,7 @@ class SnapshotRounds:
         return peers & self._router.electorate(self._groups)
 
     def _answered(self, round_: _Round, peer: NodeId, answer: asyncio.Future[bytes]) -> None:
-        found = read_answer(answer, _decode_answer)
+        found = read_answer(answer, _decode_response)
         if round_.done.done():
             if round_.late and found is not None:
                 self.too_slow()
@@ -373,7 +373,7 @@ class SnapshotRounds:
             self._leaders.learn(peer, found.version, found.table)
         self._take(round_, peer, found)
 
-    def _take(self, round_: _Round, node: NodeId, answer: _Answer | None) -> None:
+    def _take(self, round_: _Round, node: NodeId, answer: _Response | None) -> None:
         """Record the response of ``node``, or its failure if ``answer`` is None."""
         if answer is not None:
             if answer.clock > round_.timestamp:
@@ -386,7 +386,7 @@ class SnapshotRounds:
         elif not round_.asked:
             round_.done.set_exception(NoLeader("not every partition has a leader"))
 
-    def _verdict(self, answers: Mapping[NodeId, _Answer]) -> _Verdict | None:
+    def _verdict(self, answers: Mapping[NodeId, _Response]) -> _Verdict | None:
         """The leader of every partition, or None unless the responses confirm them all."""
         versions = {node: answer.version for node, answer in answers.items()}
         confirmed = self._leaders.confirmed(versions)
@@ -446,14 +446,14 @@ class SnapshotRounds:
     # The queried server.
 
     def _serve_question(self, peer: NodeId, request_id: int, body: bytes) -> None:
-        question = _decode_question(body)
+        request = _decode_request(body)
         answer = self._answer_here(
-            (peer, question.number), question.timestamp, question.hold_ms / 1000
+            (peer, request.number), request.timestamp, request.hold_ms / 1000
         )
         if answer is None:
             self._rpc.reply_error(peer, request_id, NoLeader(_CEILING))
             return
-        table = self._leaders.table_of(answer.version, question.known)
+        table = self._leaders.table_of(answer.version, request.known)
         if table is not None:
             answer = msgspec.structs.replace(answer, table=table)
         self._rpc.reply(peer, request_id, _encode(answer))
@@ -463,13 +463,13 @@ class SnapshotRounds:
         stood = self._release_here((peer, release.number), release.version)
         self._rpc.reply(peer, request_id, YES if stood else NO)
 
-    def _answer_here(self, reader: Reader, timestamp: Timestamp, hold_s: float) -> _Answer | None:
+    def _answer_here(self, reader: Reader, timestamp: Timestamp, hold_s: float) -> _Response | None:
         """Serve round 1 in one turn. Returns None if a restart could forget the raised clock."""
         holds = self._host.holds
         if not hold_s:
             self._clock.merge(timestamp)
         elif not holds.begin(reader, timestamp, hold_s):
-            return _Answer(self._clock.latest)
+            return _Response(self._clock.latest)
         if not self._clock.is_covered(timestamp):
             holds.end(reader)
             return None
@@ -484,7 +484,7 @@ class SnapshotRounds:
             if replica.raft.commit_untold:
                 # Remote readers are waiting for this commit index.
                 self._host.tell_commit(replica)
-        return _Answer(timestamp, version, indexes)
+        return _Response(timestamp, version, indexes)
 
     def _release_here(self, reader: Reader, version: int) -> bool:
         stood = self._host.holds.end(reader)

@@ -37,24 +37,24 @@ KNOWN_MAX: Final = 1_024
 """The number of bounds kept: all of the last minute or two, and ever sparser older ones."""
 
 
-class _Known(NamedTuple):
+class _Bound(NamedTuple):
     """Every write acknowledged before ``asked`` has a timestamp at or below ``clock``."""
 
     clock: Timestamp
     asked: Reading
 
 
-class _Question(NamedTuple):
+class _SentBeat(NamedTuple):
     """One beat. ``own`` is the local clock and time when it was sent.
 
     ``missing`` is the number of peer responses after which less than a quorum is silent.
     """
 
-    own: _Known
+    own: _Bound
     missing: int
 
 
-class _Answer(NamedTuple):
+class _Acknowledgement(NamedTuple):
     """A peer had received the beat ``number`` when its clock read ``clock``."""
 
     number: int
@@ -79,11 +79,11 @@ class StalenessBound:
         self._wall = wall
         self._size = size
         self._quorum = quorum
-        self._questions: dict[int, _Question] = {}
+        self._questions: dict[int, _SentBeat] = {}
         """Recent beats, by number."""
-        self._answers: dict[NodeId, _Answer] = {}
+        self._answers: dict[NodeId, _Acknowledgement] = {}
         """The last response of each peer."""
-        self._known: list[_Known] = []
+        self._known: list[_Bound] = []
         """Ascending in both fields."""
 
     # Queries.
@@ -111,8 +111,8 @@ class StalenessBound:
     def ask(self, number: int) -> None:
         """Record that the beat ``number`` is about to be sent. Numbers ascend."""
         missing = max(0, self._size() - self._quorum())
-        own = _Known(self._clock.latest, self._wall.read())
-        self._questions[number] = _Question(own, missing)
+        own = _Bound(self._clock.latest, self._wall.read())
+        self._questions[number] = _SentBeat(own, missing)
         if len(self._questions) > QUESTIONS_MAX:
             del self._questions[next(iter(self._questions))]
         if not missing:
@@ -120,7 +120,7 @@ class StalenessBound:
 
     def hear(self, peer: NodeId, number: int, clock: Timestamp) -> None:
         """Record that ``peer`` had received the beat ``number`` when its clock read ``clock``."""
-        self._answers[peer] = _Answer(number, clock)
+        self._answers[peer] = _Acknowledgement(number, clock)
         latest = sorted(self._answers.values(), reverse=True)
         for count, answer in enumerate(latest, start=1):
             question = self._questions.get(answer.number)
@@ -128,10 +128,10 @@ class StalenessBound:
                 return
             if count >= question.missing:
                 highest = max(question.own.clock, *(one.clock for one in latest[:count]))
-                self._note(_Known(highest, question.own.asked))
+                self._note(_Bound(highest, question.own.asked))
                 return
 
-    def _note(self, new: _Known) -> None:
+    def _note(self, new: _Bound) -> None:
         known = self._known
         if known and new.asked.steady_s <= known[-1].asked.steady_s:
             return
@@ -142,5 +142,5 @@ class StalenessBound:
         known.append(new)
 
 
-def _clock_of(one: _Known) -> Timestamp:
+def _clock_of(one: _Bound) -> Timestamp:
     return one.clock

@@ -157,7 +157,7 @@ class Receiver:
         try:
             request = decode_request(body)
         except UNREADABLE:
-            raise InvalidRequest("this is no part of a snapshot", errors=[]) from None
+            raise InvalidRequest("this is not a valid snapshot request", errors=[]) from None
         sender = request.header.sender
         if certified not in (None, name_of(sender)):
             raise Refused(f"the certificate is that of {certified}, not of {sender}")
@@ -166,7 +166,7 @@ class Receiver:
     async def _position(self, request: Request) -> Position:
         header = request.header
         if header.cluster_id != self._cluster_id:
-            raise Refused("this node belongs to another cluster")
+            raise Refused("this server belongs to another cluster")
         self._clock.merge(header.clock, header.sender)
         transfer = self._transfers.get(header.offer.group)
         if transfer is not None and transfer.task is not None:
@@ -192,7 +192,7 @@ class Receiver:
         if replica.members.get(header.offer.source) != header.sender:
             raise Refused(f"{header.sender} does not have that replica")
         if replica.raft.is_leader and header.offer.term == replica.raft.term:
-            raise Refused(f"{header.sender} does not lead that term: this node does")
+            raise Refused(f"{header.sender} does not lead that term: this server does")
         return replica
 
     def _busy(self, transfer: _Transfer, header: Header) -> Position:
@@ -228,14 +228,14 @@ class Receiver:
             if other != group
         )
         if under_way >= self._config.snapshots_incoming_max:
-            raise Overloaded("other snapshots are being taken in")
+            raise Overloaded("too many other snapshots are being received")
 
     async def _add(self, transfer: _Transfer, chunk: Chunk) -> Position:
         staging = transfer.staging
         if chunk.number > staging.next:
             raise Conflict("a part of the snapshot is missing")
         if not is_intact(chunk.pairs, chunk.checksum):
-            raise Conflict("a part of the snapshot does not have its checksum")
+            raise Conflict("a part of the snapshot does not match its checksum")
         if chunk.number == staging.next:
             self._require_room(1)
             staging.add(chunk.checksum, chunk.pairs)
@@ -252,7 +252,7 @@ class Receiver:
     def _require_room(self, chunks: int) -> None:
         wanted = chunks * self._config.snapshot_chunk_bytes
         if not self._engine.has_room() or self._engine.disk_free_bytes() < wanted:
-            raise StorageFull("there is no room for a snapshot on this node's disk")
+            raise StorageFull("there is no room for a snapshot on this server's disk")
 
     def _finish(self, replica: Replica, transfer: _Transfer, request: Finish) -> Position:
         staging = transfer.staging
@@ -267,7 +267,7 @@ class Receiver:
     async def _replace(self, replica: Replica, transfer: _Transfer, request: Finish) -> None:
         staging = transfer.staging
         if not await staging.verify(request.chunks, request.digest):
-            log.warning("a snapshot of %s does not have its digest", title_of(replica.group))
+            log.warning("a snapshot of %s does not match its digest", title_of(replica.group))
             self._drop(transfer)
         elif not replica.raft.begin_restore(staging.manifest.offer):
             self._drop(transfer)
@@ -301,7 +301,9 @@ class Receiver:
 
     def _note_installed(self, staging: Staging) -> None:
         self.installed += 1
-        log.debug("group %d: took in a snapshot at %d", staging.group, staging.manifest.offer.index)
+        log.debug(
+            "group %d: installed a snapshot at %d", staging.group, staging.manifest.offer.index
+        )
 
     def _run(self, transfer: _Transfer, work: Coroutine[None, None, None]) -> None:
         task = spawn(_guarded(work))

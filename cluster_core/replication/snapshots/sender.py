@@ -54,7 +54,7 @@ RETRY_S: Final = 0.2
 BUSY_S: Final = 0.5
 """The delay before a new transfer to a receiver that is busy or out of disk space."""
 
-PATIENCE_S: Final = 30.0
+RETRY_TIMEOUT_S: Final = 30.0
 """A transfer to a silent receiver is abandoned after this long, because the frozen view and the
 retained log occupy disk space.
 """
@@ -114,7 +114,7 @@ class Sender:
         attempt = (replica.group, need.target)
         if attempt in self._attempts:
             self._attempts[attempt].cancel()
-        self._attempts[attempt] = spawn(self._bring(replica, need.target, node))
+        self._attempts[attempt] = spawn(self._send(replica, need.target, node))
 
     def arrived_bytes(self, group: GroupId, target: ReplicaId) -> int:
         """The bytes of the current transfer that are durable on ``target``."""
@@ -126,7 +126,7 @@ class Sender:
         if (replica.group, target) not in self._attempts:
             self.needed(replica, SnapshotNeeded(target, 0))
 
-    async def _bring(self, replica: Replica, target: ReplicaId, node: NodeId) -> None:
+    async def _send(self, replica: Replica, target: ReplicaId, node: NodeId) -> None:
         arrived = 0
         try:
             arrived = await self._transfer(replica, target, node)
@@ -218,7 +218,7 @@ class _Outgoing:
         Raises the last error, or NotLeading when leadership is lost.
         """
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + PATIENCE_S
+        deadline = loop.time() + RETRY_TIMEOUT_S
         body = encode(request)
         while True:
             self._require_leading()

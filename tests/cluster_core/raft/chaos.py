@@ -1,4 +1,4 @@
-"""One group under everything that may happen to it, and an oracle that watches.
+"""A Raft group under random faults, with an oracle that checks its safety properties.
 
 A :class:`Chaos` takes random small steps: a message delivered, lost, repeated or overtaken; a tick;
 a Ready taken; a write made durable; a crash that keeps a prefix of the writes; proposals, reads,

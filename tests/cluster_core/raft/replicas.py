@@ -1,4 +1,4 @@
-"""Replicas with disks and a network between them, all in memory and under the test's thumb.
+"""In-memory Raft replicas, with disks and a network that the test controls.
 
 A :class:`Replica` is the smallest host that keeps the contract of ``Ready``. Its disk tells written
 from durable, so a crash loses what it is allowed to lose; with ``slow`` set, nothing becomes

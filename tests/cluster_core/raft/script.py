@@ -1,4 +1,4 @@
-"""A small language for scenes of Raft that a human can follow, and their golden traces.
+"""A small scripting language for readable Raft scenarios and their golden traces.
 
 A script is a text file. Lines that start with ``>`` are commands, what follows up to a blank line
 is the trace that they leave, lines that start with ``#`` are prose. Replicas act as soon as they

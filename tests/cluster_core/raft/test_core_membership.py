@@ -1,4 +1,4 @@
-"""Changes of the members of a group: §6, D §4."""
+"""Tests of membership changes and joint consensus (§6, D §4)."""
 
 from __future__ import annotations
 

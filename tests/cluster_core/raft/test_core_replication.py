@@ -1,4 +1,4 @@
-"""Replication: Raft §5.3, §5.4.2; dissertation §10.2.1 (writing in parallel)."""
+"""Tests of log replication (§5.3, §5.4.2) and parallel disk writes (D §10.2.1)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Log compaction: §7."""
+"""Tests of log compaction and snapshots (§7)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Linearizable reads: dissertation §6.4."""
+"""Tests of linearizable reads by ReadIndex (D §6.4)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a leader takes and sends: Raft §5.3; dissertation §10.2.1 (pipelining)."""
+"""Tests of proposals, pipelining and flow control on the leader (§5.3, D §10.2.1)."""
 
 from __future__ import annotations
 

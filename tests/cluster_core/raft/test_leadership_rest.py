@@ -1,4 +1,4 @@
-"""Groups at rest: when heartbeats have nothing to say, and what makes them speak again."""
+"""Tests of quiescence: when a leader stops its heartbeats, and when it resumes them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def at_rest(group: Group) -> Raft:
     raft = group.elect(1)
     while tick(group):
         pass
-    assert raft.is_at_rest
+    assert raft.is_quiescent
     return raft
 
 
@@ -34,7 +34,7 @@ def test_without_a_host_that_hears_its_followers_a_leader_never_rests() -> None:
     for _ in range(5):
         assert tick(group, ()) == 2
         assert tick(group, (2,)) == 2
-    assert not raft.is_at_rest
+    assert not raft.is_quiescent
 
 
 def test_a_group_rests_when_all_that_there_is_to_say_was_answered() -> None:
@@ -53,7 +53,7 @@ def test_a_heartbeat_that_was_lost_is_said_again() -> None:
     group.heal()
     assert tick(group) == 2
     assert tick(group) == 0
-    assert raft.is_at_rest
+    assert raft.is_quiescent
 
 
 def test_an_entry_ends_the_rest_until_everybody_has_it_and_knows_that_it_is_committed() -> None:
@@ -61,7 +61,7 @@ def test_an_entry_ends_the_rest_until_everybody_has_it_and_knows_that_it_is_comm
     raft = at_rest(group)
     group[2].slow = group[3].slow = True
     raft.propose(b"x")
-    assert not raft.is_at_rest
+    assert not raft.is_quiescent
     assert tick(group) == 2
     group[2].slow = False
     group.stabilize()
@@ -104,7 +104,7 @@ def test_a_leader_that_hears_no_quorum_does_not_rest_and_steps_down() -> None:
     group.isolate(1)
     for _ in range(2 * CONFIG.election_ticks):
         tick(group, (), OTHERS)
-        assert not raft.is_at_rest
+        assert not raft.is_quiescent
     assert role_of(raft) is Role.FOLLOWER
 
 
@@ -151,7 +151,7 @@ def test_a_change_of_the_members_ends_the_rest() -> None:
     raft = at_rest(group)
     group.join(4)
     raft.propose_configuration(Change(add_learners=(4,)))
-    assert not raft.is_at_rest
+    assert not raft.is_quiescent
 
 
 def at_rest_with(group: Group, following: tuple[int, ...]) -> Raft:

@@ -1,4 +1,4 @@
-"""Leadership transfer: dissertation §3.10."""
+"""Tests of leader transfer (D §3.10)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The algebra of configurations, and those of a log: §6, D §4."""
+"""Tests of configuration changes and of the configurations in a log (§6, D §4)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What waits for the disk, what does not, and what is told once."""
+"""Tests of the Raft outbox: which messages wait for the disk, and what is reported once."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ def outbox() -> Outbox:
 def handed_out(
     box: Outbox, *, term: int = 4, vote: int = 2, role: Role = Role.FOLLOWER, leader: int = NOBODY
 ) -> Ready:
-    return box.hand_out(term=term, vote=vote, role=role, leader=leader, entries=(), committed=())
+    return box.take_ready(term=term, vote=vote, role=role, leader=leader, entries=(), committed=())
 
 
 def test_a_rehearsal_leaves_at_once_and_a_campaign_waits_for_the_disk() -> None:
     box = outbox()
-    box.rehearse([2, 3], 5, (9, 4))
+    box.request_pre_votes([2, 3], 5, (9, 4))
     assert box.messages == [Vote(GROUP, 1, voter, 5, 9, 4, pre=True) for voter in (2, 3)]
     box.ask_for_votes([2], 5, (9, 4), transfer=True)
     assert box.after_persist == [

@@ -1,4 +1,4 @@
-"""The members of a group as their leader sees them."""
+"""Tests of the leader's progress tracker for all members."""
 
 from __future__ import annotations
 

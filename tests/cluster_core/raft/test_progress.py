@@ -1,4 +1,4 @@
-"""A leader's view of one peer."""
+"""Tests of replication progress and flow control for one peer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Quorum arithmetic against its definition."""
+"""Tests of quorum arithmetic against its definition."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Raft's promises under random faults; and the proof that a broken rule would be noticed.
+"""Tests of Raft's safety under random faults, and that a broken rule is detected.
 
 A failing seed is printed, and ``RAFT_CHAOS_FIRST=<seed> RAFT_CHAOS_SEEDS=1`` plays it again.
 """

@@ -1,4 +1,4 @@
-"""The log window over a store."""
+"""Tests of the Raft log's in-memory window over its store."""
 
 from __future__ import annotations
 

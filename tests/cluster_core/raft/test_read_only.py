@@ -1,4 +1,4 @@
-"""ReadIndex rounds."""
+"""Tests of ReadIndex rounds."""
 
 from __future__ import annotations
 

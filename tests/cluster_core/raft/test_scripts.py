@@ -1,4 +1,4 @@
-"""The golden scripts: every trace is what the core does now.
+"""Tests that the Raft core still produces the golden traces.
 
 After a change that is meant, write them anew and read the difference::
 

@@ -1,4 +1,4 @@
-"""Answers wait for the snapshots that they are not part of."""
+"""Tests of the acknowledgement barrier: responses wait for snapshots that exclude them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A wall clock is believed while it agrees with those of the peers, and no longer."""
+"""Tests of clock skew detection: a wall clock is trusted only while it agrees with the peers'."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The verdict on replicas that differ. What follows is looked at in ``tests/simulation``."""
+"""Tests of the consistency check's verdict. Quarantine is tested in ``tests/simulation``."""
 
 from __future__ import annotations
 

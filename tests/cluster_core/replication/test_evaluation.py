@@ -1,4 +1,4 @@
-"""What a leader sees: the store, and over it what is in flight."""
+"""Tests of the leader's view: the store with an overlay of in-flight mutations."""
 
 from __future__ import annotations
 

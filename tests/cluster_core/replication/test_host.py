@@ -1,4 +1,4 @@
-"""Who waits for a sync hears how it ended. All else of a host is looked at in the simulator."""
+"""Tests of waiting for a sync. The rest of the Multi-Raft host is tested in the simulator."""
 
 from __future__ import annotations
 

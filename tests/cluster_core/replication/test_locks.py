@@ -1,3 +1,5 @@
+"""Tests of the lock table."""
+
 from __future__ import annotations
 
 from hypothesis import given

@@ -1,4 +1,4 @@
-"""A group's log on an engine: appended, cut off, truncated, replaced, and read back."""
+"""Tests of the Raft log store: append, overwrite, compaction, replacement and reads."""
 
 from __future__ import annotations
 

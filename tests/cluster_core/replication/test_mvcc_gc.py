@@ -1,3 +1,5 @@
+"""Tests of MVCC garbage collection."""
+
 from __future__ import annotations
 
 from unittest.mock import Mock

@@ -1,4 +1,4 @@
-"""Requests between two nodes, over a transport that delivers at once."""
+"""Tests of peer RPC between two servers, over a transport that delivers at once."""
 
 from __future__ import annotations
 

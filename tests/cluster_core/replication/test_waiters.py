@@ -1,11 +1,11 @@
-"""Waiting at a replica: who is told, and what is left of those who gave up."""
+"""Tests of wait lists: waking waiters, and pruning cancelled ones."""
 
 from __future__ import annotations
 
 import pytest
 
 from cluster_core.errors import NoLeader
-from cluster_core.replication.waiters import TIDY_MIN, Waiters
+from cluster_core.replication.waiters import PRUNE_MIN, Waiters
 
 
 async def test_who_waits_is_told_when_his_place_is_reached() -> None:
@@ -29,9 +29,9 @@ async def test_who_waits_is_told_that_it_will_not_happen() -> None:
 async def test_those_who_gave_up_are_let_go_while_others_come() -> None:
     waiters: Waiters[None] = Waiters()
     patient = waiters.wait(1)
-    for _ in range(10 * TIDY_MIN):
+    for _ in range(10 * PRUNE_MIN):
         waiters.wait(1).cancel()
-    assert len(waiters) <= 2 * TIDY_MIN
+    assert len(waiters) <= 2 * PRUNE_MIN
     waiters.tell(None, up_to=1)
     assert patient.done()
 

@@ -1,4 +1,4 @@
-"""The two engines, each of which must keep the whole contract."""
+"""Fixtures for the two storage engines, which must both keep the whole contract."""
 
 from __future__ import annotations
 

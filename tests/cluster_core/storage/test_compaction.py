@@ -1,4 +1,4 @@
-"""A disk gets back what a node at rest does not need, without another write."""
+"""Tests of idle flush and compaction: disk space is reclaimed without further writes."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def rest(engine: RocksEngine) -> None:
     """Longer than the pause between two times."""
     for _ in range(15):
         engine.tidy()
-    wait(lambda: not engine._compaction.is_at_work)
+    wait(lambda: not engine._compaction.is_running)
 
 
 def wait(holds: Callable[[], bool]) -> None:
@@ -95,7 +95,7 @@ def test_nothing_is_done_while_much_is_written(engine: RocksEngine, store: Path)
     for _ in range(15):
         write(engine, DATA, 2 * MIB)
         engine.tidy()
-    assert not engine._compaction.is_at_work
+    assert not engine._compaction.is_running
     assert not table_bytes(store)
 
 
@@ -193,7 +193,7 @@ def test_what_there_is_no_room_for_waits() -> None:
     compacted = []
     for now, room in ((0.0, 40 * MIB), (10.0, 60 * MIB), (1_000.0, 90 * MIB), (2_000.0, ROOM)):
         work.look(now, 0, room)
-        wait(lambda: not work.is_at_work)
+        wait(lambda: not work.is_running)
         compacted.append(len(family.compacted))
     work.close()
     assert compacted == [0, 1, 1, 2]

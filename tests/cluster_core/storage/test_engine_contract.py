@@ -1,4 +1,4 @@
-"""What every engine promises, asked of each of them."""
+"""Tests of the storage engine contract, run against every engine."""
 
 from __future__ import annotations
 

@@ -1,3 +1,5 @@
+"""Tests of the key layout."""
+
 from __future__ import annotations
 
 from hypothesis import given

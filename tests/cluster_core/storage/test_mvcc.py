@@ -1,3 +1,5 @@
+"""Tests of MVCC reads."""
+
 from __future__ import annotations
 
 import pytest

@@ -1,3 +1,5 @@
+"""Tests of the RocksDB engine."""
+
 from __future__ import annotations
 
 import asyncio
@@ -234,7 +236,7 @@ async def test_a_failed_sync_is_final_whatever_its_reason(engine: RocksEngine, t
     with pytest.raises(StorageFailed, match=text):
         await engine.sync()
     engine._db = healthy
-    with pytest.raises(StorageFailed, match="restart the node"):
+    with pytest.raises(StorageFailed, match="restart the server"):
         put(engine, b"c")
     assert engine.state == "failed"
     engine.close()

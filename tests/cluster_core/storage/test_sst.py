@@ -1,4 +1,4 @@
-"""Table files: made by one store, taken in by another, and there below all else."""
+"""Tests of SST files: written by one store, and ingested by another below its existing data."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[RocksEngi
 
 def tidy(engine: RocksEngine) -> None:
     engine.tidy()
-    while engine._compaction.is_at_work:
+    while engine._compaction.is_running:
         time.sleep(0.01)
 
 

@@ -119,7 +119,7 @@ def counts_old_terms(patch: pytest.MonkeyPatch) -> None:
 
 def rests_with_entries_in_flight(patch: pytest.MonkeyPatch) -> None:
     """A group rests when its followers have the log, though no quorum has it on its disks."""
-    has_said_all = Leadership._has_said_all
+    has_said_all = Leadership._may_quiesce
 
     def lax(self: Leadership, *heard: Any) -> bool:
         committed, self._log.committed = self._log.committed, self._log.last_index
@@ -127,7 +127,7 @@ def rests_with_entries_in_flight(patch: pytest.MonkeyPatch) -> None:
         self._log.committed = committed
         return rests
 
-    patch.setattr(Leadership, "_has_said_all", lax)
+    patch.setattr(Leadership, "_may_quiesce", lax)
 
 
 def takes_beats_for_answers(patch: pytest.MonkeyPatch) -> None:

@@ -211,7 +211,7 @@ def forgets_entries_before_answers(patch: pytest.MonkeyPatch) -> None:
 
 def collects_what_came_again(patch: pytest.MonkeyPatch) -> None:
     """A version takes its CID along when it is collected, whoever else has it."""
-    patch.setattr(GcPass, "_came_again", lambda self, key, version: False)
+    patch.setattr(GcPass, "_was_recreated", lambda self, key, version: False)
 
 
 def remembers_changes_only(patch: pytest.MonkeyPatch) -> None:

@@ -162,9 +162,9 @@ def overlooks_what_a_flush_changes(patch: pytest.MonkeyPatch) -> None:
     finish = ReplicationHost._finish
 
     def quietly(host: ReplicationHost, replica: Replica, ready: Ready) -> None:
-        stirred = set(host._stirred)
+        stirred = set(host._changed_groups)
         finish(host, replica, ready)
-        host._stirred = stirred
+        host._changed_groups = stirred
 
     patch.setattr(ReplicationHost, "_finish", quietly)
 

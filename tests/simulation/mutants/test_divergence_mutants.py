@@ -38,7 +38,7 @@ def test_a_verdict_without_a_quorum_is_found(monkeypatch: pytest.MonkeyPatch) ->
     ) -> None:
         for other in sorted(digests):
             if digests[other] != digests.get(replica.id, digests[other]):
-                self._convict(replica, _Verdict(replica.group, other, index))
+                self._declare_diverged(replica, _Verdict(replica.group, other, index))
 
     monkeypatch.setattr(ConsistencyChecker, "_judge", arrogant)
     assert_found(5, lambda seed: play_compared(seed, differ_without_a_quorum))

@@ -57,7 +57,7 @@ COLLECTING: Final = replace(
 
 GROUP: Final = 1
 
-ACCUSATION: Final = "here differs from the others"
+ACCUSATION: Final = "differs from the others and will be rebuilt"
 
 Damage = Callable[[Engine], tuple[bytes, bytes | None]]
 """What to put where, or to delete."""

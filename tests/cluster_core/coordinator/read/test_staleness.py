@@ -1,4 +1,4 @@
-"""No snapshot is called younger than it is, whatever clocks and messages do."""
+"""Tests of bounded staleness: no snapshot is reported younger than it is."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whom a receiver admits. What becomes of a transfer is looked at in ``tests/simulation``."""
+"""Tests of snapshot admission. Whole transfers are tested in ``tests/simulation``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a snapshot is cut into. How it travels is looked at in ``tests/simulation``."""
+"""Tests of snapshot chunking. Whole transfers are tested in ``tests/simulation``."""
 
 from __future__ import annotations
 

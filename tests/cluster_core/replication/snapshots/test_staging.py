@@ -1,3 +1,5 @@
+"""Tests of snapshot staging and installation."""
+
 from __future__ import annotations
 
 import asyncio

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cluster_core.common.types import ID_BYTES
 from cluster_core.storage import keys
-from cluster_core.storage.cache import _NEVER, _Kept, span_of
+from cluster_core.storage.cache import _NEVER, _CacheEntry, span_of
 from cluster_core.storage.mvcc import newest, scan_newest
 from tests.simulation.checks.invariants.view import Life, ReplicaView
 
@@ -39,7 +39,7 @@ def _check(view: ReplicaView) -> None:
             )
 
 
-def _is_stored(view: ReplicaView, prefix: bytes, kept: _Kept) -> bool:
+def _is_stored(view: ReplicaView, prefix: bytes, kept: _CacheEntry) -> bool:
     if keys.is_entity(prefix):
         return newest(view.engine, prefix) == (kept.since, kept.record)
     stored = [

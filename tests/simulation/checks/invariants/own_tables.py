@@ -19,7 +19,7 @@ class OwnTables:
 
 def _check(node: Server) -> None:
     host, seen = node.host, node.leaders._seen
-    due = host._stirred | {replica.group for replica in host._dirty}
+    due = host._changed_groups | {replica.group for replica in host._dirty}
     for group in sorted((host.replicas.keys() | seen.keys()) - due):
         assert _see(host.replicas.get(group)) == seen.get(group), (
             f"group {group}: {node.node_id} would tell readers of its replica what is so no more"
